@@ -178,15 +178,15 @@ def add_parser(subparsers: SubParsers) -> None:
     )
     parser.add_argument(
         "--states",
-        type=_positive,
+        type=_parse_positive_int,
         default=STATES_MAX,
         metavar="N",
         help="stop exploring a scope after about N states; each state needs 100 bytes of memory (default: %(default)s)",
     )
-    _add_spin(parser.add_subparsers(dest="models_command", metavar="[spin]"))
+    _add_spin_parser(parser.add_subparsers(dest="models_command", metavar="[spin]"))
 
 
-def _add_spin(subparsers: SubParsers) -> None:
+def _add_spin_parser(subparsers: SubParsers) -> None:
     parser = subparsers.add_parser(
         "spin",
         prog="refjs models spin",
@@ -202,7 +202,7 @@ def _add_spin(subparsers: SubParsers) -> None:
     parser.add_argument("--full", action="store_true", help="also check the large scope (about a minute)")
 
 
-def _positive(word: str) -> int:
+def _parse_positive_int(word: str) -> int:
     if not word.isascii() or not word.isdecimal() or int(word) == 0:
         raise argparse.ArgumentTypeError(f"expected a whole number of 1 or more, not {word!r}")
     return int(word)
@@ -235,12 +235,12 @@ def _explore_all(arguments: argparse.Namespace) -> int:
     shown: bool = not arguments.json
     if shown:
         print(f"{'scope':<66} {'states':>10} {'transitions':>12} {'depth':>5} {'seconds':>7} {'states/s':>9}")
-    kept = arguments.keep or _cache()
+    kept = arguments.keep or _default_checkpoint_dir()
     tasks = [Task(scope) for scope in SCOPES]
-    tasks += [Task(scope, kept=kept / f"{_slug(scope)}.levels") for scope in LARGE_SCOPES if arguments.full]
+    tasks += [Task(scope, kept=kept / f"{_scope_file_name(scope)}.levels") for scope in LARGE_SCOPES if arguments.full]
     tasks += [Task(scope, expected) for scope, expected in MUTANTS]
     rows: list[Row] = []
-    for task, row in zip(tasks, _explored(tasks, arguments.states), strict=True):
+    for task, row in zip(tasks, _explore_in_parallel(tasks, arguments.states), strict=True):
         if shown and task.expected and not any(each.violation for each in rows):
             print("\nMutants: each one breaks a rule on purpose, and the shortest counterexample is shown.")
         rows.append(row)
@@ -252,27 +252,27 @@ def _explore_all(arguments: argparse.Namespace) -> int:
             _write_plan(arguments.plans, task.scope, row.violation)
     wrong = [row.scope for row in rows if not row.as_expected]
     if shown:
-        print(_legend())
+        print(_format_legend())
         print(spin_report.verdict_line(len(rows) - len(MUTANTS), len(MUTANTS), wrong))
     else:
         print(json.dumps([asdict(row) for row in rows], indent=2))
     return 1 if wrong else 0
 
 
-def _legend() -> str:
+def _format_legend() -> str:
     """Return the list of checked properties, and a pointer to the documentation."""
     names = sorted(PROPERTIES, key=lambda name: (name[0], int(name[1:])))
     asked = [f"  {name:<3}  {PROPERTIES[name]}" for name in names]
     return "\n".join(["\nProperties checked:", *asked, spin_report.SEE_DOCS])
 
 
-def _cache() -> Path:
+def _default_checkpoint_dir() -> Path:
     """Return the default folder for checkpoints."""
     cache = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")  # noqa: PTH111 (works without a home)
     return Path(cache) / "refjs" / "models"
 
 
-def _slug(scope: EveryScope) -> str:
+def _scope_file_name(scope: EveryScope) -> str:
     """Convert the name of a scope to a file name."""
     return re.sub(r"[^a-z0-9]+", "-", title(scope).lower()).strip("-")
 
@@ -280,12 +280,12 @@ def _slug(scope: EveryScope) -> str:
 def _write_plan(folder: Path, scope: Scope, violation: Violation) -> None:
     plan = plan_of(scope, violation)
     if plan:
-        path = folder / f"{_slug(scope)}.yaml"
+        path = folder / f"{_scope_file_name(scope)}.yaml"
         path.write_text(plan, encoding="utf-8")
         print(f"{scope.name}: refjs sim run --plan {path}", file=sys.stderr)
 
 
-def _explored(tasks: list[Task], states_max: int) -> Iterator[Row]:
+def _explore_in_parallel(tasks: list[Task], states_max: int) -> Iterator[Row]:
     """Run one exploration per processor at a time, and yield the results in the order of ``tasks``."""
     with ProcessPoolExecutor(os.cpu_count(), mp_context=get_context("spawn")) as processes:
         before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})  # Only the parent process handles SIGINT.

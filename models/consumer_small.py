@@ -118,14 +118,14 @@ class Known:
         self.data = data
         self.replica = Replica.restore(data, DEFAULT)
         self.stored = frozenset(message.seq for message in self.replica.stream.store.messages())
-        self.views = [self._view(consumer) for consumer in self.replica.consumers.values()]
+        self.views = [self._consumer_view(consumer) for consumer in self.replica.consumers.values()]
         try:
             self.replica.check_invariants()
             self.valid = True
         except AssertionError:
             self.valid = False
 
-    def _view(self, consumer: Consumer) -> View:
+    def _consumer_view(self, consumer: Consumer) -> View:
         open_here = [seq for seq in self.stored if seq in consumer.pending or seq >= consumer.next_seq]
         floor = (consumer.ack_floor.consumer_seq, consumer.ack_floor.stream_seq)
         return View(floor, frozenset(open_here), len(consumer.pending))
@@ -161,16 +161,16 @@ class ConsumerModel(Model[State]):
             return []
         found: list[State] = []
         for which, name in enumerate(NAMES[: self.scope.consumers]):
-            found += self._sends(state, which, name)
+            found += self._states_after_delivery(state, which, name)
             found += self._answers(state, which, name)
         if state.now < self.scope.time_max * TICK:
-            found.append(self._pass_time(state))
+            found.append(self._advance_clock(state))
         if self.scope.deletes:
             seqs = [seq for seq in range(1, self.scope.messages + 1) if seq not in state.deleted]
-            found += [self._delete(state, seq) for seq in seqs]
+            found += [self._delete_message(state, seq) for seq in seqs]
         return [successor for successor in found if successor != state]
 
-    def _sends(self, state: State, which: int, name: str) -> list[State]:
+    def _states_after_delivery(self, state: State, which: int, name: str) -> list[State]:
         """Return the states after the consumer delivers its next message, or its next two messages at once."""
         return [self._send(state, which, name, most) for most in (1, 2)]
 
@@ -184,8 +184,8 @@ class ConsumerModel(Model[State]):
             message = order.peek()
         after = state
         for seq in order.exhausted:
-            after = self._entry(after, which, name, ExhaustDeliveries(seq, state.now))
-        after = self._entry(after, which, name, Deliver(seqs, state.now, replica.consumers[name].revision))
+            after = self._apply_and_record(after, which, name, ExhaustDeliveries(seq, state.now))
+        after = self._apply_and_record(after, which, name, Deliver(seqs, state.now, replica.consumers[name].revision))
         return replace(after, step=f"consumer {name} delivers messages {seqs}")
 
     def _answers(self, state: State, which: int, name: str) -> list[State]:
@@ -202,18 +202,18 @@ class ConsumerModel(Model[State]):
             if self.scope.terminates:
                 entries.append(("terminates", Terminate(seq, consumer_seq, state.now)))
             for verb, entry in entries:
-                after = self._entry(state, which, name, entry, by_client=True)
+                after = self._apply_and_record(state, which, name, entry, by_client=True)
                 found.append(replace(after, step=f"client {name} {verb} message {seq} (delivery {consumer_seq})"))
         return found
 
-    def _pass_time(self, state: State) -> State:
+    def _advance_clock(self, state: State) -> State:
         after = replace(state, now=state.now + TICK)
         for which, name in enumerate(NAMES[: self.scope.consumers]):
-            for entry in self._what_time_does(after, name):
-                after = self._entry(after, which, name, entry)
+            for entry in self._timeout_entries(after, name):
+                after = self._apply_and_record(after, which, name, entry)
         return replace(after, step=f"the clock advances to tick {after.now // TICK}")
 
-    def _what_time_does(self, state: State, name: str) -> list[ConsumerEntry]:
+    def _timeout_entries(self, state: State, name: str) -> list[ConsumerEntry]:
         """Return the log entries to propose after the clock advances by one tick.
 
         If the scope injects a bug, the returned entries deliberately mishandle each expired ack wait.
@@ -226,12 +226,14 @@ class ConsumerModel(Model[State]):
             return [Acknowledge(seq, consumer_seq, state.now) for seq, consumer_seq in late]
         return [ExhaustDeliveries(seq, state.now) for seq, _ in late]
 
-    def _delete(self, state: State, seq: Seq) -> State:
+    def _delete_message(self, state: State, seq: Seq) -> State:
         number, _ = self._apply(state.replica, DeleteMessage(seq, state.now))
         after = replace(state, replica=number, deleted=state.deleted | {seq})
-        return replace(self._checked(after), step=f"message {seq} is deleted")
+        return replace(self._check_invariants(after), step=f"message {seq} is deleted")
 
-    def _entry(self, state: State, which: int, name: str, entry: ConsumerEntry, *, by_client: bool = False) -> State:
+    def _apply_and_record(
+        self, state: State, which: int, name: str, entry: ConsumerEntry, *, by_client: bool = False
+    ) -> State:
         """Apply ``entry``, and record the deliveries. If ``by_client`` is true, also record the client's acks."""
         number, applied = self._apply(state.replica, ForConsumer(name, entry))
         assert applied is not None
@@ -250,7 +252,7 @@ class ConsumerModel(Model[State]):
         client = replace(client, acked=client.acked.union(said), given_up=client.given_up.union(applied.exhausted))
         clients = (*state.clients[:which], client, *state.clients[which + 1 :])
         after = replace(state, replica=number, clients=clients)
-        return replace(after, fault=fault) if fault else self._checked(after)
+        return replace(after, fault=fault) if fault else self._check_invariants(after)
 
     def _number(self, data: bytes) -> int:
         number = self._numbers.setdefault(data, len(self._known))
@@ -273,7 +275,7 @@ class ConsumerModel(Model[State]):
     def broken(self, state: State) -> str:
         return state.fault
 
-    def _checked(self, state: State) -> State:
+    def _check_invariants(self, state: State) -> State:
         """Check the consumer invariants, and return ``state`` updated with any violation and the current ack floors."""
         known = self._known[state.replica]
         if not known.valid:
@@ -289,9 +291,9 @@ class ConsumerModel(Model[State]):
             if 0 < self.scope.max_ack_pending < view.pending:
                 return replace(state, fault="C5")
             clients.append(client if client.floor == view.floor else replace(client, floor=view.floor))
-        return replace(state, clients=tuple(clients), fault=self._retention_fault(state, known.stored))
+        return replace(state, clients=tuple(clients), fault=self._retention_violation(state, known.stored))
 
-    def _retention_fault(self, state: State, stored: frozenset[Seq]) -> str:
+    def _retention_violation(self, state: State, stored: frozenset[Seq]) -> str:
         if self.scope.retention is Retention.LIMITS:
             return ""
         everything = set(range(1, self.scope.messages + 1)) - state.deleted

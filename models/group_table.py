@@ -258,18 +258,18 @@ class GroupTable:
         cells = self.cells_of(state)
         for index in range(self.positions):
             cell = cells[index]
-            if self.symmetric and index and cell.server == index and self._not_begun(cells, index - 1):
+            if self.symmetric and index and cell.server == index and self._is_unstarted(cells, index - 1):
                 break  # Servers in their initial state are symmetric, so only the first one needs to take a step.
             if not cell.known:
-                self._learn(index, cell)
+                self._compute_edges(index, cell)
             for edge in cell.edges:
                 successor = state + edge.change
                 if edge.sends:
-                    successor = self._delivered(successor, cells, index, edge.sends)
+                    successor = self._add_to_inboxes(successor, cells, index, edge.sends)
                 if edge.commit > length:
-                    successor = self._rare(state, successor, edge)
+                    successor = self._update_commit_history(state, successor, edge)
                 if successor != state and successor >= 0:
-                    found.append(self._closed(successor) if self.eager else successor)
+                    found.append(self._saturate_inboxes(successor) if self.eager else successor)
         return found
 
     def steps(self, state: int) -> list[tuple[str, int]]:
@@ -278,10 +278,10 @@ class GroupTable:
         cells = self.cells_of(state)
         for index, cell in enumerate(cells):
             for step in self._steps_of(cell):
-                edge = self._edge(index, cell, step)
-                successor = self._delivered(state + edge.change, cells, index, edge.sends)
-                successor = self._rare(state, successor, edge)
-                found.append((step.label, self._closed(successor) if self.eager else successor))
+                edge = self._build_edge(index, cell, step)
+                successor = self._add_to_inboxes(state + edge.change, cells, index, edge.sends)
+                successor = self._update_commit_history(state, successor, edge)
+                found.append((step.label, self._saturate_inboxes(successor) if self.eager else successor))
         return found
 
     def fault_of(self, state: int) -> str:
@@ -303,35 +303,35 @@ class GroupTable:
         self.valid.add(key)
         return True
 
-    def _not_begun(self, cells: list[Cell], position: int) -> bool:
+    def _is_unstarted(self, cells: list[Cell], position: int) -> bool:
         if cells[position].server != position:
             return False
         return not any(cell.inbox & self.sent_by[other][position] for other, cell in enumerate(cells))
 
-    def _delivered(self, state: int, cells: list[Cell], source: int, sends: int) -> int:
+    def _add_to_inboxes(self, state: int, cells: list[Cell], source: int, sends: int) -> int:
         """Return ``state`` with a set of messages added to the inboxes."""
         for index in range(self.positions):
             if index != source:
                 cell = cells[index]
                 change = cell.absorbed.get(sends, -1)
                 if change == -1:
-                    change = cell.absorbed[sends] = self._absorb(index, cell, sends)
+                    change = cell.absorbed[sends] = self._inbox_delta(index, cell, sends)
                 if change == CONFLICTS:
-                    return self._faulty(state, self.fault(self._conflict(sends, index, cell.inbox)))
+                    return self._with_violation(state, self.fault(self._find_inbox_conflict(sends, index, cell.inbox)))
                 state += change
         return state
 
-    def _absorb(self, position: int, cell: Cell, sends: int) -> int:
+    def _inbox_delta(self, position: int, cell: Cell, sends: int) -> int:
         """Return the delta to the group state when the messages in ``sends`` enter the inbox of ``cell``."""
-        if self._conflict(sends, position, cell.inbox):
+        if self._find_inbox_conflict(sends, position, cell.inbox):
             return CONFLICTS
         added = self.sets[sends][position]
         return (self.cell(cell.server, cell.inbox | added) - cell.number) << self.shifts[position] if added else 0
 
-    def _rare(self, before: int, after: int, edge: Edge) -> int:
+    def _update_commit_history(self, before: int, after: int, edge: Edge) -> int:
         """Return the state ``after`` with its commit history updated, or an error state if a property is violated."""
         if edge.fault:
-            return self._faulty(before, edge.fault)
+            return self._with_violation(before, edge.fault)
         if after >> self.end:
             return after
         history = self.history_of(after)
@@ -345,7 +345,7 @@ class GroupTable:
             known = self.extended[key] = self.behaviour.extend(history, edge.server, edge.damages)
         return after - history + known
 
-    def _closed(self, state: int) -> int:
+    def _saturate_inboxes(self, state: int) -> int:
         """Return ``state`` after each server has sent every message that it can send without changing state."""
         before = -1
         while before != state and not state >> self.end:
@@ -354,12 +354,12 @@ class GroupTable:
                 cells = self.cells_of(state)
                 cell = cells[index]
                 if not cell.known:
-                    self._learn(index, cell)
+                    self._compute_edges(index, cell)
                 if cell.answers and not state >> self.end:
-                    state = self._delivered(state, cells, index, cell.answers)
+                    state = self._add_to_inboxes(state, cells, index, cell.answers)
         return state
 
-    def _faulty(self, state: int, fault: int) -> int:
+    def _with_violation(self, state: int, fault: int) -> int:
         return state & ((1 << self.end) - 1) | fault << self.end
 
     # --- transitions out of a cell -----------------------------------------------------------------------------
@@ -379,7 +379,7 @@ class GroupTable:
             moves = self.moves[server] = self.behaviour.move(server)
         return steps + moves
 
-    def _learn(self, position: int, cell: Cell) -> None:
+    def _compute_edges(self, position: int, cell: Cell) -> None:
         """Compute the outgoing edges of ``cell``, and merge steps that have the same effect."""
         known: set[tuple[int, int, str, bool]] = set()
         for step in self._steps_of(cell):
@@ -388,38 +388,38 @@ class GroupTable:
             if key in known or (idle and not step.sends):
                 continue
             known.add(key)
-            edge = self._edge(position, cell, step)
-            if not (self.eager and idle and not edge.fault and self._answers(cell, step.sends)):
+            edge = self._build_edge(position, cell, step)
+            if not (self.eager and idle and not edge.fault and self._add_immediate_sends(cell, step.sends)):
                 cell.edges.append(edge)
         cell.known = True
 
-    def _answers(self, cell: Cell, sends: int) -> bool:
+    def _add_immediate_sends(self, cell: Cell, sends: int) -> bool:
         """Add ``sends`` to the messages that ``cell`` sends immediately. Return False if any two messages conflict."""
         both = self.add_set(
             tuple([self.sets[cell.answers][index] | self.sets[sends][index] for index in range(self.positions)])
         )
-        if self._contradicts(both):
+        if self._has_conflict(both):
             return False
         cell.answers = both
         return True
 
-    def _edge(self, position: int, cell: Cell, step: Step) -> Edge:
+    def _build_edge(self, position: int, cell: Cell, step: Step) -> Edge:
         new = cell.number if step.target == cell.server else self.cell(step.target, cell.inbox)
-        broken = step.fault or self._conflict(step.sends, position, cell.inbox)
-        if self._contradicts(step.sends):
+        broken = step.fault or self._find_inbox_conflict(step.sends, position, cell.inbox)
+        if self._has_conflict(step.sends):
             broken = broken or "R6"
         fault = self.fault(broken)
         commit = RARE if fault or step.damages else self.commits[step.target]
         change = (new - cell.number) << self.shifts[position]
         return Edge(change, step.sends, commit, step.target, fault, damages=step.damages)
 
-    def _contradicts(self, sends: int) -> bool:
+    def _has_conflict(self, sends: int) -> bool:
         """Return whether any two messages in the set ``sends`` conflict."""
         if not sends:
             return False
-        return any(mask & self.sets[sends][index] for index, mask in enumerate(self._opposed(sends)))
+        return any(mask & self.sets[sends][index] for index, mask in enumerate(self._conflict_masks(sends)))
 
-    def _opposed(self, sends: int) -> list[int]:
+    def _conflict_masks(self, sends: int) -> list[int]:
         known = self.opposed.get(sends)
         if known is None:
             known = [0] * self.positions
@@ -429,9 +429,9 @@ class GroupTable:
             self.opposed[sends] = known
         return known
 
-    def _conflict(self, sends: int, position: int, inbox: int) -> str:
+    def _find_inbox_conflict(self, sends: int, position: int, inbox: int) -> str:
         """Return the property that is violated if ``sends`` conflicts with ``inbox``, or an empty string."""
-        if not sends or not self._opposed(sends)[position] & inbox:
+        if not sends or not self._conflict_masks(sends)[position] & inbox:
             return ""
         return next(
             self.properties[target][number]

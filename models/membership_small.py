@@ -42,7 +42,9 @@ class MembershipModel(Model[State]):
         self._rule = scope.rule
         self._servers = tuple(ServerId(name) for name in scope.servers)
         parts = product(("voter", "learner", "none"), repeat=len(self._servers))
-        self._memberships = [Members(self._who("voter", each), self._who("learner", each)) for each in parts]
+        self._memberships = [
+            Members(self._servers_with_role("voter", each), self._servers_with_role("learner", each)) for each in parts
+        ]
 
     def initial(self) -> State:
         return self._servers, (), True
@@ -50,7 +52,7 @@ class MembershipModel(Model[State]):
     def successors(self, state: State) -> list[State]:
         before = Members(state[0], state[1])
         allowed = [after for after in self._memberships if self._rule(before, after)]
-        return [(after.voters, after.learners, _meet(before.voters, after.voters)) for after in allowed]
+        return [(after.voters, after.learners, _majorities_overlap(before.voters, after.voters)) for after in allowed]
 
     def broken(self, state: State) -> str:
         return "" if state[2] else "R9"
@@ -58,19 +60,19 @@ class MembershipModel(Model[State]):
     def explain(self, before: State, after: State) -> str:
         return f"the voters change from {', '.join(before[0])} to {', '.join(after[0])}"
 
-    def _who(self, part: str, parts: tuple[str, ...]) -> Peers:
+    def _servers_with_role(self, part: str, parts: tuple[str, ...]) -> Peers:
         return tuple(server for server, its in zip(self._servers, parts, strict=True) if its == part)
 
 
-def _meet(one: Peers, other: Peers) -> bool:
+def _majorities_overlap(one: Peers, other: Peers) -> bool:
     majorities = [list(combinations(peers, len(peers) // 2 + 1)) for peers in (one, other)]
     return bool(other) and all(set(first) & set(second) for first, second in product(*majorities))
 
 
-def _two_voters_apart(before: Members, after: Members) -> bool:
+def _is_within_two_voters(before: Members, after: Members) -> bool:
     return bool(after.voters) and len(set(before.voters) ^ set(after.voters)) in {1, 2}
 
 
 SCOPES: Final = (Scope("voters and learners among five servers"),)
-MUTANTS: Final = (Scope("two voters change at once", rule=_two_voters_apart),)
+MUTANTS: Final = (Scope("two voters change at once", rule=_is_within_two_voters),)
 """A rule that lets two voters change at once, so the old and new majorities can be disjoint (R9)."""

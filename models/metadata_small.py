@@ -109,7 +109,7 @@ class State:
     step: str = field(default="", compare=False)
 
 
-def _peers(names: str | list[str]) -> Peers:
+def _to_peers(names: str | list[str]) -> Peers:
     return tuple(ServerId(each) for each in sorted(names))
 
 
@@ -125,7 +125,7 @@ class MetadataModel(Model[State]):
 
     def initial(self) -> State:
         first = self.scope.first
-        created = AssignStream("A", "S", _config(first), _GROUP, [*first], b"", 0)
+        created = AssignStream("A", "S", _encode_stream_config(first), _GROUP, [*first], b"", 0)
         founder = Server(placed_in=1, length=2, is_open=True, is_founder=True)
         servers = tuple(founder if name in first else Server() for name in self.scope.servers)
         leader = "" if self.scope.lost in set(first) else first[0]
@@ -134,8 +134,8 @@ class MetadataModel(Model[State]):
     def successors(self, state: State) -> list[State]:
         if state.fault:
             return []
-        progress = [each for each in self._progress(state) if each != state]
-        return [*(progress or self._at_rest(state)), *self._operations(state), *self._faults(state)]
+        progress = [each for each in self._progress_steps(state) if each != state]
+        return [*(progress or self._check_idle_state(state)), *self._operation_steps(state), *self._fault_steps(state)]
 
     def broken(self, state: State) -> str:
         has_copy = any(each.length > 1 for each in state.servers)
@@ -146,7 +146,7 @@ class MetadataModel(Model[State]):
 
     # -- reading a state ----------------------------------------------------------------------------------------
 
-    def _decode(self, data: bytes) -> MetaEntry:
+    def _decode_entry(self, data: bytes) -> MetaEntry:
         if data not in self._decoded:
             self._decoded[data] = self._codec.decode(data)
         return self._decoded[data]
@@ -154,13 +154,13 @@ class MetadataModel(Model[State]):
     def _assignment(self, state: State, applied: int | None = None) -> AssignStream | None:
         """Return the first stream's assignment after ``applied`` metadata entries, or after all of them."""
         data = state.history[:applied][-1] if applied != 0 else b""
-        found = self._decode(data) if data else None
+        found = self._decode_entry(data) if data else None
         return found if isinstance(found, AssignStream) and found.group == _GROUP else None
 
     def _server(self, state: State, name: str) -> Server:
         return state.servers[self.scope.servers.index(name)]
 
-    def _with(self, state: State, name: str, server: Server) -> tuple[Server, ...]:
+    def _replace_server(self, state: State, name: str, server: Server) -> tuple[Server, ...]:
         at = self.scope.servers.index(name)
         return (*state.servers[:at], server, *state.servers[at + 1 :])
 
@@ -170,9 +170,9 @@ class MetadataModel(Model[State]):
         changes = [each for each in state.log[: server.length] if isinstance(each, tuple)]
         if changes:
             return Members(*changes[-1])
-        return Members(_peers(self.scope.first) if server.is_founder or server.length else ())
+        return Members(_to_peers(self.scope.first) if server.is_founder or server.length else ())
 
-    def _quorum_among(self, state: State, name: str) -> Peers:
+    def _quorum_voters(self, state: State, name: str) -> Peers:
         """Return the voters of which a server needs a majority, which excludes a partner that it may give up."""
         server, members = self._server(state, name), self._members(state, name)
         known, mutant = self._assignment(state, server.applied), self.scope.mutant
@@ -184,34 +184,38 @@ class MetadataModel(Model[State]):
             Members(members.voters) if mutant == DESPITE_LEARNER else members,
             ServerId(name),
             Change(
-                members.voters if mutant == ANY_PAIR else _peers(known.move.origin), _peers(known.peers), known.revision
+                members.voters if mutant == ANY_PAIR else _to_peers(known.move.origin),
+                _to_peers(known.peers),
+                known.revision,
             ),
             settled=known.revision - 1 if mutant == ANY_CHANGE else settled,
-            adopted=_adopted(state.log[: server.length]),
+            adopted=_adopted_revision(state.log[: server.length]),
         )
         return (ServerId(name),) if is_alone else members.voters
 
     # -- what operators and faults do ---------------------------------------------------------------------------
 
-    def _operations(self, state: State) -> Iterator[State]:
+    def _operation_steps(self, state: State) -> Iterator[State]:
         known = self._assignment(state)
         if state.operations == self.scope.operations or len(state.proposals) > self.scope.competing:
             return
         state = replace(state, operations=state.operations + 1, is_cancelled=False)
         if known is None:
-            again = AssignStream("A", "S", _config(self.scope.first), "A/S-2", [*self.scope.first], b"", 0)
+            again = AssignStream(
+                "A", "S", _encode_stream_config(self.scope.first), "A/S-2", [*self.scope.first], b"", 0
+            )
             yield self._propose(state, again, "a stream with the same name is requested")
             return
         for target in self.scope.targets:
             if [*target] != known.peers:
-                entry = moved(known, _config(target), [*target], 0)
+                entry = moved(known, _encode_stream_config(target), [*target], 0)
                 yield self._propose(state, entry, f"an operator asks for the servers {', '.join(target)}")
         if known.move is not None:
-            yield self._cancel(state, known)
+            yield self._cancel_move(state, known)
         if self.scope.deletes:
             yield self._propose(state, RemoveStream("A", "S", _GROUP), "an operator asks to delete the stream")
 
-    def _cancel(self, state: State, known: AssignStream) -> State:
+    def _cancel_move(self, state: State, known: AssignStream) -> State:
         entry = moved_back(known, 0)
         assert isinstance(entry, ReassignStream), "a move in progress can be cancelled"
         if self.scope.mutant == NO_CANCEL:
@@ -221,33 +225,33 @@ class MetadataModel(Model[State]):
     def _propose(self, state: State, entry: MetaEntry, step: str) -> State:
         return replace(state, proposals=state.proposals | {self._codec.encode(entry)}, step=step)
 
-    def _faults(self, state: State) -> Iterator[State]:
+    def _fault_steps(self, state: State) -> Iterator[State]:
         if state.leader and state.elections < self.scope.elections:
             yield replace(state, leader="", elections=state.elections + 1, step=f"{state.leader} loses its leadership")
         for name in self._running if state.restarts < self.scope.restarts else ():
-            servers = self._with(state, name, self._server(state, name)._replace(applied=0, is_open=False))
+            servers = self._replace_server(state, name, self._server(state, name)._replace(applied=0, is_open=False))
             leader = "" if state.leader == name else state.leader
             yield replace(state, servers=servers, leader=leader, restarts=state.restarts + 1, step=f"{name} restarts")
 
     # -- what the servers do ------------------------------------------------------------------------------------
 
-    def _progress(self, state: State) -> Iterator[State]:
+    def _progress_steps(self, state: State) -> Iterator[State]:
         for data in sorted(state.proposals):
-            yield self._commit_proposal(replace(state, proposals=state.proposals - {data}), self._decode(data))
+            yield self._commit_proposal(replace(state, proposals=state.proposals - {data}), self._decode_entry(data))
         for name in self._running:
             if self._server(state, name).applied < len(state.history):
                 yield self._apply_metadata(state, name)
             if not state.leader and self._can_win(state, name):
-                yield self._elect(state, name, f"{name} wins an election")
+                yield self._elect_leader(state, name, f"{name} wins an election")
         if state.leader:
-            yield from self._replicate(state)
-            yield from self._lead(state) if state.commit == len(state.log) else ()
+            yield from self._replication_steps(state)
+            yield from self._leader_steps(state) if state.commit == len(state.log) else ()
 
     def _commit_proposal(self, state: State, entry: MetaEntry) -> State:
         """Commit a metadata entry. The history omits an entry that has no effect."""
-        before = self._decode(state.history[-1]) if state.history[-1] else None
+        before = self._decode_entry(state.history[-1]) if state.history[-1] else None
         assert before is None or isinstance(before, AssignStream)
-        after = self._after(before, entry)
+        after = self._assignment_after(before, entry)
         state = replace(state, step=f"the metadata entry {type(entry).__name__} is committed")
         if after is before:
             return state
@@ -255,7 +259,7 @@ class MetadataModel(Model[State]):
         data = b"" if after is None else self._codec.encode(after)
         return replace(state, history=(*state.history, data), fault="A3" if is_misapplied else "")
 
-    def _after(self, known: AssignStream | None, entry: MetaEntry) -> AssignStream | None:
+    def _assignment_after(self, known: AssignStream | None, entry: MetaEntry) -> AssignStream | None:
         if known is None:
             return entry if isinstance(entry, AssignStream) else None
         if isinstance(entry, ReassignStream) and (entry.means(known) or self.scope.mutant == BY_NAME):
@@ -277,19 +281,19 @@ class MetadataModel(Model[State]):
             has_left = server.has_left and mutant != FOUNDS_AGAIN
             is_founder = known.is_founded_by(name, server.placed_in, has_left=has_left)
             server = server._replace(placed_in=server.placed_in or known.revision, is_open=True, is_founder=is_founder)
-        newest = 0 if mutant == TRUSTS_REPLAY else max(server.placed_in, _adopted(state.log[: server.length]))
+        newest = 0 if mutant == TRUSTS_REPLAY else max(server.placed_in, _adopted_revision(state.log[: server.length]))
         is_kept = known is not None and known.is_kept_by(name, newest)
         if known is not None and mutant == DELETES_EARLY:
             is_kept = name in known.peers
         step = f"{name} applies metadata entry {server.applied}"
         if is_kept or not (server.is_open or (known is None and server.placed_in)):
-            return replace(state, servers=self._with(state, name, server), step=step)
-        servers = self._with(state, name, Server(server.applied, has_left=True))
+            return replace(state, servers=self._replace_server(state, name, server), step=step)
+        servers = self._replace_server(state, name, Server(server.applied, has_left=True))
         leader = "" if state.leader == name else state.leader
         return replace(state, servers=servers, leader=leader, step=f"{step}, and deletes its replica")
 
     def _can_win(self, state: State, name: str) -> bool:
-        candidate, voters = self._server(state, name), self._quorum_among(state, name)
+        candidate, voters = self._server(state, name), self._quorum_voters(state, name)
         if not candidate.is_open or name not in voters:
             return False
         others = [self._server(state, each) for each in voters if each in self._running]
@@ -297,37 +301,39 @@ class MetadataModel(Model[State]):
         with_log = sum(each.length > 0 for each in votes)
         return 2 * with_log > len(voters) or sum(each.length > 0 or each.is_founder for each in votes) == len(voters)
 
-    def _elect(self, state: State, name: str, step: str) -> State:
+    def _elect_leader(self, state: State, name: str, step: str) -> State:
         length = self._server(state, name).length
         if length < state.commit:
             is_deleted = self._assignment(state) is None  # The servers may delete their replicas in any order.
             return state if is_deleted else replace(state, fault="A1", step=f"{step}, and lacks a committed entry")
         servers = tuple(each._replace(length=min(each.length, length)) for each in state.servers)
-        return self._committed(replace(state, leader=name, log=state.log[:length], servers=servers, step=step))
+        return self._commit_if_majority(replace(state, leader=name, log=state.log[:length], servers=servers, step=step))
 
-    def _committed(self, state: State) -> State:
-        voters = self._quorum_among(state, state.leader)
+    def _commit_if_majority(self, state: State) -> State:
+        voters = self._quorum_voters(state, state.leader)
         stored = sum(self._server(state, each).length == len(state.log) for each in voters)
         return replace(state, commit=len(state.log)) if 2 * stored > len(voters) else state
 
-    def _replicate(self, state: State) -> Iterator[State]:
-        yield replace(self._committed(state), step=f"{state.leader} commits the entry alone")
+    def _replication_steps(self, state: State) -> Iterator[State]:
+        yield replace(self._commit_if_majority(state), step=f"{state.leader} commits the entry alone")
         for name in self._members(state, state.leader).everybody():
             server = self._server(state, name)
             if name in self._running and server.is_open and server.length < len(state.log):
-                servers = self._with(state, name, server._replace(length=len(state.log)))
-                yield self._committed(replace(state, servers=servers, step=f"{name} receives the stream's log"))
+                servers = self._replace_server(state, name, server._replace(length=len(state.log)))
+                yield self._commit_if_majority(
+                    replace(state, servers=servers, step=f"{name} receives the stream's log")
+                )
 
-    def _lead(self, state: State) -> Iterator[State]:
+    def _leader_steps(self, state: State) -> Iterator[State]:
         name = state.leader
-        known, adopted = self._assignment(state, self._server(state, name).applied), _adopted(state.log)
+        known, adopted = self._assignment(state, self._server(state, name).applied), _adopted_revision(state.log)
         if known is not None and adopted < known.revision:
-            yield self._append(state, known.revision, f"{name} adopts revision {known.revision}")
+            yield self._append_entry(state, known.revision, f"{name} adopts revision {known.revision}")
         elif known is not None and adopted == known.revision and known.move is not None:
-            yield from self._reshape(state, known)
+            yield from self._membership_steps(state, known)
 
-    def _reshape(self, state: State, known: AssignStream) -> Iterator[State]:
-        name, wanted, members = state.leader, _peers(known.peers), self._members(state, state.leader)
+    def _membership_steps(self, state: State, known: AssignStream) -> Iterator[State]:
+        name, wanted, members = state.leader, _to_peers(known.peers), self._members(state, state.leader)
         if members == Members(wanted):
             report, latest = FinalizeStream("A", "S", _GROUP, known.revision), self._assignment(state)
             if latest is not None and report.finalizes(latest):  # The meta leader does not propose an outdated report.
@@ -335,52 +341,52 @@ class MetadataModel(Model[State]):
             return
         current = [each for each in members.everybody() if self._server(state, each).length == len(state.log)]
         others = sorted((each for each in members.voters if each != name), key=self._running.__contains__)
-        is_alone = len(self._quorum_among(state, name)) < len(members.voters)
+        is_alone = len(self._quorum_voters(state, name)) < len(members.voters)
         for alone in {False, is_alone}:
             after = find_next(members, wanted, tuple(current), tuple(others), is_alone=alone)
             if after is None:
                 successors = [each for each in wanted if each in current and self._server(state, each).is_open]
-                yield from (self._elect(state, each, f"{name} hands over to {each}") for each in successors)
+                yield from (self._elect_leader(state, each, f"{name} hands over to {each}") for each in successors)
             elif after != members and (alone or self._has_majority(state, members)):
                 words = (
                     f"the voters {', '.join(after.voters)}"
                     + f" and the learner {', '.join(after.learners)}" * bool(after.learners)
                 )
-                yield self._append(state, (after.voters, after.learners), f"{name} appends {words}")
+                yield self._append_entry(state, (after.voters, after.learners), f"{name} appends {words}")
 
     def _has_majority(self, state: State, members: Members) -> bool:
         """Return whether the leader can have been elected without giving up a partner."""
         return 2 * sum(each in self._running for each in members.voters) > len(members.voters)
 
-    def _append(self, state: State, entry: _Entry, step: str) -> State:
+    def _append_entry(self, state: State, entry: _Entry, step: str) -> State:
         log, leader = (*state.log, entry), self._server(state, state.leader)
-        servers = self._with(state, state.leader, leader._replace(length=len(log)))
+        servers = self._replace_server(state, state.leader, leader._replace(length=len(log)))
         return replace(state, log=log, servers=servers, step=step)
 
     # -- the end ------------------------------------------------------------------------------------------------
 
-    def _at_rest(self, state: State) -> list[State]:
+    def _check_idle_state(self, state: State) -> list[State]:
         """Check a state in which no server has anything to do. An unfinished change gets one cancellation."""
         known = self._assignment(state)
         holders = [name for name in self._running if self._server(state, name).placed_in]
         if known is not None and known.move is not None:
             if state.is_cancelled or self.scope.must_end:
                 return [replace(state, fault="A2", step="no server can continue the change")]
-            return [self._cancel(replace(state, is_cancelled=True), known)]
+            return [self._cancel_move(replace(state, is_cancelled=True), known)]
         if known is None:
             return [replace(state, fault="A3", step="a replica of the deleted stream remains")] if holders else []
-        agrees = not state.leader or self._members(state, state.leader) == Members(_peers(known.peers))
+        agrees = not state.leader or self._members(state, state.leader) == Members(_to_peers(known.peers))
         is_led = bool(state.leader) or self.scope.lost in known.peers
         if agrees and is_led and set(holders) == set(known.peers) - {self.scope.lost}:
             return []
         return [replace(state, fault="A4", step="the servers have settled, and disagree with the assignment")]
 
 
-def _config(servers: str) -> bytes:
+def _encode_stream_config(servers: str) -> bytes:
     return encode_config(StreamConfig(name="S", num_replicas=len(servers)))
 
 
-def _adopted(log: tuple[_Entry, ...]) -> int:
+def _adopted_revision(log: tuple[_Entry, ...]) -> int:
     return max((each for each in log if isinstance(each, int)), default=0)
 
 

@@ -116,32 +116,32 @@ class Pulls:
 
     # -- planning -----------------------------------------------------------------------------------------------
 
-    def _look(self) -> None:
+    def _run_planner(self) -> None:
         """Run the core's delivery planner and execute its decisions until the consumer no longer changes."""
         if self.config.pause_until and self.config.pause_until <= self.now:
             self.config.pause_until = None
             self.changes.retry = True
         for request in self.waiting.take_due(self.now):
             self.changes.request_due = True
-            self._hear((request.reply, status(b"408 Request Timeout", request)))
+            self._record_status((request.reply, status(b"408 Request Timeout", request)))
         pin = self.waiting.pin
         if pin.name and pin.until <= self.now:
             self.waiting.unpin()
             self.changes.pin_over = True
-        while self._carry_out(plan(self._order(), self.waiting, self.changes)):
+        while self._execute_decision(plan(self._delivery_order(), self.waiting, self.changes)):
             pass
 
-    def _order(self) -> DeliveryOrder:
+    def _delivery_order(self) -> DeliveryOrder:
         return DeliveryOrder(self.consumer, self.replica.stream.store, self.now)
 
-    def _carry_out(self, decision: Decision) -> bool:
+    def _execute_decision(self, decision: Decision) -> bool:
         """Execute a decision of the planner, and return whether the decision changed the consumer."""
         self.changes.forget(self.replica.stream.store.last_seq)
         for said in decision.before:
             if isinstance(said, PinnedClient):
                 self.pins[f"pin-{len(self.pins) + 1}"] = said.pin
             else:
-                self._hear(said)
+                self._record_status(said)
         entries: list[ConsumerEntry] = [ExhaustDeliveries(seq, self.now) for seq in decision.order.exhausted]
         if decision.messages:
             entries.append(Deliver([each.seq for each in decision.messages], self.now, self.consumer.revision))
@@ -155,7 +155,7 @@ class Pulls:
         if delivered and self.config.pause_until:
             self.fault = "C9"
         for said in decision.after:
-            self._hear(said)
+            self._record_status(said)
         return bool(entries)
 
     def _apply(self, entry: ConsumerEntry) -> Applied:
@@ -165,7 +165,7 @@ class Pulls:
         self.changes.note_applied(self.consumer, entry, applied)
         return applied
 
-    def _hear(self, said: Status) -> None:
+    def _record_status(self, said: Status) -> None:
         """Record a status message that was sent to a pull request."""
         text = said[1].partition(b"\r\n")[0].decode().removeprefix("NATS/1.0 ")
         self.heard[said[0].decode()].append(text)
@@ -177,7 +177,7 @@ class Pulls:
 
     def _compare(self) -> None:
         """Let the core serve its waiting pull requests, and compare the responses with the reference model's."""
-        self._look()
+        self._run_planner()
         if self.first != list(range(1, len(self.first) + 1)):
             self.fault = "C1"
         elif self.heard != self.expected:
@@ -196,14 +196,14 @@ class Pulls:
         if asking.pin and asking.pin == self.queue.pin_id:
             self.queue.pin_deadline = self.waiting.pin.until = self.now + PIN_TIMEOUT
         self.heard[asking.name] = []
-        self.waiting.queue.add(self._request(asking))
+        self.waiting.queue.add(self._to_pull_request(asking))
         self.changes.request_joined = True
         groups = asking.min_pending, asking.min_ack_pending, asking.priority, asking.pin
         self.requests[asking.name] = reference.PullRequest(asking.batch, asking.expires, asking.no_wait, *groups)
         self.queue.join(self.requests[asking.name], self.now)
         self._compare()
 
-    def _request(self, asking: Asking) -> PullRequest:
+    def _to_pull_request(self, asking: Asking) -> PullRequest:
         """Convert ``asking`` to a pull request for the core's queue."""
         wish = PriorityOptions(
             "" if self.config.priority_policy is PriorityPolicy.NONE else "g",
@@ -310,21 +310,21 @@ class PullsModel(Model[int]):
         self._fresh: dict[int, Pulls] = {}  # Cached objects for new states. Each one saves one replay of events.
 
     def initial(self) -> int:
-        return self._number((), self._after(()))
+        return self._intern_state((), self._replay_events(()))
 
     def successors(self, state: int) -> list[int]:
         if self._faults[state]:
             return []
         transition, found = self._transitions[state], list[int]()
-        pulls = self._fresh.pop(state, None) or self._after(transition)
-        events = self._possible(pulls)
+        pulls = self._fresh.pop(state, None) or self._replay_events(transition)
+        events = self._possible_events(pulls)
         for event in events:
-            subject = pulls if event is events[-1] else self._after(transition)
-            self._happen(subject, event)
-            found.append(self._number((*transition, event), subject))
+            subject = pulls if event is events[-1] else self._replay_events(transition)
+            self._apply_event(subject, event)
+            found.append(self._intern_state((*transition, event), subject))
         return [successor for successor in found if successor != state]
 
-    def _possible(self, pulls: Pulls) -> list[Event]:
+    def _possible_events(self, pulls: Pulls) -> list[Event]:
         """Return the events that can happen next."""
         scope = self.scope
         events = [("asks", at) for at, request in enumerate(scope.requests) if request.name not in pulls.requests]
@@ -340,18 +340,18 @@ class PullsModel(Model[int]):
             events.append(("is paused", 0))
         return events
 
-    def _after(self, transition: tuple[Event, ...]) -> Pulls:
+    def _replay_events(self, transition: tuple[Event, ...]) -> Pulls:
         """Replay the events in ``transition`` from the initial state, and return the result."""
         pulls = Pulls(self.scope.policy, room=self.scope.capacity, core_rules=self.scope.core_rules)
         for event in transition:
-            self._happen(pulls, event)
+            self._apply_event(pulls, event)
         return pulls
 
-    def _happen(self, pulls: Pulls, event: Event) -> None:
+    def _apply_event(self, pulls: Pulls, event: Event) -> None:
         what, which = event
         match what:
             case "asks":
-                pulls.ask(self._asking(pulls, which))
+                pulls.ask(self._pull_request_at(pulls, which))
             case "is published":
                 pulls.publish()
             case "is acknowledged" | "is nakked":
@@ -363,13 +363,13 @@ class PullsModel(Model[int]):
             case _:
                 pulls.pause(TICK // SECOND)
 
-    def _asking(self, pulls: Pulls, which: int) -> Asking:
+    def _pull_request_at(self, pulls: Pulls, which: int) -> Asking:
         """Return the pull request at index ``which``, with the latest pin ID if the request is from a pinned client."""
         request = self.scope.requests[which]
         pin = list(pulls.pins)[-1] if request.pin and pulls.pins else ""
         return replace(request, pin=pin)
 
-    def _number(self, transition: tuple[Event, ...], pulls: Pulls) -> int:
+    def _intern_state(self, transition: tuple[Event, ...], pulls: Pulls) -> int:
         number = self._numbers.setdefault(pulls.fingerprint(), len(self._transitions))
         if number == len(self._transitions):
             self._transitions.append(transition)

@@ -82,7 +82,7 @@ class PlainRaft:
         if it has found the same server states with a superset of the messages. A step that sends messages without
         changing any server is taken immediately.
         """
-        first = tuple([self._number(self._started(name, Recovered())) for name in self._names])
+        first = tuple([self._intern_server(self._start_server(name, Recovered())) for name in self._names])
         known = {first: [0]}
         waiting = deque([(first, 0)])
         while waiting:
@@ -96,36 +96,36 @@ class PlainRaft:
                     others.append(in_flight)
                     waiting.append((after, in_flight))
         self.states = len(known)
-        shown = [self._view(raft) for raft in self._servers]
+        shown = [self._server_view(raft) for raft in self._servers]
         return {tuple([shown[server] for server in servers]) for servers in known}
 
     def _successors(self, servers: _Servers, network: int) -> Iterator[tuple[_Servers, int]]:
         for index, server in enumerate(servers):
-            for after, sent in self._options(server, network)[1]:
+            for after, sent in self._sends_and_steps(server, network)[1]:
                 others = (*servers[:index], after, *servers[index + 1 :])
-                yield others, self._filled(others, network | sent)
+                yield others, self._saturate_network(others, network | sent)
 
-    def _filled(self, servers: _Servers, network: int) -> int:
+    def _saturate_network(self, servers: _Servers, network: int) -> int:
         """Return ``network`` plus every message that ``servers`` can send without changing state."""
         before = -1
         while before != network:
             before = network
             for server in servers:
-                network |= self._options(server, network)[0]
+                network |= self._sends_and_steps(server, network)[0]
         return network
 
-    def _options(self, server: int, network: int) -> tuple[int, list[_Step]]:
+    def _sends_and_steps(self, server: int, network: int) -> tuple[int, list[_Step]]:
         """Return the messages that a server can send without changing state, and the steps that change its state."""
         heard = network & self._accepted[server]
         options = self._known_options.get((server, heard))
         if options is None:
-            steps = self._moves_of(server) + self._arriving(server, heard)
+            steps = self._local_steps(server) + self._receive_steps(server, heard)
             sends = reduce(or_, [sent for after, sent in steps if after == server], 0)
             changes = [step for step in dict.fromkeys(steps) if step[0] != server]
             options = self._known_options[server, heard] = sends, changes
         return options
 
-    def _arriving(self, server: int, network: int) -> list[_Step]:
+    def _receive_steps(self, server: int, network: int) -> list[_Step]:
         """Return the step that each message in ``network`` causes, and record which messages the server ignores."""
         steps: list[_Step] = []
         while network:
@@ -135,86 +135,86 @@ class PlainRaft:
             if step is None:
                 message = self._messages[bit.bit_length() - 1]
                 mine = message.target == self._servers[server].me
-                step = self._step(server, partial(_hear, message)) if mine else (server, 0)
+                step = self._run_event(server, partial(_receive_message, message)) if mine else (server, 0)
                 self._steps[server, bit] = step
                 if step == (server, 0):
                     self._accepted[server] &= ~bit
             steps.append(step)
         return steps
 
-    def _moves_of(self, server: int) -> list[_Step]:
+    def _local_steps(self, server: int) -> list[_Step]:
         moves = self._moves.get(server)
         if moves is None:
             raft, scope = self._servers[server], self._scope
             moves = self._moves[server] = []
             if raft.role is Role.LEADER:
-                moves.append(self._step(server, _beat))
+                moves.append(self._run_event(server, _send_heartbeat))
             elif raft.term < scope.terms and (not scope.turns or raft.me == self._names[raft.term % 2]):
-                moves.append(self._step(server, _campaign))
+                moves.append(self._run_event(server, _start_election))
             if raft.leads() and raft.last_index < scope.proposals:
-                moves.append(self._step(server, _propose))
+                moves.append(self._run_event(server, _propose))
             if scope.crash:
-                moves.append((self._number(self._started(raft.me, _on_disk(raft))), 0))
+                moves.append((self._intern_server(self._start_server(raft.me, _durable_state(raft))), 0))
         return moves
 
-    def _step(self, server: int, event: Callable[[Raft], None]) -> _Step:
+    def _run_event(self, server: int, event: Callable[[Raft], None]) -> _Step:
         """Return the effect of one event on one server, assuming that disk writes are durable immediately."""
         raft = self._servers[server].fork(NullStore())
         event(raft)
-        return self._stabilized(raft)
+        return self._drain_ready(raft)
 
-    def _stabilized(self, raft: Raft) -> _Step:
+    def _drain_ready(self, raft: Raft) -> _Step:
         sent = 0
         while True:
             ready = raft.ready()
             for message in ready.messages:
-                sent |= 1 << self._bit(message)
+                sent |= 1 << self._message_bit(message)
             if not ready.sync:
-                return self._number(raft), sent
+                return self._intern_server(raft), sent
             raft.synced(ready.sync, raft.state.now)
 
-    def _started(self, name: ServerId, recovered: Recovered) -> Raft:
+    def _start_server(self, name: ServerId, recovered: Recovered) -> Raft:
         config = RaftConfig(name, self._names, prevote=False, sticky=False, quorum_check=0, window=1, batch_entries=1)
         raft = Raft.start(config, NullStore(), recovered, Rng(0), 0)
-        self._stabilized(raft)
+        self._drain_ready(raft)
         return raft
 
-    def _number(self, raft: Raft) -> int:
+    def _intern_server(self, raft: Raft) -> int:
         number = self._numbers.setdefault((raft.me, *raft.fingerprint()), len(self._servers))
         if number == len(self._servers):
             self._servers.append(raft)
             self._accepted.append(-1)
         return number
 
-    def _bit(self, message: Message) -> int:
+    def _message_bit(self, message: Message) -> int:
         bit = self._bits.setdefault(encode(message), len(self._messages))
         if bit == len(self._messages):
             self._messages.append(message)
         return bit
 
-    def _view(self, raft: Raft) -> View:
+    def _server_view(self, raft: Raft) -> View:
         vote = raft.state.hard_state.vote
         voted = self._names.index(vote) if vote else NOBODY
         log = raft.state.memory_log
         return raft.term, voted, _ROLES[raft.role], log.last_index, log.last_term, raft.commit
 
 
-def _on_disk(raft: Raft) -> Recovered:
+def _durable_state(raft: Raft) -> Recovered:
     log = raft.state.memory_log
     return Recovered(
         raft.state.hard_state, None, log.slice(1, log.last_index), fresh=raft.state.hard_state == HardState()
     )
 
 
-def _hear(message: Message, raft: Raft) -> None:
+def _receive_message(message: Message, raft: Raft) -> None:
     raft.step(message, raft.state.now)
 
 
-def _beat(raft: Raft) -> None:
+def _send_heartbeat(raft: Raft) -> None:
     raft.advance(raft.state.heartbeat_at)
 
 
-def _campaign(raft: Raft) -> None:
+def _start_election(raft: Raft) -> None:
     raft.advance(raft.state.election_at)
 
 

@@ -57,38 +57,38 @@ class Recovery:
             if subject.waits_for_disk():
                 subject.sync()
                 subject.take()  # Also drop the messages that were waiting for the fsync to complete.
-            group.append(self._number(subject))
+            group.append(self._intern_server(subject))
         calm = tuple(group)
         verdict = self._verdicts.get(calm)
         if verdict is None:
             orders = permutations(self._present)
-            verdict = next((fault for order in orders if (fault := self._after(calm, order))), "")
+            verdict = next((fault for order in orders if (fault := self._check_timer_order(calm, order))), "")
             self._verdicts[calm] = verdict
         return verdict
 
-    def _after(self, group: Group, order: tuple[int, ...]) -> str:
+    def _check_timer_order(self, group: Group, order: tuple[int, ...]) -> str:
         """Fire the timers in ``order`` for a few rounds, and return any liveness property that is still unmet."""
         for position in order * ROUNDS:
             group = self._after_heartbeats(group)
-            if not self._missing(group):
-                return self._missing(self._after_heartbeats(self._proposed(group)))
-            group = self._at_deadline(group, position)
-        return self._missing(self._after_heartbeats(group))
+            if not self._find_unmet_property(group):
+                return self._find_unmet_property(self._after_heartbeats(self._propose_on_leader(group)))
+            group = self._fire_next_timer(group, position)
+        return self._find_unmet_property(self._after_heartbeats(group))
 
     def _after_heartbeats(self, group: Group) -> Group:
         """Send heartbeats from each leader until the group stops changing, and return the resulting group."""
         for _ in range(BEATS):
             before = group
             for position in self._present:
-                if self._raft(group, position).role is Role.LEADER:
-                    group = self._at_deadline(group, position)
+                if self._raft_at(group, position).role is Role.LEADER:
+                    group = self._fire_next_timer(group, position)
             if group == before:
                 break
         return group
 
-    def _missing(self, group: Group) -> str:
+    def _find_unmet_property(self, group: Group) -> str:
         """Return the ID of a liveness property that the group does not yet satisfy, or an empty string."""
-        rafts = [self._raft(group, position) for position in self._present]
+        rafts = [self._raft_at(group, position) for position in self._present]
         leaders = [raft for raft in rafts if raft.leads()]
         leader = max(leaders, key=lambda raft: raft.term, default=None)
         if leader is None or leader.commit < leader.last_index:
@@ -105,16 +105,16 @@ class Recovery:
 
     # --- steps -------------------------------------------------------------------------------------------------
 
-    def _raft(self, group: Group, position: int) -> Raft:
+    def _raft_at(self, group: Group, position: int) -> Raft:
         return self._servers[group[position]].raft
 
-    def _proposed(self, group: Group) -> Group:
-        position = next(position for position in self._present if self._raft(group, position).leads())
+    def _propose_on_leader(self, group: Group) -> Group:
+        position = next(position for position in self._present if self._raft_at(group, position).leads())
         subject = self._servers[group[position]].fork()
         subject.raft.propose(b"new")
-        return self._delivered(group, position, subject)
+        return self._deliver_messages(group, position, subject)
 
-    def _at_deadline(self, group: Group, position: int) -> Group:
+    def _fire_next_timer(self, group: Group, position: int) -> Group:
         """Fire one server's next timer, deliver all resulting messages, and return the resulting group."""
         known = self._due.get((group, position))
         if known is None:
@@ -122,33 +122,33 @@ class Recovery:
             due = subject.raft.next_deadline()
             if due is not None:
                 subject.raft.advance(max(due, subject.raft.state.now))
-            known = self._due[group, position] = self._delivered(group, position, subject)
+            known = self._due[group, position] = self._deliver_messages(group, position, subject)
         return known
 
-    def _delivered(self, group: Group, position: int, subject: Server) -> Group:
+    def _deliver_messages(self, group: Group, position: int, subject: Server) -> Group:
         """Replace the server at ``position`` with ``subject``, deliver its messages, and return the new group state."""
         in_flight = deque(subject.take())
         after = list(group)
-        after[position] = self._number(subject)
+        after[position] = self._intern_server(subject)
         while in_flight:
             message = in_flight.popleft()
             target = self._names.index(message.target)
             if target in self._present:
-                after[target], answers = self._hear(after[target], message)
+                after[target], answers = self._receive_message(after[target], message)
                 in_flight += answers
         return tuple(after)
 
-    def _hear(self, server: int, message: Message) -> tuple[int, list[Message]]:
+    def _receive_message(self, server: int, message: Message) -> tuple[int, list[Message]]:
         key = server, encode(message)
         known = self._heard.get(key)
         if known is None:
             subject = self._servers[server].fork()
             subject.raft.step(message, subject.raft.state.now)
             sent = subject.take()
-            known = self._heard[key] = self._number(subject), sent
+            known = self._heard[key] = self._intern_server(subject), sent
         return known
 
-    def _number(self, server: Server) -> int:
+    def _intern_server(self, server: Server) -> int:
         number = self._numbers.setdefault(server.fingerprint(), len(self._servers))
         if number == len(self._servers):
             self._servers.append(server)

@@ -212,13 +212,13 @@ def plan_of(scope: Scope, violation: Violation) -> str:
         "scenario: raft_steps",
     ]
     lines += ["seed: 1", "clients:"]
-    for at_ms, event in [(0, event) for event in _terms(scope)] + _timed(violation.steps):
+    for at_ms, event in [(0, event) for event in _setup_steps(scope)] + _schedule_steps(violation.steps):
         lines.append(f"- {{at_ms: {at_ms}, do: step, event: {json.dumps(event)}}}")
     heal_ms = (len(violation.steps) + 1) * STEP_MS
     return "\n".join([*lines, f"heal_ms: {heal_ms}", f"end_ms: {heal_ms + STEP_MS}", ""])
 
 
-def _terms(scope: Scope) -> list[str]:
+def _setup_steps(scope: Scope) -> list[str]:
     """Return the plan steps that configure the simulated servers to match ``scope``."""
     broken = [rule.name for rule in fields(scope.rules) if getattr(scope.rules, rule.name) is True]
     terms = [f"all break {name}" for name in broken]
@@ -229,14 +229,14 @@ def _terms(scope: Scope) -> list[str]:
     if scope.slow_sync:
         terms.append("all have slow disks")
     if scope.members:
-        terms.append(f"all begin with {_renamed(', '.join(scope.members))}")
+        terms.append(f"all begin with {_to_simulator_names(', '.join(scope.members))}")
     return terms
 
 
-def _timed(steps: tuple[str, ...]) -> list[tuple[int, str]]:
-    return [(number * STEP_MS, _renamed(step)) for number, step in enumerate(steps, 1)]
+def _schedule_steps(steps: tuple[str, ...]) -> list[tuple[int, str]]:
+    return [(number * STEP_MS, _to_simulator_names(step)) for number, step in enumerate(steps, 1)]
 
 
-def _renamed(text: str) -> str:
+def _to_simulator_names(text: str) -> str:
     """Replace the model's server names in ``text`` with the simulator's names, for example ``a`` with ``n1``."""
     return _SERVER.sub(lambda found: f"n{ord(found[0]) - ord('a') + 1}", text)

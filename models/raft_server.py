@@ -48,7 +48,7 @@ class Server:
         held = tuple(sorted({(wait, encode(message)) for wait, message in raft.state.outbox.held()}))
         is_new_group = raft.state.is_new_group and raft.last_index == 0
         known = (raft.me, raft.fingerprint(), is_new_group, held, self.waits_for_disk())
-        snapshot = (_key(raft.state.snapshot), raft.state.snapshot_wanted)
+        snapshot = (_snapshot_fingerprint(raft.state.snapshot), raft.state.snapshot_wanted)
         # The fingerprint omits the bytes of the hard state file, because only the last record affects recovery.
         log = b"" if self.drive is None else self.drive.read(LOG)
         return (*known, self.applied, *snapshot, log, kept(durable), *self.after_power_failure())
@@ -57,18 +57,20 @@ class Server:
         """Return the possible drive contents after a power failure, keyed by the state that the store recovers."""
         if self.drive is None:
             return {}
-        return {_kept_in(frozenset(left[1].items())): left for left in self.drive.after_power_failure().items()}
+        return {
+            _recover_from_files(frozenset(left[1].items())): left for left in self.drive.after_power_failure().items()
+        }
 
     def log(self) -> tuple[Line, ...]:
         """Return the complete log, including the compacted entries, which are taken from the state machine."""
         memory_log = self.raft.state.memory_log
         first = memory_log.base_index + 1
-        return (*self.applied[: first - 1], *map(_line, memory_log.slice(first, memory_log.last_index)))
+        return (*self.applied[: first - 1], *map(_entry_fingerprint, memory_log.slice(first, memory_log.last_index)))
 
     def durable_log(self) -> tuple[Line, ...]:
         """Return the complete log that would survive if the power failed now."""
         snapshot = self.durable.snapshot
-        return (*(read(snapshot.data) if snapshot is not None else ()), *map(_line, self.durable.entries))
+        return (*(read(snapshot.data) if snapshot is not None else ()), *map(_entry_fingerprint, self.durable.entries))
 
     def waits_for_disk(self) -> bool:
         """Return whether an fsync is in progress."""
@@ -112,7 +114,7 @@ class Server:
         ready = self.raft.ready()
         if ready.snapshot is not None:
             self.applied = read(ready.snapshot.data)
-        self.applied += tuple(map(_line, ready.committed))
+        self.applied += tuple(map(_entry_fingerprint, ready.committed))
         return ready
 
     def take(self, *, slow_sync: bool = False) -> list[Message]:
@@ -167,11 +169,11 @@ def written(applied: tuple[Line, ...]) -> bytes:
 
 def read(data: bytes) -> tuple[Line, ...]:
     """Decode the state machine from a snapshot."""
-    return tuple([_line(decode_entry(bytes.fromhex(line.decode()))) for line in reversed(data.split())])
+    return tuple([_entry_fingerprint(decode_entry(bytes.fromhex(line.decode()))) for line in reversed(data.split())])
 
 
 @cache
-def _kept_in(files: frozenset[tuple[str, bytes]]) -> tuple[object, ...]:
+def _recover_from_files(files: frozenset[tuple[str, bytes]]) -> tuple[object, ...]:
     return kept(opened(Drive(dict(files)))[1])
 
 
@@ -179,12 +181,19 @@ def kept(recovered: Recovered) -> tuple[object, ...]:
     """Return a hashable value that identifies the state recovered by a log store."""
     hard_state, entries = recovered.hard_state, [(entry.term, entry.data) for entry in recovered.entries]
     how = (recovered.fresh, recovered.damage, recovered.hard_state_lost, recovered.is_new_group)
-    return (hard_state.term, hard_state.vote, hard_state.fence, *entries, _key(recovered.snapshot), how)
+    return (
+        hard_state.term,
+        hard_state.vote,
+        hard_state.fence,
+        *entries,
+        _snapshot_fingerprint(recovered.snapshot),
+        how,
+    )
 
 
-def _line(entry: Entry) -> Line:
+def _entry_fingerprint(entry: Entry) -> Line:
     return entry.term, encode_entry(entry)
 
 
-def _key(snapshot: Snapshot | None) -> tuple[int, int, bytes]:
+def _snapshot_fingerprint(snapshot: Snapshot | None) -> tuple[int, int, bytes]:
     return (0, 0, b"") if snapshot is None else (snapshot.index, snapshot.term, snapshot.data)

@@ -136,7 +136,7 @@ class RaftModel(Model[int]):
         self._matching: dict[tuple[int, int], bool] = {}
         self.table = GroupTable(
             scope.servers,
-            Behaviour(self._receive, self._possible_moves, self._extended, self._check),
+            Behaviour(self._receive_message, self._local_steps, self._extend_history, self._check_logs),
             symmetric=not (scope.candidates or scope.members or scope.fed),
             eager=scope.eager,
         )
@@ -146,7 +146,7 @@ class RaftModel(Model[int]):
     def initial(self) -> int:
         stored = self.scope.stored
         servers = [
-            self._started(
+            self._start_server(
                 name,
                 Recovered(is_new_group=self.scope.is_new_group),
                 Drive({}, state_elsewhere=self.scope.elsewhere) if stored else None,
@@ -179,19 +179,19 @@ class RaftModel(Model[int]):
         """Replay the queries that another model instance recorded, so that both instances assign the same state IDs."""
         for question in asked:
             if len(question) == _HEARS:
-                self._receive(*question)
+                self._receive_message(*question)
             elif len(question) == _MOVES:
-                self._possible_moves(*question)
+                self._local_steps(*question)
             else:
                 history, server, damages = question
-                self._extended(history, server, damages > 0)
+                self._extend_history(history, server, damages > 0)
         for at_place in cells:
             for server, inbox in at_place:
                 self.table.cell(server, inbox)
 
     # --- one step ----------------------------------------------------------------------------------------------
 
-    def _receive(self, server: int, number: int) -> Step:
+    def _receive_message(self, server: int, number: int) -> Step:
         self.asked.append((server, number))
         message = self._messages[self.table.position_of[server]][number]
 
@@ -199,9 +199,9 @@ class RaftModel(Model[int]):
             subject.raft.step(message, subject.raft.state.now)
             return subject
 
-        return self._step(server, f"{message.target} receives {text_of(message)}", receive)
+        return self._run_event(server, f"{message.target} receives {text_of(message)}", receive)
 
-    def _possible_moves(self, server: int) -> list[Step]:
+    def _local_steps(self, server: int) -> list[Step]:
         """Return the steps that a server can take without receiving a message."""
         self.asked.append((server,))
         subject = self._servers[server]
@@ -210,43 +210,47 @@ class RaftModel(Model[int]):
         may_campaign = raft.role is not Role.LEADER and raft.next_deadline() is not None
         turn = not scope.candidates or scope.candidates[raft.term : raft.term + 1] == name
         if may_campaign and turn and raft.term < scope.terms_max:
-            steps.append(self._step(server, f"{name} campaigns", _campaign))
+            steps.append(self._run_event(server, f"{name} campaigns", _start_election))
         if raft.leads() and raft.last_index < scope.log_max:
-            steps.append(self._step(server, f"{name} proposes", _propose))
-            wanted = [(f"{name} wants the voters {', '.join(each)}", partial(_change, each)) for each in scope.changes]
-            steps += [self._step(server, label, event) for label, event in wanted]
+            steps.append(self._run_event(server, f"{name} proposes", _propose))
+            wanted = [
+                (f"{name} wants the voters {', '.join(each)}", partial(_change_voters, each)) for each in scope.changes
+            ]
+            steps += [self._run_event(server, label, event) for label, event in wanted]
         if subject.waits_for_disk():
-            steps.append(self._step(server, f"{name} has synced its disk", _sync))
+            steps.append(self._run_event(server, f"{name} has synced its disk", _sync_disk))
         if scope.compacts and raft.state.applied > raft.state.memory_log.base_index:
-            steps.append(self._step(server, f"{name} compacts its log", _compact))
+            steps.append(self._run_event(server, f"{name} compacts its log", _compact_log))
         if scope.stored:
             steps += [
-                self._step(server, f"{name} loses power, and comes back {how}", partial(self._keep, files))
+                self._run_event(
+                    server, f"{name} loses power, and comes back {how}", partial(self._restart_with_files, files)
+                )
                 for how, files in subject.after_power_failure().values()
             ]
         elif scope.crash:
-            steps.append(self._step(server, f"{name} loses power", self._crash))
+            steps.append(self._run_event(server, f"{name} loses power", self._crash))
         if scope.restart:
-            steps.append(self._step(server, f"{name} restarts", self._restart))
+            steps.append(self._run_event(server, f"{name} restarts", self._restart))
         if scope.damage and raft.state.memory_log.last_index:
-            damage = self._step(server, f"{name} finds its log damaged", self._damage)
+            damage = self._run_event(server, f"{name} finds its log damaged", self._restart_with_damage)
             steps.append(Step(damage.label, damage.target, damage.sends, damage.fault, damages=True))
         return steps
 
-    def _step(self, server: int, label: str, event: Event) -> Step:
+    def _run_event(self, server: int, label: str, event: Event) -> Step:
         """Run the production code to compute the effect of ``event`` on one server state."""
         before = self._servers[server]
         fork = before.fork()
         try:
             subject = event(fork)
-            sent = self._taken(subject)
+            sent = self._collect_output(subject)
             subject.raft.check()
         except (AssertionError, LookupError) as error:
             return Step(f"{label}: {error}", server, 0, ASSERTIONS)
-        fault = _broken_step(before, subject, restarted=subject is not fork)
+        fault = _check_step(before, subject, restarted=subject is not fork)
         return Step(label, self._intern_server(subject), sent, fault)
 
-    def _taken(self, subject: Server) -> int:
+    def _collect_output(self, subject: Server) -> int:
         """Process the server's pending output, and return the ID of the set of messages that it sends."""
         sent = [0] * len(self.names)
         fed = self.scope.fed
@@ -257,7 +261,7 @@ class RaftModel(Model[int]):
             sent[position] |= 1 << number
         return self.table.add_set(tuple(sent))
 
-    def _started(self, name: ServerId, recovered: Recovered, drive: Drive | None = None) -> Server:
+    def _start_server(self, name: ServerId, recovered: Recovered, drive: Drive | None = None) -> Server:
         """Start a server from ``recovered`` or from ``drive``, and complete the server's initial fsync."""
         scope = self.scope
         store: Store = NullStore()
@@ -287,16 +291,16 @@ class RaftModel(Model[int]):
         return server
 
     def _crash(self, subject: Server) -> Server:
-        return self._started(subject.raft.me, subject.durable)
+        return self._start_server(subject.raft.me, subject.durable)
 
-    def _keep(self, files: Files, subject: Server) -> Server:
-        return self._started(subject.raft.me, subject.durable, Drive(files, state_elsewhere=self.scope.elsewhere))
+    def _restart_with_files(self, files: Files, subject: Server) -> Server:
+        return self._start_server(subject.raft.me, subject.durable, Drive(files, state_elsewhere=self.scope.elsewhere))
 
     def _restart(self, subject: Server) -> Server:
-        return self._started(subject.raft.me, subject.on_disk(), subject.drive)
+        return self._start_server(subject.raft.me, subject.on_disk(), subject.drive)
 
-    def _damage(self, subject: Server) -> Server:
-        return self._started(subject.raft.me, Recovered(subject.durable.hard_state, fresh=False, damage="a hole"))
+    def _restart_with_damage(self, subject: Server) -> Server:
+        return self._start_server(subject.raft.me, Recovered(subject.durable.hard_state, fresh=False, damage="a hole"))
 
     # --- interning ---------------------------------------------------------------------------------------------
 
@@ -330,10 +334,10 @@ class RaftModel(Model[int]):
         return known
 
     def _stale_bit(self, server: Server, message: Message, number: int) -> int:
-        stale = self.scope.collect and _always_ignored(message, server)
+        stale = self.scope.collect and _is_always_ignored(message, server)
         return 1 << number if stale else 0
 
-    def _extended(self, history: int, server: int, damages: bool) -> int:  # noqa: FBT001 - GroupTable callback
+    def _extend_history(self, history: int, server: int, damages: bool) -> int:  # noqa: FBT001 - GroupTable callback
         """Extend ``history`` with a server's newly committed entries, and record whether a log was lost."""
         self.asked.append((history, server, int(damages)))
         committed, damaged = self._histories[history]
@@ -349,21 +353,21 @@ class RaftModel(Model[int]):
 
     # --- the properties ----------------------------------------------------------------------------------------
 
-    def _check(self, servers: list[int], history: int) -> str:
+    def _check_logs(self, servers: list[int], history: int) -> str:
         """Check each server's log against the committed entries and the other logs, and return any violation."""
         for index, server in enumerate(servers):
-            unfit = self._compared(history, server)
+            unfit = self._check_against_history(history, server)
             if unfit:
                 return unfit
-            if not all(self._match(other, server) for other in servers[:index]):
+            if not all(self._logs_match(other, server) for other in servers[:index]):
                 return "R3"
-        if self.scope.slow_sync and not self._is_stored(servers, history):
+        if self.scope.slow_sync and not self._is_durable_on_majority(servers, history):
             return "R8"
         if self.scope.recovers:
             return self._recovery.fault([self._servers[server] for server in servers])
         return ""
 
-    def _compared(self, history: int, server: int) -> str:
+    def _check_against_history(self, history: int, server: int) -> str:
         """Check R4, R5 and R10 by comparing one server's log and state machine with all committed entries."""
         committed, _ = self._histories[history]
         subject, log = self._servers[server], self._logs[server]
@@ -376,7 +380,7 @@ class RaftModel(Model[int]):
                 return "R4"
         return "" if subject.applied == log[: raft.state.applied] else "R10"
 
-    def _is_stored(self, servers: list[int], history: int) -> bool:
+    def _is_durable_on_majority(self, servers: list[int], history: int) -> bool:
         """Return whether every committed entry would survive a power failure on a majority of servers (R8)."""
         logs = [self._durable[server] for server in servers]
         for at, (term, entry, _) in enumerate(self._histories[history][0]):
@@ -384,7 +388,7 @@ class RaftModel(Model[int]):
                 return False
         return True
 
-    def _match(self, one: int, other: int) -> bool:
+    def _logs_match(self, one: int, other: int) -> bool:
         """Return whether two logs are identical up to the last index at which their terms match (R3)."""
         known = self._matching.get((one, other))
         if known is None:
@@ -396,7 +400,7 @@ class RaftModel(Model[int]):
         return known
 
 
-def _campaign(subject: Server) -> Server:
+def _start_election(subject: Server) -> Server:
     subject.raft.advance(subject.raft.state.election_at)
     return subject
 
@@ -406,17 +410,17 @@ def _propose(subject: Server) -> Server:
     return subject
 
 
-def _change(voters: str, subject: Server) -> Server:
+def _change_voters(voters: str, subject: Server) -> Server:
     subject.raft.change_peers(tuple(ServerId(each) for each in voters))
     return subject
 
 
-def _compact(subject: Server) -> Server:
+def _compact_log(subject: Server) -> Server:
     subject.compact()
     return subject
 
 
-def _sync(subject: Server) -> Server:
+def _sync_disk(subject: Server) -> Server:
     subject.sync()
     return subject
 
@@ -433,7 +437,7 @@ def _conflicts_with(one: Message, other: Message) -> bool:
     return False
 
 
-def _always_ignored(message: Message, server: Server) -> bool:
+def _is_always_ignored(message: Message, server: Server) -> bool:
     """Return whether ``message`` is a stale response that ``server`` will ignore even after a power failure."""
     raft, term = server.raft, server.durable.hard_state.term
     if message.target != raft.me or message.term > term:
@@ -449,7 +453,7 @@ def _always_ignored(message: Message, server: Server) -> bool:
             return False
 
 
-def _broken_step(before: Server, after: Server, *, restarted: bool) -> str:
+def _check_step(before: Server, after: Server, *, restarted: bool) -> str:
     """Check R2 and R7 by comparing a server's states before and after one step. Return any violation."""
     old, new = before.log(), after.log()
     both_lead = before.raft.role is Role.LEADER and after.raft.role is Role.LEADER

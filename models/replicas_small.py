@@ -117,10 +117,10 @@ class ReplicasModel(Model[State]):
         self._applied: dict[tuple[int, bytes], tuple[int, GroupOutcome]] = {}
 
     def initial(self) -> State:
-        first = self._number(self._bootstrapped().snapshot(), ())
+        first = self._number(self._new_replica().snapshot(), ())
         return State((first,) * 3, first)
 
-    def _bootstrapped(self) -> Replica:
+    def _new_replica(self) -> Replica:
         stream = StreamConfig(name="S", subjects=["s"], retention=self.scope.retention, duplicate_window=SECOND)
         replica = Replica(stream, 0, DEFAULT)
         replica.apply(
@@ -135,29 +135,29 @@ class ReplicasModel(Model[State]):
             return []
         found: list[State] = []
         if len(state.in_flight) < self.scope.in_flight:
-            found += self._publishes(state)
-            found += self._for_consumer(state)
+            found += self._states_after_publish(state)
+            found += self._consumer_steps(state)
         if state.in_flight:
-            found.append(self._commit(state))
+            found.append(self._commit_and_respond(state))
         for server in sorted(set(state.servers[1:]) - {state.newest}):
-            others = _without(state.servers[1:], server)
+            others = _without_server(state.servers[1:], server)
             servers = (state.servers[0], *sorted((*others, state.newest)))
             found.append(replace(state, servers=servers, step="a follower applies the committed entries"))
         if state.changed < self.scope.changes:
-            found += self._new_leaders(state)
+            found += self._states_after_election(state)
         return [successor for successor in found if successor != state]
 
-    def _publishes(self, state: State) -> list[State]:
+    def _states_after_publish(self, state: State) -> list[State]:
         """Return the states after each possible publish, including a retry with the same message ID."""
         if state.published == self.scope.publishes:
             return []
         more = replace(state, published=state.published + 1)
         return [
             self._propose(more, Publish(b"s", len(block), block, state.expired * ACK_WAIT), f"ID {number} is published")
-            for number, block in enumerate(map(_block, range(self.scope.ids)))
+            for number, block in enumerate(map(_message_with_id, range(self.scope.ids)))
         ]
 
-    def _for_consumer(self, state: State) -> list[State]:
+    def _consumer_steps(self, state: State) -> list[State]:
         """Return the states after an ack, a delivery or an ack timeout is proposed.
 
         At most one delivery and one ack timeout can be in flight at a time.
@@ -165,7 +165,7 @@ class ReplicasModel(Model[State]):
         replica, client, now = self._known[state.servers[0]].replica, state.client, state.expired * ACK_WAIT
         entries = map(self._codec.decode, state.in_flight)
         kinds = [type(entry.entry) for entry in entries if isinstance(entry, ForConsumer)]
-        found = self._acks(state)
+        found = self._states_after_ack(state)
         message = DeliveryOrder(replica.consumers[NAME], replica.stream.store, now).peek()
         if Deliver not in kinds and len(client.sent) < self.scope.sends and message is not None:
             entry = ForConsumer(NAME, Deliver([message.seq], now, replica.consumers[NAME].revision))
@@ -175,7 +175,7 @@ class ReplicasModel(Model[State]):
             found.append(self._propose(late, ForConsumer(NAME, AdvanceTime(now + ACK_WAIT)), "an ack wait expires"))
         return found
 
-    def _acks(self, state: State) -> list[State]:
+    def _states_after_ack(self, state: State) -> list[State]:
         """Return the states after the client acks any delivery that it has received, even for a second time."""
         client, found = state.client, list[State]()
         for consumer_seq in sorted(client.heard):
@@ -197,19 +197,19 @@ class ReplicasModel(Model[State]):
             return replace(after, client=replace(client, sent=state.client.sent), fault=fault)
         return after
 
-    def _commit(self, state: State) -> State:
+    def _commit_and_respond(self, state: State) -> State:
         """Commit the oldest entry in flight. The leader applies the entry and responds to the client."""
-        after = self._committed(state, hears=True)
+        after = self._commit_oldest_entry(state, hears=True)
         after = replace(after, servers=(after.newest, *state.servers[1:]), step="an entry is committed")
-        return self._checked(after)
+        return self._check_invariants(after)
 
-    def _committed(self, state: State, *, hears: bool) -> State:
+    def _commit_oldest_entry(self, state: State, *, hears: bool) -> State:
         data = state.in_flight[0]
         newest, outcome = self._apply(state.newest, data)
         client, fault = self._client_after_commit(state.client, data, outcome, hears=hears)
         return replace(state, newest=newest, in_flight=state.in_flight[1:], client=client, fault=fault)
 
-    def _new_leaders(self, state: State) -> list[State]:
+    def _states_after_election(self, state: State) -> list[State]:
         """Return every state that can follow a leader change.
 
         Any follower can become the leader, and any prefix of the uncommitted log entries can survive.
@@ -217,15 +217,15 @@ class ReplicasModel(Model[State]):
         found: list[State] = []
         after = state
         for kept in range(len(state.in_flight) + 1):
-            after = self._committed(after, hears=False) if kept else after
+            after = self._commit_oldest_entry(after, hears=False) if kept else after
             if after.fault:
                 return [*found, after]
             for server in sorted(set(state.servers[1:])):
                 leader = server if self.scope.mutant == TOO_EARLY else after.newest
-                servers = (leader, *sorted((state.servers[0], *_without(state.servers[1:], server))))
+                servers = (leader, *sorted((state.servers[0], *_without_server(state.servers[1:], server))))
                 label = f"a new leader takes over and commits {kept} of the entries in flight"
                 led = replace(after, servers=servers, in_flight=(), changed=state.changed + 1, step=label)
-                found.append(self._checked(led))
+                found.append(self._check_invariants(led))
         return found
 
     def _client_after_commit(
@@ -234,7 +234,7 @@ class ReplicasModel(Model[State]):
         """Return the client's state after an entry is committed, and the ID of any violated property."""
         entry = self._codec.decode(data)
         if isinstance(entry, Publish) and isinstance(outcome, Stored | Duplicate):
-            number, seq = _number_of(entry), outcome.message.seq if isinstance(outcome, Stored) else outcome.seq
+            number, seq = _msg_id_of(entry), outcome.message.seq if isinstance(outcome, Stored) else outcome.seq
             if dict(client.stored).get(number, seq) != seq:
                 return client, "P6"
             return (replace(client, stored=tuple(sorted({*client.stored, (number, seq)}))) if hears else client), ""
@@ -268,7 +268,7 @@ class ReplicasModel(Model[State]):
         if number == len(self._known):
             self._known.append(Known(data))
             self._transitions.append(transition)
-            replica = self._bootstrapped()
+            replica = self._new_replica()
             for entry in transition:
                 replica.apply(self._codec.decode(entry))
             self._grown.append(replica.snapshot() == data)
@@ -279,7 +279,7 @@ class ReplicasModel(Model[State]):
     def broken(self, state: State) -> str:
         return state.fault
 
-    def _checked(self, state: State) -> State:
+    def _check_invariants(self, state: State) -> State:
         """Check that the leader's state is consistent with the responses that the client has received.
 
         Return ``state``, updated with any violation and with the current ack floor.
@@ -294,7 +294,7 @@ class ReplicasModel(Model[State]):
             message = store.get(seq)
             if message is None and (self.scope.retention is Retention.LIMITS or seq not in client.acked):
                 return replace(state, fault="P3")
-            if message is not None and message.body != _block(number):
+            if message is not None and message.body != _message_with_id(number):
                 return replace(state, fault="P2")
         if not known.stored - view.open <= client.acked:
             return replace(state, fault="C4")
@@ -308,16 +308,16 @@ class ReplicasModel(Model[State]):
         return after.step
 
 
-def _block(number: int) -> bytes:
+def _message_with_id(number: int) -> bytes:
     """Return a message that has no payload and whose ``Nats-Msg-Id`` header is ``number``."""
     return headers.build(b"", [(b"Nats-Msg-Id", b"%d" % number)])
 
 
-def _number_of(entry: Publish) -> int:
+def _msg_id_of(entry: Publish) -> int:
     return int(entry.body.partition(b"Nats-Msg-Id:")[2])
 
 
-def _without(servers: tuple[int, ...], server: int) -> tuple[int, ...]:
+def _without_server(servers: tuple[int, ...], server: int) -> tuple[int, ...]:
     at = servers.index(server)
     return (*servers[:at], *servers[at + 1 :])
 

@@ -52,7 +52,7 @@ class SavedLevels(LevelStore[int]):
             self._file.close()
             raise
         self._file.seek(0)
-        head, found = _head(model), self._file.readline()
+        head, found = _file_header(model), self._file.readline()
         if found != head:
             if found:
                 on_progress(f"{path} was saved for another scope or by different code, so the exploration restarts")
@@ -65,13 +65,13 @@ class SavedLevels(LevelStore[int]):
         levels: list[Level[int]] = []
         while True:
             begin = self._file.tell()
-            level = self._next()
+            level = self._read_next_level()
             if level is None:
                 self._file.truncate(begin)  # Drop a level that was only partly written.
                 return levels
             levels.append(level)
 
-    def _next(self) -> Level[int] | None:
+    def _read_next_level(self) -> Level[int] | None:
         line = self._file.readline()
         size, checksum, text = line[:_DIGITS], line[_DIGITS : 2 * _DIGITS], line[2 * _DIGITS :]
         data = self._file.read(int(size, 16)) if _NUMBER.fullmatch(size) else b""
@@ -79,7 +79,7 @@ class SavedLevels(LevelStore[int]):
             return None
         saved = json.loads(text)
         self._model.repeat(saved["asked"], saved["cells"])
-        self._note_tables()
+        self._record_table_sizes()
         states = array("Q")
         states.frombytes(data)
         return Level(states.tolist(), saved["transitions"])
@@ -92,12 +92,12 @@ class SavedLevels(LevelStore[int]):
             "asked": self._model.asked[self._asked :],
             "cells": self._model.table.cells_after(self._cells),
         }
-        self._note_tables()
+        self._record_table_sizes()
         text = json.dumps(saved, separators=(",", ":")).encode() + b"\n"
         self._file.write(b"%08x%08x%b%b" % (len(data), crc32(data, crc32(text)), text, data))
         self._file.flush()
 
-    def _note_tables(self) -> None:
+    def _record_table_sizes(self) -> None:
         self._asked, self._cells = len(self._model.asked), self._model.table.sizes()
 
     def close(self, *, done: bool) -> None:
@@ -107,7 +107,7 @@ class SavedLevels(LevelStore[int]):
         self._file.close()
 
 
-def _head(model: RaftModel) -> bytes:
+def _file_header(model: RaftModel) -> bytes:
     """Return the file header, which contains the scope and a hash of the Raft and model source code."""
     code = sha256()
     for folder in (Path(refjs.raft.__file__).parent, Path(__file__).parent):

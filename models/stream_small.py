@@ -75,7 +75,7 @@ class SmallStream(Model[int]):
 
     def initial(self) -> int:
         stream = Stream(config_of(self.scope.core_rules or self.scope.rules), 0, DEFAULT)
-        return self._number(Known(_bytes_of(stream), reference.Stream(self.scope.rules), 0, "", ""))
+        return self._intern_state(Known(_encode_stream(stream), reference.Stream(self.scope.rules), 0, "", ""))
 
     def successors(self, state: int) -> list[int]:
         known, found = self._known[state], list[int]()
@@ -88,10 +88,12 @@ class SmallStream(Model[int]):
             later = replace(known, now=now)
             model = copy(known.model)
             found.append(
-                self._after(later, Expire(now), model, model.expire(now), f"the clock advances to tick {now // TICK}")
+                self._apply_and_compare(
+                    later, Expire(now), model, model.expire(now), f"the clock advances to tick {now // TICK}"
+                )
             )
         if self.scope.removes:
-            found += self._removals(known)
+            found += self._states_after_removal(known)
         return [successor for successor in found if successor != state]
 
     def _publish(self, known: Known, subject: str, msg_id: str) -> int:
@@ -99,33 +101,35 @@ class SmallStream(Model[int]):
         message = Message(known.model.last_seq + 1, known.now, subject, b"", headers)
         model = copy(known.model)  # The reference stream replaces its lists and never changes them in place.
         label = f"a message{f' with the ID {msg_id}' if msg_id else ''} is published to {subject}"
-        return self._after(known, entry_of(message), model, model.publish(message), label)
+        return self._apply_and_compare(known, entry_of(message), model, model.publish(message), label)
 
-    def _removals(self, known: Known) -> list[int]:
+    def _states_after_removal(self, known: Known) -> list[int]:
         found: list[int] = []
         for message in known.model.messages:
             model = copy(known.model)
             entry = DeleteMessage(message.seq)
             label = f"message {message.seq} is deleted"
-            found.append(self._after(known, entry, model, model.delete(message.seq) or 1, label))
+            found.append(self._apply_and_compare(known, entry, model, model.delete(message.seq) or 1, label))
         for subject, keep in (("", 0), ("a", 0), ("", 1)):
             model = copy(known.model)
             label = f"{subject or 'everything'} is purged{f', keeping {keep}' if keep else ''}"
             entry_ = Purge(subject.encode(), 0, keep)
-            found.append(self._after(known, entry_, model, model.purge(subject, 0, keep), label))
+            found.append(self._apply_and_compare(known, entry_, model, model.purge(subject, 0, keep), label))
         return found
 
-    def _after(self, before: Known, entry: StreamEntry, model: reference.Stream, expected: Reply, label: str) -> int:
+    def _apply_and_compare(
+        self, before: Known, entry: StreamEntry, model: reference.Stream, expected: Reply, label: str
+    ) -> int:
         stream = read_stream(Reader(before.data), DEFAULT)
         answered = reply_of(stream.publish(entry, wanted=True) if isinstance(entry, Publish) else stream.apply(entry))
-        fault = self._fault(before, stream, model)
+        fault = self._find_violation(before, stream, model)
         if answered != expected:
             fault = (
                 "P6" if any(isinstance(reply, PubAck) and reply.duplicate for reply in (answered, expected)) else "P8"
             )
-        return self._number(Known(_bytes_of(stream), model, before.now, fault, label))
+        return self._intern_state(Known(_encode_stream(stream), model, before.now, fault, label))
 
-    def _fault(self, before: Known, stream: Stream, model: reference.Stream) -> str:
+    def _find_violation(self, before: Known, stream: Stream, model: reference.Stream) -> str:
         rules, state = self.scope.rules, stream.state()
         counts = stream.subject_counts(b">").values()
         if 0 < rules.max_msgs < state.messages or 0 < rules.max_msgs_per_subject < max(counts, default=0):
@@ -136,7 +140,7 @@ class SmallStream(Model[int]):
         same = held == [(message.seq, message.subject, message.timestamp) for message in model.messages]
         return "" if same and (state.first_seq, state.last_seq) == (model.first_seq, model.last_seq) else "P2"
 
-    def _number(self, known: Known) -> int:
+    def _intern_state(self, known: Known) -> int:
         key = (known.data, state_of(known.model), known.now, known.fault)
         number = self._numbers.setdefault(key, len(self._known))
         if number == len(self._known):
@@ -151,7 +155,7 @@ class SmallStream(Model[int]):
         return self._known[after].step
 
 
-def _bytes_of(stream: Stream) -> bytes:
+def _encode_stream(stream: Stream) -> bytes:
     writer = Writer()
     write_stream(writer, stream)
     return writer.done()

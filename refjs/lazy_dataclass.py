@@ -51,16 +51,16 @@ def _lazy_dataclass(
             return inspect.signature(model) if name == _SIGNATURE else vars(model)[name]
 
         def make(name: str) -> object:
-            usual = _constructor(cls, kept, frozen=frozen, kw_only=kw_only) if name == "__init__" else None
+            usual = _generate_init(cls, kept, frozen=frozen, kw_only=kw_only) if name == "__init__" else None
             wanted = from_library(name) if usual is None else usual
             setattr(made, name, wanted)
             return wanted
 
         names = ["__repr__", "__eq__"] + ["__init__"] * init + ["__hash__"] * frozen
         attributes = [*_ATTRIBUTES, *([_SIGNATURE] if init else [])]
-        given: dict[str, object] = {"__hash__": None, **{name: _late_method(make, name) for name in names}}
+        given: dict[str, object] = {"__hash__": None, **{name: _make_lazy_method(make, name) for name in names}}
         given |= {name: _LateAttribute(make, name) for name in attributes}
-        made = _equipped(cls, given | (_FROZEN if frozen else {}))
+        made = _build_class(cls, given | (_FROZEN if frozen else {}))
         return made
 
     return decorate
@@ -72,7 +72,7 @@ else:
     dataclass = _lazy_dataclass
 
 
-def _constructor(cls: type[object], kept: dict[str, object], *, frozen: bool, kw_only: bool) -> FunctionType | None:
+def _generate_init(cls: type[object], kept: dict[str, object], *, frozen: bool, kw_only: bool) -> FunctionType | None:
     """Generate a simple ``__init__`` five times faster than the standard library does.
 
     Return ``None`` if a field uses ``init=False`` or ``kw_only=True``.
@@ -101,7 +101,7 @@ def _constructor(cls: type[object], kept: dict[str, object], *, frozen: bool, kw
     return written
 
 
-def _late_method(make: Callable[[str], object], name: str) -> Callable[..., object]:
+def _make_lazy_method(make: Callable[[str], object], name: str) -> Callable[..., object]:
     """Return a stub that generates the real method on its first call and then delegates to that method."""
 
     def first_use(self: object, *args: object, **kwargs: object) -> object:
@@ -125,7 +125,7 @@ class _LateAttribute:
         return self._make(self._name)
 
 
-def _equipped(cls: type[T], given: dict[str, object]) -> type[T]:
+def _build_class(cls: type[T], given: dict[str, object]) -> type[T]:
     """Return the class ``cls`` with ``__slots__`` and the attributes in ``given`` added.
 
     A class that mypyc compiled already has a fixed set of attributes and does not need ``__slots__``.
@@ -154,10 +154,10 @@ def _reduce(record: object) -> tuple[object, ...]:
 
     mypyc's default pickling assigns to the fields, which a frozen class does not allow.
     """
-    return _made_again, (type(record), [getattr(record, name) for name in type(record).__annotations__])
+    return _unpickle_record, (type(record), [getattr(record, name) for name in type(record).__annotations__])
 
 
-def _made_again(cls: type[object], values: list[object]) -> object:
+def _unpickle_record(cls: type[object], values: list[object]) -> object:
     record = cls.__new__(cls)
     for name, value in zip(cls.__annotations__, values, strict=True):
         object.__setattr__(record, name, value)

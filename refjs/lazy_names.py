@@ -34,7 +34,7 @@ def lazy_names(
         if name not in homes:
             raise AttributeError(f"module {package!r} has no attribute {name!r}")
         try:
-            found = _load(package, homes[name], name)
+            found = _import_name(package, homes[name], name)
         except ModuleNotFoundError as error:
             missing = error.name or ""
             if missing.partition(".")[0] in {"refjs", "sim"}:
@@ -49,6 +49,6 @@ def lazy_names(
     return load, names
 
 
-def _load(package: str, module: str, name: str) -> object:
+def _import_name(package: str, module: str, name: str) -> object:
     found: object = import_module(f"{package}.{name}") if module == package else getattr(import_module(module), name)
     return found

@@ -49,19 +49,19 @@ class _LiteralConsole(Console):
     """A console that escapes control characters and unencodable characters before rich lays out the text."""
 
     def render_str(self, text: str, **options: Any) -> Text:  # noqa: ANN401 - rich's keyword arguments
-        return super().render_str(self._escaped(text), **options)
+        return super().render_str(self._escape_text(text), **options)
 
     def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterable[Segment]:
-        if isinstance(renderable, Text) and (escaped := self._escaped(plain := renderable.plain)) != plain:
+        if isinstance(renderable, Text) and (escaped := self._escape_text(plain := renderable.plain)) != plain:
             spans = [
-                Span(len(self._escaped(plain[:start])), len(self._escaped(plain[:end])), style)
+                Span(len(self._escape_text(plain[:start])), len(self._escape_text(plain[:end])), style)
                 for start, end, style in renderable.spans
             ]
             renderable = renderable.blank_copy(escaped)
             renderable.spans = spans
         return super().render(renderable, options)
 
-    def _escaped(self, text: str) -> str:
+    def _escape_text(self, text: str) -> str:
         return printable(text, multiline=True).encode(self.encoding, "backslashreplace").decode(self.encoding)
 
 
@@ -82,7 +82,7 @@ class Progress:
         self._started = time.monotonic()
         self._lock = threading.RLock()
         self._finished = threading.Event()
-        self._thread = threading.Thread(target=self._show, name="progress", daemon=True)
+        self._thread = threading.Thread(target=self._run_display_loop, name="progress", daemon=True)
         self._bar: progress.Progress | None = None
 
     def __enter__(self) -> Self:
@@ -93,7 +93,7 @@ class Progress:
     def __exit__(self, *_: object) -> None:
         self._finished.set()
         self._thread.join()
-        self._erase()
+        self._erase_bar()
 
     def advance(self, steps: int = 1) -> None:
         """Add ``steps`` to the number of completed steps."""
@@ -111,27 +111,27 @@ class Progress:
     def paused(self) -> Iterator[None]:
         """Hide the progress bar while the caller prints, so that the output does not overlap the bar."""
         with self._lock:
-            self._erase()
+            self._erase_bar()
             yield
 
-    def _show(self) -> None:
+    def _run_display_loop(self) -> None:
         is_live = self._console.is_interactive
         delay = QUIET_SECONDS
         while not self._finished.wait(delay):
             with self._lock:
                 if is_live:
-                    self._draw()
+                    self._draw_bar()
                 else:
-                    self._console.print(self._line())
+                    self._console.print(self._format_line())
             delay = _REDRAW_SECONDS if is_live else LINE_SECONDS
 
-    def _line(self) -> str:
+    def _format_line(self) -> str:
         minutes, seconds = divmod(int(time.monotonic() - self._started), 60)
         count = f"{self._completed:,}" if self._total is None else f"{self._completed:,} of {self._total:,}"
         counted = f": {count} {self._unit}".rstrip() if self._completed or self._total else ""
         return f"{printable(self._description)}{counted} ({minutes}:{seconds:02})"
 
-    def _draw(self) -> None:
+    def _draw_bar(self) -> None:
         if self._bar is None:
             self._bar = progress.Progress(
                 progress.BarColumn(bar_width=20),
@@ -145,9 +145,11 @@ class Progress:
             self._bar.add_task("", total=None)
             self._bar.start()
         task = self._bar.task_ids[0]
-        self._bar.update(task, description=self._line(), completed=self._completed, total=self._total, refresh=True)
+        self._bar.update(
+            task, description=self._format_line(), completed=self._completed, total=self._total, refresh=True
+        )
 
-    def _erase(self) -> None:
+    def _erase_bar(self) -> None:
         if self._bar is not None:
             self._bar.stop()
             self._bar = None

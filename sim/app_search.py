@@ -20,12 +20,12 @@ def first_failure(
     for seed in seeds:
         outcome = run(scenario, seed, generate_plan(scenario, seed, profile))
         if outcome.result.kind is not Kind.OK:
-            return seed, _shrunk(scenario, outcome)
+            return seed, _shrink_failing_run(scenario, outcome)
         passed()
     return None
 
 
-def _shrunk(scenario: Scenario, failing: Run) -> Run:
+def _shrink_failing_run(scenario: Scenario, failing: Run) -> Run:
     best, runs = failing, 0
     steps = shrink(failing, lambda plan: run(scenario, plan.seed or 0, plan), is_over=lambda: runs >= SHRINK_RUNS_MAX)
     for progress in steps:

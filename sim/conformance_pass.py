@@ -37,7 +37,10 @@ The checkers ignore responses until the election deadline has passed, and shorte
 def the_round(rng: Rng, scenarios: Sequence[str] = (_TALKING, *_PLAYING)) -> list[Plan]:
     """Return the plans of the full conformance pass that belong to ``scenarios``, in random order."""
     playing = [name for name in _PLAYING if name in scenarios]
-    plans = [*(conversations() if _TALKING in scenarios else ()), *(_scripts(rng, playing) if playing else ())]
+    plans = [
+        *(conversations() if _TALKING in scenarios else ()),
+        *(_build_script_plans(rng, playing) if playing else ()),
+    ]
     return sorted(plans, key=lambda _plan: rng.next64())
 
 
@@ -48,7 +51,7 @@ def conversations() -> list[Plan]:
     return [single_vector(entry.vector.id, len(entry.vector.servers) or 1) for entry in held_here()]
 
 
-def _scripts(rng: Rng, scenarios: list[str]) -> list[Plan]:
+def _build_script_plans(rng: Rng, scenarios: list[str]) -> list[Plan]:
     from sim.clients.scripts import all_recorded  # noqa: PLC0415 - generating all cases takes seconds
 
     scripts, plans = iter(sorted(all_recorded(), key=lambda _script: rng.next64())), list[Plan]()

@@ -45,12 +45,12 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
         except pytest.fail.Exception as failure:
             raise AssertionError(failure.msg).with_traceback(failure.__traceback__) from None
 
-    if problem := _search(pyfuncitem, main, range(first, first + seeds)):
+    if problem := _find_first_failure(pyfuncitem, main, range(first, first + seeds)):
         pytest.fail(problem, pytrace=False)
     return True
 
 
-def _search(item: pytest.Function, main: Any, seeds: range) -> str:  # noqa: ANN401 - its type needs the simulator
+def _find_first_failure(item: pytest.Function, main: Any, seeds: range) -> str:  # noqa: ANN401 - its type needs the simulator
     """Return the description of the first failure, or an empty string."""
     try:
         from sim.app.timeline import timeline  # noqa: PLC0415 - imported on first use

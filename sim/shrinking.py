@@ -116,13 +116,13 @@ def size(plan: Plan) -> tuple[int, int, int, int]:
     lasting = sum(fault.lasting_ms for fault in plan.faults)
     return (
         len(plan.faults),
-        sum(map(_publishes, actions)),
-        sum(max(1, len(_talks(a))) for a in actions),
+        sum(map(_max_publish_count, actions)),
+        sum(max(1, len(_scripts_or_vectors(a))) for a in actions),
         plan.end_ms + lasting,
     )
 
 
-def _details(plan: Plan) -> tuple[int, int, int, int]:
+def _size_tie_breakers(plan: Plan) -> tuple[int, int, int, int]:
     """Return tie-breakers for plan size.
 
     They count the random restarts in scripts, the scripts that are played whole, the selected steps and restarts of the
@@ -138,7 +138,7 @@ def _details(plan: Plan) -> tuple[int, int, int, int]:
     )
 
 
-def _publishes(action: Action) -> int:
+def _max_publish_count(action: Action) -> int:
     """Return the maximum number of messages that an action publishes."""
     match action:
         case Publish() | Contend() | KeyValue():
@@ -149,7 +149,7 @@ def _publishes(action: Action) -> int:
             return 0
 
 
-def _talks(action: Action) -> tuple[str, ...]:
+def _scripts_or_vectors(action: Action) -> tuple[str, ...]:
     """Return the names of the scripts or conformance vectors that an action runs."""
     return action.scripts if isinstance(action, Play) else action.vectors if isinstance(action, Converse) else ()
 
@@ -195,10 +195,10 @@ class _Search:
         """Try each plan that ``steps`` yields, with up to ``seeds`` different seeds."""
         plan = next(steps, None)
         while plan is not None and not self._is_over():
-            assert (size(plan), _details(plan)) < (size(self.best.plan), _details(self.best.plan))
+            assert (size(plan), _size_tie_breakers(plan)) < (size(self.best.plan), _size_tie_breakers(self.best.plan))
             found: Run | None = None
             for attempt in range(seeds):
-                found = self._attempt(replace(plan, seed=(plan.seed or 0) + attempt))
+                found = self._try_plan(replace(plan, seed=(plan.seed or 0) + attempt))
                 yield self.progress
                 if found is not None:
                     break
@@ -218,7 +218,7 @@ class _Search:
             self.best = outcome if self.failure.seen_in(outcome.result) else self.best
         return self.progress
 
-    def _attempt(self, plan: Plan) -> Run | None:
+    def _try_plan(self, plan: Plan) -> Run | None:
         """Run a plan unless it was already tried, and return the run if it reproduces the original failure."""
         key = msgspec.json.encode(plan)
         if key in self._tried:
@@ -238,16 +238,16 @@ class _Search:
         return outcome
 
 
-def _ended_earlier(best: Run, quiet_ms: int) -> Steps:
+def _try_earlier_end(best: Run, quiet_ms: int) -> Steps:
     """Try to end the run after 1/16 of its length, then 1/8, and so on, and start over after each success."""
     at = 0
     while at < len(_CUTS):
-        plan = _cut(best.plan, int(best.plan.end_ms * _CUTS[at]), quiet_ms)
+        plan = _truncate_plan(best.plan, int(best.plan.end_ms * _CUTS[at]), quiet_ms)
         smaller = (yield plan) if plan.end_ms < best.plan.end_ms else None
         best, at = (best, at + 1) if smaller is None else (smaller, 0)
 
 
-def _cut(plan: Plan, at: int, quiet_ms: int) -> Plan:
+def _truncate_plan(plan: Plan, at: int, quiet_ms: int) -> Plan:
     """Return a plan that heals by time ``at`` and omits the faults that start later."""
     heal = max(1, min(plan.heal_ms, at))
     return replace(
@@ -262,7 +262,7 @@ def _cut(plan: Plan, at: int, quiet_ms: int) -> Plan:
     )
 
 
-def _without_unused(best: Run, quiet_ms: int) -> Steps:
+def _drop_unstarted_actions(best: Run, quiet_ms: int) -> Steps:
     """Remove the actions and publishes that had not started when the run ended."""
     del quiet_ms
     begun: dict[str, int] = {}
@@ -280,7 +280,7 @@ def _without_unused(best: Run, quiet_ms: int) -> Steps:
         yield plan
 
 
-def _fewer_faults(best: Run, quiet_ms: int) -> Steps:
+def _try_fewer_faults(best: Run, quiet_ms: int) -> Steps:
     """Try to remove all faults, then half of them, then a quarter, and so on down to single faults."""
     del quiet_ms
     chunk = len(best.plan.faults)
@@ -296,21 +296,21 @@ def _fewer_faults(best: Run, quiet_ms: int) -> Steps:
         chunk //= 2
 
 
-def _fewer_talks(best: Run, quiet_ms: int) -> Steps:
+def _try_fewer_scripts(best: Run, quiet_ms: int) -> Steps:
     """Try to keep only the script or vector that failed, or else the first or second half of the list."""
     del quiet_ms
     wrong = [talk for talk in best.history.of(VectorPlayed) if talk.place][:1]
     for index, action in enumerate(best.plan.clients or ()):
-        for less in _with_fewer_talks(action, wrong):
-            smaller = yield _with(best.plan, index, less)
+        for less in _fewer_script_variants(action, wrong):
+            smaller = yield _replace_action(best.plan, index, less)
             if smaller is not None:
                 best = smaller
                 break
 
 
-def _with_fewer_talks(action: Action, wrong: list[VectorPlayed]) -> Iterator[Action]:
+def _fewer_script_variants(action: Action, wrong: list[VectorPlayed]) -> Iterator[Action]:
     """Yield variants of an action that run fewer scripts or vectors, or that fix the positions of random restarts."""
-    names = _talks(action)
+    names = _scripts_or_vectors(action)
     if isinstance(action, Play) and action.restarts:
         for talk in wrong:
             if talk.client == action.client:
@@ -325,7 +325,7 @@ def _wrong_responses(outcome: Run) -> list[tuple[str, str]]:
     return [(talk.vector, talk.place) for talk in outcome.history.of(VectorPlayed) if talk.place]
 
 
-def _fewer_steps(best: Run, quiet_ms: int) -> Steps:
+def _try_fewer_steps(best: Run, quiet_ms: int) -> Steps:
     """Try to remove the restarts and the steps of each action that plays one script, later ones first."""
     del quiet_ms
     for index, action in enumerate(best.plan.clients or ()):
@@ -341,11 +341,11 @@ def _fewer_steps(best: Run, quiet_ms: int) -> Steps:
         while chunk:
             for number in play.restart_before if chunk == 1 else ():
                 less = replace(play, restart_before=tuple(each for each in play.restart_before if each != number))
-                smaller = yield _with(best.plan, index, less)
+                smaller = yield _replace_action(best.plan, index, less)
                 best, play = (best, play) if smaller is None else (smaller, less)
             for end in range(len(play.steps), 0, -chunk):
                 less = _without_steps(play, max(0, end - chunk), end)
-                smaller = (yield _with(best.plan, index, less)) if less.steps else None
+                smaller = (yield _replace_action(best.plan, index, less)) if less.steps else None
                 best, play = (best, play) if smaller is None else (smaller, less)
             chunk //= 2
 
@@ -357,27 +357,27 @@ def _without_steps(play: Play, begin: int, end: int) -> Play:
     return replace(play, steps=steps, restart_before=tuple(sorted(moved - {0})))
 
 
-def _fewer_publishes(best: Run, quiet_ms: int) -> Steps:
+def _try_fewer_publishes(best: Run, quiet_ms: int) -> Steps:
     """Try to reduce each publisher's message count, first by nearly all messages, then by half, and so on."""
     del quiet_ms
     for index in range(len(best.plan.clients or ())):
-        part = _count(best.plan, index) - 1
+        part = _write_count(best.plan, index) - 1
         while part > 0:
-            for less in _less((best.plan.clients or ())[index], part):
-                smaller = yield _with(best.plan, index, less)
+            for less in _smaller_variants((best.plan.clients or ())[index], part):
+                smaller = yield _replace_action(best.plan, index, less)
                 if smaller is not None:
                     best = smaller
                     break
-            part = min(part // 2, _count(best.plan, index) - 1)
+            part = min(part // 2, _write_count(best.plan, index) - 1)
 
 
-def _count(plan: Plan, index: int) -> int:
+def _write_count(plan: Plan, index: int) -> int:
     """Return the number of writes that an action performs, or 0 for a reading or administrative action."""
     action = (plan.clients or ())[index]
     return action.count if isinstance(action, Writing) else 0
 
 
-def _less(action: Action, part: int) -> Iterator[Action]:
+def _smaller_variants(action: Action, part: int) -> Iterator[Action]:
     """Yield variants of an action that omit its last messages, omit its first messages, or halve its rate."""
     if isinstance(action, Writing):
         kept, pace = action.count - part, action.every_ms
@@ -387,7 +387,7 @@ def _less(action: Action, part: int) -> Iterator[Action]:
             yield replace(action, count=kept, every_ms=2 * pace)
 
 
-def _fewer_actions(best: Run, quiet_ms: int) -> Steps:
+def _try_fewer_actions(best: Run, quiet_ms: int) -> Steps:
     """Try to remove half of the client actions, then a quarter, and so on.
 
     Later actions are removed first, because earlier actions create the streams and consumers that later actions use.
@@ -398,39 +398,41 @@ def _fewer_actions(best: Run, quiet_ms: int) -> Steps:
         end = len(best.plan.clients or ())
         while end > 0:
             begin = max(0, end - chunk)
-            best = (yield _without(best.plan, begin, end)) or best
+            best = (yield _without_actions(best.plan, begin, end)) or best
             end = min(begin, len(best.plan.clients or ()))
         chunk //= 2
 
 
-def _without(plan: Plan, begin: int, end: int) -> Plan:
+def _without_actions(plan: Plan, begin: int, end: int) -> Plan:
     """Remove a range of actions from a plan, along with the actions and faults that depend on them."""
     actions = plan.clients or ()
     left = actions[:begin] + actions[end:]
-    while unmet := [action for action in left if _needs(action) & (_brought(actions) - _brought(left))]:
+    while unmet := [
+        action for action in left if _required_names(action) & (_created_names(actions) - _created_names(left))
+    ]:
         left = tuple(action for action in left if action not in unmet)
-    gone = _brought(actions) - _brought(left)
+    gone = _created_names(actions) - _created_names(left)
     return replace(
         plan, clients=left, faults=tuple(each for each in plan.faults if gone.isdisjoint(each.named_clients()))
     )
 
 
-def _brought(actions: tuple[Action, ...]) -> set[str]:
+def _created_names(actions: tuple[Action, ...]) -> set[str]:
     """Return the clients, streams (``stream/``) and consumers (``stream/consumer``) that the actions create."""
     streams = {f"{action.stream}/" for action in actions if isinstance(action, AddStream)}
     consumers = {f"{action.stream}/{action.consumer}" for action in actions if isinstance(action, AddConsumer)}
     return {*clients_of(actions), *streams, *consumers}
 
 
-def _needs(action: Action) -> set[str]:
-    """Return the clients, streams and consumers that an action depends on, in the format of ``_brought``."""
+def _required_names(action: Action) -> set[str]:
+    """Return the clients, streams and consumers that an action depends on, in the format of ``_created_names``."""
     if isinstance(action, AddStream):
         return {f"{origin}/" for origin in (action.mirror, *action.sources)}
     stream, consumer = getattr(action, "stream", ""), getattr(action, "consumer", "")
     return {getattr(action, "client", ""), f"{stream}/", f"{stream}/{consumer}"}
 
 
-def _plainer(best: Run, quiet_ms: int) -> Steps:
+def _try_simpler_settings(best: Run, quiet_ms: int) -> Steps:
     """Try to make each event-triggered fault fire only once, and to remove stream and consumer settings one by one."""
     del quiet_ms
     for at, fault in enumerate(best.plan.faults):
@@ -442,11 +444,11 @@ def _plainer(best: Run, quiet_ms: int) -> Steps:
             config = action.config
             for name in action.config:
                 less = {each: value for each, value in config.items() if each != name}
-                smaller = yield _with(best.plan, index, replace(action, config=less))
+                smaller = yield _replace_action(best.plan, index, replace(action, config=less))
                 best, config = (best, config) if smaller is None else (smaller, less)
 
 
-def _shorter(best: Run, quiet_ms: int) -> Steps:
+def _try_shorter_durations(best: Run, quiet_ms: int) -> Steps:
     """Try to halve the duration of each fault and each gap between consecutive events."""
     at = 0
     while at < len(best.plan.faults):
@@ -456,20 +458,20 @@ def _shorter(best: Run, quiet_ms: int) -> Steps:
             smaller = yield replace(best.plan, faults=(*faults[:at], halved, *faults[at + 1 :]))
         best, at = (best, at + 1) if smaller is None else (smaller, at)
     at = 0
-    while at + 1 < len(times := _times(best.plan)):
+    while at + 1 < len(times := _event_times(best.plan)):
         (begin, end), smaller = times[at : at + 2], None
-        plan = _pulled(best.plan, begin, (end - begin) // 2)
+        plan = _shift_events_earlier(best.plan, begin, (end - begin) // 2)
         if end - begin >= 2 * SHORTEST_MS and plan.end_ms - plan.heal_ms >= quiet_ms:
             smaller = yield plan
         best, at = (best, at + 1) if smaller is None else (smaller, at)
 
 
-def _times(plan: Plan) -> list[int]:
+def _event_times(plan: Plan) -> list[int]:
     """Return the sorted times of the plan's events, in milliseconds."""
     return sorted({0, plan.heal_ms, *(step.at_ms for step in (*plan.faults, *(plan.clients or ())))})
 
 
-def _pulled(plan: Plan, since: int, by: int) -> Plan:
+def _shift_events_earlier(plan: Plan, since: int, by: int) -> Plan:
     """Return a plan in which every event after ``since`` happens ``by`` milliseconds earlier."""
 
     def earlier(at: int) -> int:
@@ -484,10 +486,17 @@ def _pulled(plan: Plan, since: int, by: int) -> Plan:
     )
 
 
-def _with(plan: Plan, index: int, action: Action) -> Plan:
+def _replace_action(plan: Plan, index: int, action: Action) -> Plan:
     actions = plan.clients or ()
     return replace(plan, clients=(*actions[:index], action, *actions[index + 1 :]))
 
 
-_OF_LINES: Final = (_fewer_talks, _ended_earlier, _without_unused, _fewer_faults, _fewer_actions, _fewer_steps)
-_OF_NUMBERS: Final = (_shorter, _fewer_publishes, _plainer)
+_OF_LINES: Final = (
+    _try_fewer_scripts,
+    _try_earlier_end,
+    _drop_unstarted_actions,
+    _try_fewer_faults,
+    _try_fewer_actions,
+    _try_fewer_steps,
+)
+_OF_NUMBERS: Final = (_try_shorter_durations, _try_fewer_publishes, _try_simpler_settings)

@@ -148,7 +148,7 @@ class Workbench:
 
         Settings use their JetStream API names. Write durations as ``max_age="1h"``; a bare number is in nanoseconds.
         """
-        self._api(f"STREAM.CREATE.{name}", {"name": name, "subjects": subjects, **_for_api(settings)})
+        self._request_api(f"STREAM.CREATE.{name}", {"name": name, "subjects": subjects, **_convert_durations(settings)})
 
     def consumer(self, stream: str, name: str, **settings: object) -> None:
         """Create a durable consumer, which uses explicit acks by default.
@@ -156,12 +156,12 @@ class Workbench:
         Consumer settings use their JetStream API names, as in ``stream``. Raises ``RefusedError`` if the server rejects
         the request.
         """
-        config = {"durable_name": name, "ack_policy": "explicit", **_for_api(settings)}
-        self._api(f"CONSUMER.DURABLE.CREATE.{stream}.{name}", {"stream_name": stream, "config": config})
+        config = {"durable_name": name, "ack_policy": "explicit", **_convert_durations(settings)}
+        self._request_api(f"CONSUMER.DURABLE.CREATE.{stream}.{name}", {"stream_name": stream, "config": config})
 
     def state(self, stream: str) -> State:
         """Return the current state of a stream."""
-        answer = self._api(f"STREAM.INFO.{stream}", {"subjects_filter": ">"})
+        answer = self._request_api(f"STREAM.INFO.{stream}", {"subjects_filter": ">"})
         return msgspec.json.decode(answer, type=_Info).state
 
     def publish(self, subject: str, text: str = "", head: Mapping[str, str] | None = None) -> Stored:
@@ -176,7 +176,7 @@ class Workbench:
     def pull(self, stream: str, consumer: str, batch: int = 100) -> list[Received]:
         """Fetch up to ``batch`` messages from a consumer, without waiting for new messages."""
         subject = f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{consumer}".encode()
-        answers = self._ask(subject, b'{"batch":%d,"no_wait":true}' % batch, b"")
+        answers = self._request_all_replies(subject, b'{"batch":%d,"no_wait":true}' % batch, b"")
         return [Received(self, answer) for answer in answers if not headers.status_line(answer.headers)]
 
     def listen(self, subject: str) -> Inbox:
@@ -191,11 +191,11 @@ class Workbench:
         self._client.send(data)
         self._read()
 
-    def _api(self, operation: str, body: Mapping[str, object]) -> bytes:
+    def _request_api(self, operation: str, body: Mapping[str, object]) -> bytes:
         return self._request(f"$JS.API.{operation}".encode(), msgspec.json.encode(body), b"")
 
     def _request(self, subject: bytes, body: bytes, block: bytes) -> bytes:
-        answer, *_ = self._ask(subject, body, block)
+        answer, *_ = self._request_all_replies(subject, body, block)
         if headers.status_line(answer.headers):
             raise RefusedError(f"no responders on {subject.decode()}")
         refused = msgspec.json.decode(answer.payload, type=_Status).error
@@ -203,7 +203,7 @@ class Workbench:
             raise RefusedError(refused.description)
         return answer.payload
 
-    def _ask(self, subject: bytes, body: bytes, block: bytes) -> list[MsgReceived]:
+    def _request_all_replies(self, subject: bytes, body: bytes, block: bytes) -> list[MsgReceived]:
         """Send a request and return all replies, which the broker delivers before ``send`` returns."""
         reply = b"_INBOX.%d" % (self._last + 1)
         inbox = self.listen(reply.decode())
@@ -225,16 +225,16 @@ def seconds(count: Duration) -> Nanos:
     return nanoseconds(count, unit=SECOND)
 
 
-def _for_api(settings: Mapping[str, object]) -> dict[str, object]:
+def _convert_durations(settings: Mapping[str, object]) -> dict[str, object]:
     """Return ``settings`` with all durations in nanoseconds."""
-    return {name: _setting(name, value) for name, value in settings.items()}
+    return {name: _convert_setting(name, value) for name, value in settings.items()}
 
 
-def _setting(name: str, value: object) -> object:
+def _convert_setting(name: str, value: object) -> object:
     if name == "consumer_limits" and isinstance(value, Mapping):
-        return _for_api(value)
+        return _convert_durations(value)
     if name not in _DURATION_FIELDS:
         return value
     if isinstance(value, list | tuple):
-        return [_setting(name, each) for each in value]
+        return [_convert_setting(name, each) for each in value]
     return nanoseconds(value) if isinstance(value, str | timedelta) else value

@@ -84,7 +84,7 @@ def explore(scope: SpinScope, edits: Sequence[Edit] = (), *, views: bool = False
     """
     switches = [f"-D{word}" for word in scope.switches.split()] + ["-DVIEWS"] * views
     with TemporaryDirectory() as folder:
-        for name, text in _edited(edits).items():
+        for name, text in _apply_edits(edits).items():
             (Path(folder) / name).write_text(text, encoding="utf-8")
         _run(folder, "spin", *switches, "-a", scope.source, must_succeed=True)
         _run(
@@ -108,11 +108,11 @@ def found_in(said: str) -> Explored:
     if states is None or (failed is None and (trouble or not re.search(r"errors: 0$", said, re.MULTILINE))):
         raise SpinError(f"the search is not complete: {trouble[0] if trouble else said[-2000:]}")
     broken = next((name for words, name in _ASSERTED.items() if words in failed[1]), failed[1]) if failed else ""
-    views = frozenset(_view(line) for line in set(said.splitlines()) if re.fullmatch(r"([\d.]+ )+", line))
+    views = frozenset(_parse_view(line) for line in set(said.splitlines()) if re.fullmatch(r"([\d.]+ )+", line))
     return Explored(int(states[1]), views, broken)
 
 
-def _edited(edits: Sequence[Edit]) -> dict[str, str]:
+def _apply_edits(edits: Sequence[Edit]) -> dict[str, str]:
     """Return the text of each specification file with ``edits`` applied, keyed by file name."""
     files = {path.name: path.read_text(encoding="utf-8") for path in sorted(SOURCES.glob("*.pml"))}
     for old, new in edits:
@@ -144,7 +144,7 @@ def why_refused(servers: int, transitions: Sequence[str]) -> str:
     parts = [transitions[at : at + _HISTORY_PART] for at in range(0, len(transitions), _HISTORY_PART)]
     with TemporaryDirectory() as folder:
         sizes = {"SERVERS": servers, "TERMS": terms + 1, "ENTRIES": most + 1, "INDEX": "short"}
-        _write(Path(folder) / "history.pml", sizes, SOURCES / "replay.pml", _processes(parts))
+        _write_promela_file(Path(folder) / "history.pml", sizes, SOURCES / "replay.pml", _history_to_promela(parts))
         written = (Path(folder) / "history.pml").read_text(encoding="utf-8").splitlines()
         said = _run(folder, "spin", "-T", "history.pml")
     if "admitted" in said:
@@ -160,7 +160,7 @@ def why_refused(servers: int, transitions: Sequence[str]) -> str:
     return f"{failed[1]} fails at transition {number}, {transitions[number - 1]}"
 
 
-def _processes(parts: Sequence[Sequence[str]]) -> Iterable[str]:
+def _history_to_promela(parts: Sequence[Sequence[str]]) -> Iterable[str]:
     """Yield the Promela source that replays a history as a chain of processes.
 
     Each recorded transition is sent to the specification as a Promela message. Each Promela process ends by starting
@@ -177,12 +177,12 @@ def _processes(parts: Sequence[Sequence[str]]) -> Iterable[str]:
     yield "init { run history_0() }"
 
 
-def _write(path: Path, defines: Mapping[str, object], source: Path, rest: Iterable[str]) -> None:
+def _write_promela_file(path: Path, defines: Mapping[str, object], source: Path, rest: Iterable[str]) -> None:
     lines = [f"#define {name} {value}" for name, value in defines.items()]
     path.write_text("\n".join([*lines, f'#include "{source}"', *rest, ""]), encoding="utf-8")
 
 
-def _view(line: str) -> tuple[tuple[int, ...], ...]:
+def _parse_view(line: str) -> tuple[tuple[int, ...], ...]:
     return tuple([tuple(map(int, part.split("."))) for part in line.split()])
 
 

@@ -44,7 +44,7 @@ class Row:
 def compared_row(shared: SharedScope) -> Row:
     """Explore a scope in both the specification and the code. Raise ``SpinError`` if SPIN fails."""
     scope, compared = shared.specification, spin.compare(shared)
-    wrong = _wrong(scope, compared.specification)
+    wrong = _describe_failure(scope, compared.specification)
     if not wrong and (compared.only_code or compared.only_specification):
         wrong = f"{len(compared.only_code):,} views only in refjs, {len(compared.only_specification):,} only in SPIN"
     if not wrong and compared.both != shared.views:
@@ -56,7 +56,7 @@ def compared_row(shared: SharedScope) -> Row:
 def specification_row(scope: SpinScope) -> Row:
     """Explore a scope in the specification only. Raise ``SpinError`` if SPIN fails."""
     explored = spin.explore(scope)
-    wrong = _wrong(scope, explored)
+    wrong = _describe_failure(scope, explored)
     return Row("alone", scope.name, explored.states, None, wrong or "holds", not wrong)
 
 
@@ -67,13 +67,13 @@ def mutant_row(mutant: SpinMutant) -> Row:
     return Row("mutant", mutant.name, explored.states, None, verdict, explored.broken == mutant.property_id)
 
 
-def _wrong(scope: SpinScope, explored: spin.Explored) -> str:
+def _describe_failure(scope: SpinScope, explored: spin.Explored) -> str:
     if explored.broken:
         return f"breaks {explored.broken}"
     return "" if explored.states == scope.states else f"expected {scope.states:,} states"
 
 
-def _rows(*, full: bool) -> Iterator[Row]:
+def _result_rows(*, full: bool) -> Iterator[Row]:
     yield from map(compared_row, SHARED)
     yield from map(specification_row, (*SPECIFICATION_ONLY, *LARGE) if full else SPECIFICATION_ONLY)
     yield from map(mutant_row, MUTANTS)
@@ -89,9 +89,9 @@ def report(*, full: bool, as_json: bool) -> int:
         return _NO_VERDICT
     rows: list[Row] = []
     try:
-        for row in _rows(full=full):
+        for row in _result_rows(full=full):
             if not as_json:
-                _show(row, rows[-1].kind if rows else "")
+                _print_row(row, rows[-1].kind if rows else "")
             rows.append(row)
     except spin.SpinError as error:
         print(f"refjs models spin: SPIN did not finish: {error}", file=sys.stderr)
@@ -112,7 +112,7 @@ def verdict_line(scopes: int, mutants: int, wrong: list[str]) -> str:
     return f"ok: all {scopes} scopes hold, and all {mutants} mutants were detected"
 
 
-def _show(row: Row, kind_before: str) -> None:
+def _print_row(row: Row, kind_before: str) -> None:
     if row.kind != kind_before:
         head = f"{_HEADS[row.kind]:<64} {'states':>10} {'' if row.views is None else 'views':>6}".rstrip()
         print(f"\n{head}" if kind_before else head)

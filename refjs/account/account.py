@@ -164,10 +164,10 @@ class Account:
             self._interest.insert(subject, subscription)
             self._all[subscription] = None
             subscription.is_active = True
-            self._forget_routes_of(subject)
+            self._invalidate_routes(subject)
         self.inserts += len(subscriptions)
         self._shared.clear()
-        self._forget_common()
+        self._clear_recent_routes()
         for observer in self.observers:
             for subscription in subscriptions:
                 observer(subscription, subscription.weight)
@@ -178,7 +178,7 @@ class Account:
         del self._all[subscription]
         subscription.is_active = False
         self.removes += 1
-        self._changed(subscription, -subscription.weight)
+        self._on_subscription_change(subscription, -subscription.weight)
 
     def unsubscribe_all(self, subscriptions: Sequence[Subscription]) -> None:
         """Remove several subscriptions in linear time, and notify the observers after the last removal."""
@@ -188,13 +188,13 @@ class Account:
             self._interest.remove(subject, subscription)
             del self._all[subscription]
             subscription.is_active = False
-            self._forget_routes_of(subject)
+            self._invalidate_routes(subject)
         if len(self._all) < self._most // _SHRINK_FACTOR:
             self._all = dict(self._all)
             self._most = len(self._all)
         self.removes += len(subscriptions)
         self._shared.clear()
-        self._forget_common()
+        self._clear_recent_routes()
         for observer in self.observers:
             for subscription in subscriptions:
                 observer(subscription, -subscription.weight)
@@ -226,10 +226,10 @@ class Account:
         for observer in self.observers:
             observer(subscription, delta)
 
-    def _changed(self, subscription: Subscription, delta: int) -> None:
-        self._forget_routes_of(subscription.subject)
+    def _on_subscription_change(self, subscription: Subscription, delta: int) -> None:
+        self._invalidate_routes(subscription.subject)
         self._shared.clear()
-        self._forget_common()
+        self._clear_recent_routes()
         for observer in self.observers:
             observer(subscription, delta)
 
@@ -242,15 +242,15 @@ class Account:
         last = self._last_route
         if last is not None and subject is self._last_subject:
             return last
-        route = self._former_route if subject is self._former_subject else self._remembered(subject)
+        route = self._former_route if subject is self._former_subject else self._cached_route(subject)
         if route is None:
             self.misses += 1
-            route = self._find(subject)
+            route = self._find_route(subject)
         self._former_subject, self._former_route = self._last_subject, self._last_route
         self._last_subject, self._last_route = subject, route
         return route
 
-    def _remembered(self, subject: Subject) -> Route | None:
+    def _cached_route(self, subject: Subject) -> Route | None:
         """Return the cached route for ``subject`` or for its prefix, or None on a cache miss."""
         for prefix, common in self._common:
             if subject.startswith(prefix) and _has_no_empty_token(subject[len(prefix) :]):
@@ -260,13 +260,13 @@ class Account:
             route = self._routes_below.get(subject[: subject.rfind(DOT) + 1])
         return route
 
-    def _find(self, subject: Subject) -> Route:
+    def _find_route(self, subject: Subject) -> Route:
         """Look up the subscribers of ``subject`` and cache the result.
 
         If every subject with the same prefix has the same subscribers, the result is cached under that prefix.
         """
         if self.links is not None or self.service_routes is not None:
-            return self._find_open(subject)
+            return self._find_cross_account_route(subject)
         subscriptions, decided = self._interest.find(subject)
         is_bound = any(subscription.rights is not None for subscription in subscriptions)
         if is_bound:
@@ -280,10 +280,10 @@ class Account:
         known = self._routes_below if is_alike else self._routes
         if len(known) >= _ROUTES_MAX:
             known.clear()
-        known[_stem(subject) if is_alike else subject] = route
+        known[_subject_prefix(subject) if is_alike else subject] = route
         return route
 
-    def _forget_routes_of(self, pattern: Subject) -> None:
+    def _invalidate_routes(self, pattern: Subject) -> None:
         """Invalidate every cached route that a subscription to ``pattern`` could affect."""
         if not self._routes and not self._routes_below:  # The cache is typically empty during server startup.
             return
@@ -291,9 +291,9 @@ class Account:
             self._routes, self._routes_below = {}, {}
         else:
             self._routes.pop(pattern, None)
-            self._routes_below.pop(_stem(pattern), None)
+            self._routes_below.pop(_subject_prefix(pattern), None)
 
-    def _find_open(self, subject: Subject) -> Route:
+    def _find_cross_account_route(self, subject: Subject) -> Route:
         """Compute and cache the route for ``subject`` in an account that exchanges messages with other accounts."""
         if len(self._routes) >= _ROUTES_MAX:
             self._routes.clear()
@@ -327,9 +327,9 @@ class Account:
         """Clear the route cache, for example after a change to permissions, imports or exports."""
         self._routes, self._routes_below = {}, {}
         self._shared.clear()
-        self._forget_common()
+        self._clear_recent_routes()
 
-    def _forget_common(self) -> None:
+    def _clear_recent_routes(self) -> None:
         """Clear the cached routes for the most recently used subjects and subject prefixes."""
         self._common = []
         self._last_subject = self._last_route = None
@@ -348,7 +348,7 @@ class Account:
         )
 
 
-def _stem(subject: Subject) -> Subject:
+def _subject_prefix(subject: Subject) -> Subject:
     """Return ``subject`` without its last token."""
     return subject[: subject.rfind(DOT) + 1]
 

@@ -21,22 +21,22 @@ def candidates(tls: TlsState) -> list[str]:
 
 def same_name(one: str, other: str) -> bool:
     """Return whether two distinguished names (RFC 4514) are equal, ignoring component order and formatting."""
-    found = _parts(one)
-    return found is not None and found == _parts(other)
+    found = _parse_distinguished_name(one)
+    return found is not None and found == _parse_distinguished_name(other)
 
 
-def _parts(name: str) -> list[list[tuple[str, str]]] | None:
+def _parse_distinguished_name(name: str) -> list[list[tuple[str, str]]] | None:
     """Return the sorted components of a distinguished name as attribute lists, or None if the name is malformed."""
-    parts = _split(name, ",")
+    parts = _split_unescaped(name, ",")
     if len(parts) > 1 and not parts[-1].strip():
         parts.pop()  # Ignore a trailing comma.
-    found = [[each.partition("=") for each in _split(part, "+")] for part in parts]
+    found = [[each.partition("=") for each in _split_unescaped(part, "+")] for part in parts]
     if any(not middle or not key.strip() for part in found for key, middle, _ in part):
         return None
-    return sorted(sorted((key.strip().upper(), _plain(value)) for key, _, value in part) for part in found)
+    return sorted(sorted((key.strip().upper(), _unescape_value(value)) for key, _, value in part) for part in found)
 
 
-def _split(text: str, separator: str) -> list[str]:
+def _split_unescaped(text: str, separator: str) -> list[str]:
     """Split ``text`` at each unescaped ``separator``."""
     parts, is_escaped = [""], False
     for character in text:
@@ -48,7 +48,7 @@ def _split(text: str, separator: str) -> list[str]:
     return parts
 
 
-def _plain(value: str) -> str:
+def _unescape_value(value: str) -> str:
     """Strip the spaces around an attribute value, and decode its character escapes and UTF-8 hex escapes."""
     value = value.lstrip(" ")
     while value.endswith(" ") and not value.endswith("\\ "):

@@ -45,10 +45,10 @@ def _time_left(limits: UserLimits, zones: TimeZones, now: Nanos) -> Nanos:
     if offset is None:
         return 0
     time = (now + offset * SECOND) % _DAY
-    return max([_left(span, time) for span in limits.times], default=0)
+    return max([_time_left_in_range(span, time) for span in limits.times], default=0)
 
 
-def _left(span: TimeRange, time: Nanos) -> Nanos:
+def _time_left_in_range(span: TimeRange, time: Nanos) -> Nanos:
     """Return the time left in ``span`` at the given time of day, or 0 if that time is outside the range."""
     start, end = span.start * SECOND, span.end * SECOND
     if start <= end:

@@ -38,12 +38,14 @@ class _Patterns:
         """Return the entries whose subject ends in ``>``. Only those cover a subscription that ends in ``>``."""
         if self._open_ended is None:
             entries = [
-                each for each in self._entries if any(part.split(DOT)[-1] == ANY_REST for part in _parts(each)[:1])
+                each
+                for each in self._entries
+                if any(part.split(DOT)[-1] == ANY_REST for part in _split_entry(each)[:1])
             ]
             self._open_ended = _Patterns(tuple(entries), names_queues=self._names_queues)
         return self._open_ended
 
-    def _index(self) -> Interest[bytes]:
+    def _build_index(self) -> Interest[bytes]:
         """Return an index from each subject in the permission list to its queue group patterns.
 
         The index is built on first use, because a reload can create thousands of permission lists.
@@ -52,7 +54,7 @@ class _Patterns:
         if queues is None:
             queues = self._queues = Interest()
             for entry in self._entries:
-                parts = _parts(entry)
+                parts = _split_entry(entry)
                 if len(parts) == 1 or (parts and self._names_queues):
                     queues.insert(parts[0], parts[1] if len(parts) > 1 else b"")
         return queues
@@ -62,7 +64,7 @@ class _Patterns:
 
         Wildcards in ``subject`` are treated as literal tokens.
         """
-        return self._index().has_interest(subject)
+        return self._build_index().has_interest(subject)
 
     def allow(self, subject: Subject, queue: bytes) -> bool:
         """Return whether the allow list permits a subscription.
@@ -70,7 +72,7 @@ class _Patterns:
         If the allow list names specific queue groups for a subject, a queue subscription on that subject must use one
         of those groups.
         """
-        found = self._index().match(subject)
+        found = self._build_index().match(subject)
         named = [pattern for pattern in found if pattern]
         if queue and named:
             return any(is_subset(queue, pattern) for pattern in named)
@@ -78,7 +80,9 @@ class _Patterns:
 
     def deny(self, subject: Subject, queue: bytes) -> bool:
         """Return whether ``subject`` matches a deny entry that has either no queue or a matching queue pattern."""
-        return any(not pattern or (queue and is_subset(queue, pattern)) for pattern in self._index().match(subject))
+        return any(
+            not pattern or (queue and is_subset(queue, pattern)) for pattern in self._build_index().match(subject)
+        )
 
 
 @final
@@ -90,9 +94,9 @@ class SubjectLists:
 
     def __init__(self, permissions: Permissions) -> None:
         publish, subscribe = permissions.publish, permissions.subscribe
-        self.publish_allow = _allowed(publish, nothing=permissions.responses is not None, names_queues=False)
+        self.publish_allow = _compile_allow_list(publish, nothing=permissions.responses is not None, names_queues=False)
         self.publish_deny = _Patterns(publish.deny, names_queues=False)
-        self.subscribe_allow = _allowed(subscribe, nothing=False, names_queues=True)
+        self.subscribe_allow = _compile_allow_list(subscribe, nothing=False, names_queues=True)
         self.subscribe_deny = _Patterns(subscribe.deny, names_queues=True)
 
 
@@ -152,12 +156,12 @@ class CompiledPermissions:
 
     def _may_respond(self, subject: Subject, reply: _Reply) -> bool:
         reply.asked += 1
-        if self._is_good(reply):
+        if self._is_reply_allowed(reply):
             return True
         del self._replies[subject]
         return False
 
-    def _is_good(self, reply: _Reply) -> bool:
+    def _is_reply_allowed(self, reply: _Reply) -> bool:
         rule = self._responses
         if rule.max_msgs > 0 and reply.asked > rule.max_msgs:
             return False
@@ -171,7 +175,9 @@ class CompiledPermissions:
         """
         if not self.may_publish(reply):
             if len(self._replies) >= self._replies_most:
-                self._replies = {subject: each for subject, each in self._replies.items() if self._is_good(each)}
+                self._replies = {
+                    subject: each for subject, each in self._replies.items() if self._is_reply_allowed(each)
+                }
                 self._replies_most = max(_REPLIES_MAX, 2 * len(self._replies))
             self._replies[reply] = _Reply(self._clock())
 
@@ -197,12 +203,12 @@ class CompiledPermissions:
         return not self._lists.subscribe_deny.deny(subject, queue)
 
 
-def _parts(entry: str) -> list[bytes]:
+def _split_entry(entry: str) -> list[bytes]:
     """Split a permission entry into its subject and its optional queue pattern."""
     return entry.encode("utf-8", "surrogateescape").split()
 
 
-def _allowed(rule: SubjectRule, *, nothing: bool, names_queues: bool) -> _Patterns | None:
+def _compile_allow_list(rule: SubjectRule, *, nothing: bool, names_queues: bool) -> _Patterns | None:
     """Return the compiled allow list, or None if all subjects are allowed.
 
     If ``nothing`` is true, a missing allow list forbids every subject instead of allowing every subject.

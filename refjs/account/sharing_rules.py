@@ -57,7 +57,7 @@ def find_stream_export(exporter: AccountConfig, importer: str, item: StreamImpor
         return None
     exact = [export for export in exporter.stream_exports if export.subject == item.subject]
     for export in exact[-1:] or exporter.stream_exports:
-        if _allows(export, subject, importer):
+        if _export_allows(export, subject, importer):
             return export
     return None
 
@@ -67,12 +67,12 @@ def find_service_export(exporter: AccountConfig, importer: str, item: ServiceImp
     subject = as_pattern(item.subject.encode())
     exact = [export for export in exporter.service_exports if export.subject == item.subject]
     for export in exact[-1:] or exporter.service_exports:
-        if _allows(export, subject, importer):
+        if _export_allows(export, subject, importer):
             return export
     return None
 
 
-def _allows(export: StreamExport | ServiceExport, subject: Subject, importer: str) -> bool:
+def _export_allows(export: StreamExport | ServiceExport, subject: Subject, importer: str) -> bool:
     if not is_subset(subject, export.subject.encode()):
         return False
     position = export.account_token_position
@@ -90,25 +90,25 @@ def _allows(export: StreamExport | ServiceExport, subject: Subject, importer: st
 def find_sharing_faults(configs: Sequence[AccountConfig]) -> list[str]:
     """Return nats-server's error messages for all invalid exports and imports in the given accounts."""
     accounts = {config.name: config for config in configs}
-    unknown = [fault for config in configs for fault in _unknown_accounts(config, accounts)]
+    unknown = [fault for config in configs for fault in _unknown_account_errors(config, accounts)]
     if unknown:
         return unknown
-    faults = [fault for config in configs for fault in _export_faults(config)]
+    faults = [fault for config in configs for fault in _export_errors(config)]
     made: dict[str, list[ServiceImport]] = {}
     for config in configs:
         seen: set[tuple[str, str]] = set()
         for item in config.stream_imports:
-            fault = _stream_import_fault(config, item, accounts, seen)
+            fault = _stream_import_error(config, item, accounts, seen)
             seen.add((item.account, item.subject))
             faults += [fault] if fault else []
         for service in config.service_imports:
-            fault = _service_import_fault(config, service, accounts, made)
+            fault = _service_import_error(config, service, accounts, made)
             faults += [fault] if fault else []
             made.setdefault(config.name, []).append(service)
     return faults
 
 
-def _unknown_accounts(config: AccountConfig, accounts: Mapping[str, AccountConfig]) -> list[str]:
+def _unknown_account_errors(config: AccountConfig, accounts: Mapping[str, AccountConfig]) -> list[str]:
     faults: list[str] = []
     for kind, exports in (("stream", config.stream_exports), ("service", config.service_exports)):
         names = [name for export in exports for name in export.accounts or ()]
@@ -116,14 +116,14 @@ def _unknown_accounts(config: AccountConfig, accounts: Mapping[str, AccountConfi
     return faults
 
 
-def _export_faults(config: AccountConfig) -> list[str]:
+def _export_errors(config: AccountConfig) -> list[str]:
     faults = [
         f"Error adding {kind} export {go_quote(export.subject)}: sublist: invalid subject"
         for kind, exports in (("stream", config.stream_exports), ("service", config.service_exports))
         for export in exports
         if export.account_token_position and not has_token_at(export)
     ]
-    latencies = [_latency_fault(service) for service in config.service_exports]
+    latencies = [_latency_error(service) for service in config.service_exports]
     return faults + [fault for fault in latencies if fault]
 
 
@@ -134,7 +134,7 @@ def has_token_at(export: StreamExport | ServiceExport) -> bool:
     return 0 < position <= len(tokens) and tokens[position - 1] == ANY_TOKEN
 
 
-def _latency_fault(export: ServiceExport) -> str:
+def _latency_error(export: ServiceExport) -> str:
     if export.latency is None:
         return ""
     subject = export.latency.subject.encode()
@@ -147,7 +147,7 @@ def _latency_fault(export: ServiceExport) -> str:
     return ""
 
 
-def _stream_import_fault(
+def _stream_import_error(
     config: AccountConfig, item: StreamImport, accounts: Mapping[str, AccountConfig], seen: set[tuple[str, str]]
 ) -> str:
     exporter = accounts.get(item.account)
@@ -163,14 +163,14 @@ def _stream_import_fault(
         to = stream_name(item).decode()
         start += f"failed to create mapping transform for stream import subject from {go_quote(item.subject)} "
         return start + f"to {go_quote(to)}: {transform}"
-    if _streams_cycle(item, accounts):
+    if _has_stream_import_cycle(item, accounts):
         return start + "import forms a cycle"
     if (item.account, item.subject) in seen:
         return start + "stream import already exists"
     return ""
 
 
-def _service_import_fault(
+def _service_import_error(
     config: AccountConfig,
     item: ServiceImport,
     accounts: Mapping[str, AccountConfig],
@@ -194,7 +194,7 @@ def _service_import_fault(
     return ""
 
 
-def _streams_cycle(first: StreamImport, accounts: Mapping[str, AccountConfig]) -> bool:
+def _has_stream_import_cycle(first: StreamImport, accounts: Mapping[str, AccountConfig]) -> bool:
     """Return whether a message could pass through the stream import ``first`` more than once."""
     seen: list[StreamImport] = []
     found = [first]
@@ -214,10 +214,12 @@ def _streams_cycle(first: StreamImport, accounts: Mapping[str, AccountConfig]) -
 
 def closes_cycle(name: str, item: ServiceImport, made: Mapping[str, list[ServiceImport]]) -> bool:
     """Return whether adding the service import ``item`` to account ``name`` would create an import cycle."""
-    return _leads_back(item.account, as_pattern(service_name(item)), {name}, made)
+    return _has_service_import_cycle(item.account, as_pattern(service_name(item)), {name}, made)
 
 
-def _leads_back(name: str, wanted: Subject, seen: set[str], made: Mapping[str, list[ServiceImport]]) -> bool:
+def _has_service_import_cycle(
+    name: str, wanted: Subject, seen: set[str], made: Mapping[str, list[ServiceImport]]
+) -> bool:
     """Return whether requests on ``wanted`` would loop through a cycle of service imports.
 
     The search for import cycles follows the same steps as in nats-server [observed 2.15.1].
@@ -229,6 +231,6 @@ def _leads_back(name: str, wanted: Subject, seen: set[str], made: Mapping[str, l
             seen.add(name)
             called = as_pattern(service_name(item))
             wanted = called if is_subset(called, wanted) else wanted
-            if _leads_back(item.account, wanted, seen, made):
+            if _has_service_import_cycle(item.account, wanted, seen, made):
                 return True
     return False

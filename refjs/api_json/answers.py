@@ -63,24 +63,24 @@ NO_PAGE: Final = Page(0, 0, 0)
 
 def refusal(kind: str, error: ApiError) -> bytes:
     """Encode an error response of type ``kind`` (ERR-GEN-001)."""
-    return _answer(kind, f',"error":{error.to_json()}{_ZEROS.get(kind, "")}')
+    return _encode_response(kind, f',"error":{error.to_json()}{_ZEROS.get(kind, "")}')
 
 
 def rescue_refusal(error: ApiError, server: str, server_id: str) -> bytes:
     """Encode the error response to a request to lower the quorum size of the meta group (CLU-MET-010)."""
     named = f',"server":{quote(server)},"server_id":{quote(server_id)}'
-    return _answer("meta_rescue_response", f',"error":{error.to_json()}{named}')
+    return _encode_response("meta_rescue_response", f',"error":{error.to_json()}{named}')
 
 
 def rescued(server: str, server_id: str, before: int, quorum: int) -> bytes:
     """Encode the response which confirms that the meta group's quorum size was lowered (CLU-MET-010)."""
     members = f',"server":{quote(server)},"server_id":{quote(server_id)},"prev_quorum":{before},"new_quorum":{quorum}'
-    return _answer("meta_rescue_response", members)
+    return _encode_response("meta_rescue_response", members)
 
 
 def success(kind: str) -> bytes:
     """Encode a response that contains only its type and ``"success":true``."""
-    return _answer(kind, ',"success":true')
+    return _encode_response(kind, ',"success":true')
 
 
 # -- publishing ------------------------------------------------------------------------------------------------------
@@ -102,8 +102,8 @@ def pub_refusal(stream: str, error: ApiError) -> bytes:
 
 def stream_create(info: StreamInfo, profile: Profile, *, did_create: bool = True) -> bytes:
     """Encode the response to a STREAM.CREATE request (STR-CRT-002)."""
-    return _answer(
-        "stream_create_response", f",{_stream(info, profile)}" + (',"did_create":true' if did_create else "")
+    return _encode_response(
+        "stream_create_response", f",{_stream_info_json(info, profile)}" + (',"did_create":true' if did_create else "")
     )
 
 
@@ -111,26 +111,26 @@ def stream_restored(info: StreamInfo, profile: Profile) -> bytes:
     """Encode the final response of a successful stream restore (STR-RST-002)."""
     if info.cluster is None:  # A standalone nats-server leaves out the status of a mirror and of sources.
         info = StreamInfo(info.config, info.created, info.state, info.ts)
-    return _answer("stream_create_response", "," + _stream(info, profile))
+    return _encode_response("stream_create_response", "," + _stream_info_json(info, profile))
 
 
 def stream_snapshot(config: StreamConfig, state: StreamState) -> bytes:
     """Encode the response to a STREAM.SNAPSHOT request (STR-SNAP-001)."""
-    return _answer(
+    return _encode_response(
         "stream_snapshot_response", f',"config":{stream_config_json(config, None)},"state":{state_json(state)}'
     )
 
 
 def stream_restore(deliver_subject: str) -> bytes:
     """Encode the STREAM.RESTORE response, which names the subject for uploading the backup (STR-RST-001)."""
-    return _answer("stream_restore_response", f',"deliver_subject":{quote(deliver_subject)}')
+    return _encode_response("stream_restore_response", f',"deliver_subject":{quote(deliver_subject)}')
 
 
 def stream_update(
     info: StreamInfo, profile: Profile, *, domain: str = "", kind: str = "stream_update_response"
 ) -> bytes:
     """Encode the STREAM.UPDATE response, or another response type with the same fields (STR-UPD-010)."""
-    return _answer(kind, "," + _stream(info, profile, _domain(domain)))
+    return _encode_response(kind, "," + _stream_info_json(info, profile, _domain_json(domain)))
 
 
 def stream_info(info: StreamInfo, page: Page, profile: Profile, *, leader: str, domain: str = "") -> bytes:
@@ -138,9 +138,11 @@ def stream_info(info: StreamInfo, page: Page, profile: Profile, *, leader: str, 
 
     ``page`` holds the paging fields for the list of subjects.
     """
-    placed = _domain(domain) + (f',"cluster":{{"leader":{quote(leader)}}}' if info.cluster is None else "")
-    alternates = _alternates(info, domain)
-    return _answer("stream_info_response", f"{_page(page)},{_stream(info, profile, placed, alternates)}")
+    placed = _domain_json(domain) + (f',"cluster":{{"leader":{quote(leader)}}}' if info.cluster is None else "")
+    alternates = _alternates_json(info, domain)
+    return _encode_response(
+        "stream_info_response", f"{_paging_json(page)},{_stream_info_json(info, profile, placed, alternates)}"
+    )
 
 
 def stream_names(page: Page, names: list[str], *, clustered: bool = False) -> bytes:
@@ -149,12 +151,12 @@ def stream_names(page: Page, names: list[str], *, clustered: bool = False) -> by
     A cluster writes ``[]`` instead if the page is empty only because of its offset.
     """
     shown = string_array(names) if names or (clustered and page.total) else "null"
-    return _answer("stream_names_response", f'{_page(page)},"streams":{shown}')
+    return _encode_response("stream_names_response", f'{_paging_json(page)},"streams":{shown}')
 
 
 def stream_list_item(info: StreamInfo, profile: Profile) -> bytes:
     """Encode one stream for a STREAM.LIST response, without the server version in its metadata (STR-CFG-037)."""
-    return f"{{{_stream(info, None if profile.versioned_assets else profile)}}}".encode()
+    return f"{{{_stream_info_json(info, None if profile.versioned_assets else profile)}}}".encode()
 
 
 def stream_list(items: list[bytes], page: Page, missing: list[str], offline: dict[str, str]) -> bytes:
@@ -167,12 +169,12 @@ def stream_list(items: list[bytes], page: Page, missing: list[str], offline: dic
     shown = b",".join(items).decode()
     absent = f',"missing":[{",".join([quote(name) for name in missing])}]' if missing else ""
     absent += f',"offline":{string_map(offline)}' if offline else ""
-    return _answer("stream_list_response", f'{_page(page)},"streams":[{shown}]{absent}')
+    return _encode_response("stream_list_response", f'{_paging_json(page)},"streams":[{shown}]{absent}')
 
 
 def stream_purge(count: int) -> bytes:
     """Encode the response to a STREAM.PURGE request (STR-PRG-002)."""
-    return _answer("stream_purge_response", f',"success":true,"purged":{count}')
+    return _encode_response("stream_purge_response", f',"success":true,"purged":{count}')
 
 
 def stream_msg_get(message: StoredMessage, *, no_headers: bool = False) -> bytes:
@@ -183,7 +185,7 @@ def stream_msg_get(message: StoredMessage, *, no_headers: bool = False) -> bytes
     data = f',"data":"{b64encode(payload).decode()}"' if payload else ""
     time = format_time(message.ts)
     shown = f'{{"subject":{subject},"seq":{message.seq}{headers}{data},"time":"{time}"}}'
-    return _answer("stream_msg_get_response", f',"message":{shown}')
+    return _encode_response("stream_msg_get_response", f',"message":{shown}')
 
 
 # -- consumers -------------------------------------------------------------------------------------------------------
@@ -191,38 +193,38 @@ def stream_msg_get(message: StoredMessage, *, no_headers: bool = False) -> bytes
 
 def consumer(kind: str, info: ConsumerInfo, profile: Profile) -> bytes:
     """Encode the response to a CONSUMER.CREATE or CONSUMER.INFO request (CON-API-011)."""
-    return _answer(kind, "," + consumer_members(info, profile))
+    return _encode_response(kind, "," + consumer_members(info, profile))
 
 
 def consumer_reset(info: ConsumerInfo, seq: Seq, profile: Profile) -> bytes:
     """Encode the CONSUMER.RESET response, which includes the sequence at which delivery resumes (CON-RST-001)."""
-    return _answer("consumer_reset_response", f',{consumer_members(info, profile)},"reset_seq":{seq}')
+    return _encode_response("consumer_reset_response", f',{consumer_members(info, profile)},"reset_seq":{seq}')
 
 
 def consumer_unpinned() -> bytes:
     """Encode the response to a CONSUMER.UNPIN request (CON-PRI-004)."""
-    return _answer("consumer_unpin_response", "")
+    return _encode_response("consumer_unpin_response", "")
 
 
 def consumer_names(page: Page, names: list[str]) -> bytes:
     """Encode one page of consumer names (CON-API-014)."""
-    return _answer("consumer_names_response", f'{_page(page)},"consumers":{string_array(names)}')
+    return _encode_response("consumer_names_response", f'{_paging_json(page)},"consumers":{string_array(names)}')
 
 
 def consumer_list(page: Page, infos: list[ConsumerInfo], missing: list[str] | None = None) -> bytes:
     """Encode one page of a CONSUMER.LIST response, without the server version in the metadata (CON-API-015)."""
     shown = ",".join([f"{{{consumer_members(info)}}}" for info in infos])
     absent = f',"missing":{string_array(missing)}' if missing else ""
-    return _answer("consumer_list_response", f'{_page(page)},"consumers":[{shown}]{absent}')
+    return _encode_response("consumer_list_response", f'{_paging_json(page)},"consumers":[{shown}]{absent}')
 
 
 def consumer_paused(until: Nanos | None, now: Nanos) -> bytes:
     """Encode the response to a CONSUMER.PAUSE request (CON-PAU-001)."""
     shown = format_time(NEVER if until is None else until)
     if until is None or until <= now:
-        return _answer("consumer_pause_response", f',"paused":false,"pause_until":"{shown}"')
+        return _encode_response("consumer_pause_response", f',"paused":false,"pause_until":"{shown}"')
     members = f',"paused":true,"pause_until":"{shown}","pause_remaining":{min(until - now, _LONGEST)}'
-    return _answer("consumer_pause_response", members)
+    return _encode_response("consumer_pause_response", members)
 
 
 # -- the account -----------------------------------------------------------------------------------------------------
@@ -231,68 +233,68 @@ def consumer_paused(until: Nanos | None, now: Nanos) -> bytes:
 def account_info(info: AccountInfo, profile: Profile) -> bytes:
     """Encode the response to an account info request (STR-API-020)."""
     level = f'"level":{profile.api_level},' if profile.api_level else ""
-    tiers = ",".join([f"{quote(name)}:{{{_usage(tier)}}}" for name, tier in info.tiers.items()])
-    return _answer(
+    tiers = ",".join([f"{quote(name)}:{{{_usage_json(tier)}}}" for name, tier in info.tiers.items()])
+    return _encode_response(
         "account_info_response",
-        f",{_usage(info)}{_domain(info.domain)}"
+        f",{_usage_json(info)}{_domain_json(info.domain)}"
         f',"api":{{{level}"total":{info.api_total},"errors":{info.api_errors}}}'
         + (f',"tiers":{{{tiers}}}' if tiers else ""),
     )
 
 
-def _usage(info: AccountInfo) -> str:
+def _usage_json(info: AccountInfo) -> str:
     return (
         f'"memory":{info.memory},"storage":{info.storage}'
         f',"reserved_memory":{info.reserved_memory},"reserved_storage":{info.reserved_storage}'
-        f',"streams":{info.streams},"consumers":{info.consumers},"limits":{_limits(info.limits)}'
+        f',"streams":{info.streams},"consumers":{info.consumers},"limits":{_limits_json(info.limits)}'
     )
 
 
 # -- shared fields ---------------------------------------------------------------------------------------------------
 
 
-def _answer(kind: str, members: str) -> bytes:
+def _encode_response(kind: str, members: str) -> bytes:
     """Encode a response of type ``kind`` from JSON fields that each start with a comma."""
     return f'{{"type":"{_TYPE}{kind}"{members}}}'.encode()
 
 
-def _page(page: Page) -> str:
+def _paging_json(page: Page) -> str:
     return f',"total":{page.total},"offset":{page.offset},"limit":{page.limit}'
 
 
-def _domain(domain: str) -> str:
+def _domain_json(domain: str) -> str:
     return f',"domain":{quote(domain)}' if domain else ""
 
 
-def _alternates(info: StreamInfo, domain: str) -> str:
+def _alternates_json(info: StreamInfo, domain: str) -> str:
     """Encode the ``alternates`` field, which lists a stream and its mirrors (STR-INF-014)."""
     if info.cluster is None or not info.alternates:
         return ""
-    where = f'{_domain(domain)},"cluster":{quote(info.cluster.cluster)}'
+    where = f'{_domain_json(domain)},"cluster":{quote(info.cluster.cluster)}'
     return ',"alternates":[' + ",".join([f'{{"name":{quote(name)}{where}}}' for name in info.alternates]) + "]"
 
 
-def _stream(info: StreamInfo, profile: Profile | None, placed: str = "", alternates: str = "") -> str:
+def _stream_info_json(info: StreamInfo, profile: Profile | None, placed: str = "", alternates: str = "") -> str:
     """Encode the JSON fields of a stream info.
 
     ``placed`` holds the already encoded fields that describe the stream's location. If ``profile`` is None, the server
     version is not added to the stream's metadata.
     """
     config = stream_config_json(info.config, profile)
-    placed += _cluster(info.cluster, profile)
+    placed += _cluster_field_json(info.cluster, profile)
     return (
         f'"config":{config},"created":"{format_time(info.created)}","state":{state_json(info.state)}{placed}'
-        f'{_origins(info)}{alternates},"ts":"{format_time(info.ts)}"'
+        f'{_mirror_and_sources_json(info)}{alternates},"ts":"{format_time(info.ts)}"'
     )
 
 
-def _origins(info: StreamInfo) -> str:
+def _mirror_and_sources_json(info: StreamInfo) -> str:
     mirror = "" if info.mirror is None else f',"mirror":{source_info_json(info.mirror)}'
     shown = ",".join([source_info_json(source) for source in info.sources])
     return mirror + (f',"sources":[{shown}]' if shown else "")
 
 
-def _cluster(group: GroupInfo | None, profile: Profile | None) -> str:
+def _cluster_field_json(group: GroupInfo | None, profile: Profile | None) -> str:
     """Encode the ``cluster`` field, or return an empty string on a standalone server."""
     shows_accounts = profile is None or profile.shows_leader_since
     return "" if group is None else f',"cluster":{group_json(group, shows_accounts=shows_accounts)}'
@@ -307,7 +309,8 @@ def state_json(state: StreamState) -> str:
         f'{{"messages":{state.messages},"bytes":{state.bytes}'
         f',"first_seq":{state.first_seq},"first_ts":"{format_time(state.first_ts)}"'
         f',"last_seq":{state.last_seq},"last_ts":"{format_time(state.last_ts)}"'
-        f"{_count('num_subjects', state.num_subjects)}{subjects}{_count('num_deleted', state.num_deleted)}{deleted}"
+        f"{_optional_count_json('num_subjects', state.num_subjects)}{subjects}"
+        f"{_optional_count_json('num_deleted', state.num_deleted)}{deleted}"
         f'{lost},"consumer_count":{state.consumer_count}}}'
     )
 
@@ -318,21 +321,21 @@ def consumer_members(info: ConsumerInfo, profile: Profile | None = None, *, conf
     The consumer's configuration is included if ``config`` is true. If ``profile`` is None, the server version is not
     added to the consumer's metadata.
     """
-    placed = _cluster(info.cluster, profile)
+    placed = _cluster_field_json(info.cluster, profile)
     bound = ',"push_bound":true' if info.push_bound else ""
     paused = f',"paused":true,"pause_remaining":{min(info.pause_remaining, _LONGEST)}' if info.pause_remaining else ""
     shown = f',"config":{consumer_config_json(info.config, profile)}' if config else ""
     return (
         f'"stream_name":{quote(info.stream_name)},"name":{quote(info.name)},"created":"{format_time(info.created)}"'
-        f'{shown},"delivered":{_sequences(info.delivered)},"ack_floor":{_sequences(info.ack_floor)}'
+        f'{shown},"delivered":{_sequence_info_json(info.delivered)},"ack_floor":{_sequence_info_json(info.ack_floor)}'
         f',"num_ack_pending":{info.num_ack_pending},"num_redelivered":{info.num_redelivered}'
         f',"num_waiting":{info.num_waiting},"num_pending":{info.num_pending}{placed}{bound}{paused}'
         f',"ts":"{format_time(info.ts)}"'
-        f"{_priority_groups(info.pinned)}"
+        f"{_priority_groups_json(info.pinned)}"
     )
 
 
-def _priority_groups(pinned: PinnedClient | None) -> str:
+def _priority_groups_json(pinned: PinnedClient | None) -> str:
     if pinned is None:
         return ""
     client = f',"pinned_client_id":{quote(pinned.pin)}' if pinned.pin else ""
@@ -340,12 +343,12 @@ def _priority_groups(pinned: PinnedClient | None) -> str:
     return f',"priority_groups":[{{"group":{quote(pinned.group)}{client},"pinned_ts":"{since}"}}]'
 
 
-def _sequences(pair: SequenceInfo) -> str:
+def _sequence_info_json(pair: SequenceInfo) -> str:
     active = f',"last_active":"{format_time(pair.last_active)}"' if pair.last_active else ""
     return f'{{"consumer_seq":{pair.consumer_seq},"stream_seq":{pair.stream_seq}{active}}}'
 
 
-def _limits(limits: AccountLimitsInfo) -> str:
+def _limits_json(limits: AccountLimitsInfo) -> str:
     required = "true" if limits.max_bytes_required else "false"
     return (
         f'{{"max_memory":{limits.max_memory},"max_storage":{limits.max_storage}'
@@ -356,5 +359,5 @@ def _limits(limits: AccountLimitsInfo) -> str:
     )
 
 
-def _count(name: str, value: int) -> str:
+def _optional_count_json(name: str, value: int) -> str:
     return f',"{name}":{value}' if value else ""

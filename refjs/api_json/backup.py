@@ -184,7 +184,7 @@ def read_consumer(text: bytes) -> ConsumerBackup | str:
     config = consumer_config_of(record.record("config") or Record())
     state = record.record("state") or Record()
     backup = ConsumerBackup(
-        config, _sequence_info(state.record("delivered")), _sequence_info(state.record("ack_floor"))
+        config, _read_sequence_info(state.record("delivered")), _read_sequence_info(state.record("ack_floor"))
     )
     for each in state.records("pending"):
         key = each.text("key")
@@ -200,7 +200,7 @@ def read_consumer(text: bytes) -> ConsumerBackup | str:
     return backup
 
 
-def _sequence_info(record: Record | None) -> SequenceInfo:
+def _read_sequence_info(record: Record | None) -> SequenceInfo:
     return (
         SequenceInfo() if record is None else SequenceInfo(record.integer("consumer_seq"), record.integer("stream_seq"))
     )

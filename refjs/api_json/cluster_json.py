@@ -22,16 +22,16 @@ def group_json(group: GroupInfo, *, shows_accounts: bool = True) -> str:
     if group.replicas:
         members.raw("replicas", replicas_json(group.replicas))
     if group.desired is not None:
-        members.raw("desired", _desired(group.desired, group.cluster))
+        members.raw("desired", _desired_placement_json(group.desired, group.cluster))
     return members.done()
 
 
 def replicas_json(replicas: list[PeerInfo]) -> str:
     """Encode the replicas of a Raft group as a JSON array (EVT-ADV-018)."""
-    return array([_peer(each) for each in replicas])
+    return array([_peer_json(each) for each in replicas])
 
 
-def _peer(peer: PeerInfo) -> str:
+def _peer_json(peer: PeerInfo) -> str:
     members = Members()
     members.text("name", peer.name)
     members.flag("current", value=peer.current)
@@ -42,7 +42,7 @@ def _peer(peer: PeerInfo) -> str:
     return members.done()
 
 
-def _desired(desired: DesiredInfo, cluster: str) -> str:
+def _desired_placement_json(desired: DesiredInfo, cluster: str) -> str:
     members = Members()
     members.time("created", desired.created)
     members.some_text("name", cluster)

@@ -63,15 +63,15 @@ def decode_peer(body: bytes, kind: str, profile: Profile) -> str | ApiError:
 
 def decode_server(body: bytes, profile: Profile) -> str | ApiError:
     """Decode the name or ID of the server to remove from the cluster (CLU-MET-007)."""
-    return _server(decode(body, _REMOVE, profile))
+    return _read_peer(decode(body, _REMOVE, profile))
 
 
 def decode_evacuated(body: bytes, profile: Profile) -> str | ApiError:
     """Decode the name or ID of the server whose streams are to be moved to other servers (CLU-CHG-007)."""
-    return _server(decode(body, _EVACUATE, profile))
+    return _read_peer(decode(body, _EVACUATE, profile))
 
 
-def _server(record: Record | ApiError) -> str | ApiError:
+def _read_peer(record: Record | ApiError) -> str | ApiError:
     if isinstance(record, ApiError):
         return record
     return record.text("peer_id") or record.text("peer") or table.BAD_REQUEST

@@ -47,13 +47,13 @@ def stream_config_json(config: StreamConfig, profile: Profile | None) -> str:
     members.some_number("duplicate_window", config.duplicate_window)
     if config.placement is not None:
         members.raw("placement", placement_json(config.placement))
-    _add_origins(members, config)
+    _add_mirror_and_sources(members, config)
     members.text("compression", config.compression)
     members.some_number("first_seq", config.first_seq)
     if config.subject_transform is not None:
         members.raw("subject_transform", transform_json(config.subject_transform))
     if config.republish is not None:
-        members.raw("republish", _republish(config.republish))
+        members.raw("republish", _republish_json(config.republish))
     members.flag("allow_direct", value=config.allow_direct)
     members.flag("mirror_direct", value=config.mirror_direct)
     members.some_flag("discard_new_per_subject", value=config.discard_new_per_subject)
@@ -61,22 +61,22 @@ def stream_config_json(config: StreamConfig, profile: Profile | None) -> str:
     members.flag("deny_delete", value=config.deny_delete)
     members.flag("deny_purge", value=config.deny_purge)
     members.flag("allow_rollup_hdrs", value=config.allow_rollup_hdrs)
-    members.raw("consumer_limits", _consumer_limits(config.consumer_limits))
+    members.raw("consumer_limits", _consumer_limits_json(config.consumer_limits))
     if profile is None or profile.per_message_ttl:
         members.flag("allow_msg_ttl", value=config.allow_msg_ttl)
-    _add_newer_functions(members, config)
-    members.some_map("metadata", _metadata(config.metadata, profile))
+    _add_newer_stream_fields(members, config)
+    members.some_map("metadata", _reported_metadata(config.metadata, profile))
     return members.done()
 
 
-def _add_origins(members: Members, config: StreamConfig) -> None:
+def _add_mirror_and_sources(members: Members, config: StreamConfig) -> None:
     if config.mirror is not None:
         members.raw("mirror", source_json(config.mirror))
     if config.sources:
         members.raw("sources", "[" + ",".join([source_json(source) for source in config.sources]) + "]")
 
 
-def _add_newer_functions(members: Members, config: StreamConfig) -> None:
+def _add_newer_stream_fields(members: Members, config: StreamConfig) -> None:
     members.some_number("subject_delete_marker_ttl", config.subject_delete_marker_ttl)
     members.some_flag("allow_msg_counter", value=config.allow_msg_counter)
     members.some_flag("allow_atomic", value=config.allow_atomic)
@@ -121,12 +121,12 @@ def consumer_config_json(config: ConsumerConfig, profile: Profile | None) -> str
     members.some_flag("mem_storage", value=config.mem_storage)
     members.some_flag("direct", value=config.direct)
     members.some_flag("sourcing", value=config.sourcing)
-    members.some_map("metadata", _metadata(config.metadata, profile))
-    _add_newer_settings(members, config)
+    members.some_map("metadata", _reported_metadata(config.metadata, profile))
+    _add_newer_consumer_fields(members, config)
     return members.done()
 
 
-def _add_newer_settings(members: Members, config: ConsumerConfig) -> None:
+def _add_newer_consumer_fields(members: Members, config: ConsumerConfig) -> None:
     """Add the consumer settings that were introduced in nats-server 2.11."""
     if config.pause_until is not None:
         members.text("pause_until", format_time(config.pause_until))
@@ -136,7 +136,7 @@ def _add_newer_settings(members: Members, config: ConsumerConfig) -> None:
         members.some_number("priority_timeout", config.priority_timeout)
 
 
-def _metadata(stored: dict[str, str], profile: Profile | None) -> dict[str, str]:
+def _reported_metadata(stored: dict[str, str], profile: Profile | None) -> dict[str, str]:
     """Return the stored metadata, plus the server version and API level if the emulated release reports them."""
     if profile is None or not profile.versioned_assets:
         return stored
@@ -156,7 +156,7 @@ def source_json(source: StreamSource) -> str:
     if source.external is not None:
         members.raw("external", external_json(source.external))
     if source.consumer is not None:
-        members.raw("consumer", _source_consumer(source.consumer))
+        members.raw("consumer", _source_consumer_json(source.consumer))
     return members.done()
 
 
@@ -197,14 +197,14 @@ def external_json(external: ExternalStream) -> str:
     return members.done()
 
 
-def _source_consumer(consumer: SourceConsumer) -> str:
+def _source_consumer_json(consumer: SourceConsumer) -> str:
     members = Members()
     members.some_text("name", consumer.name)
     members.some_text("deliver_subject", consumer.deliver_subject)
     return members.done()
 
 
-def _republish(republish: Republish) -> str:
+def _republish_json(republish: Republish) -> str:
     members = Members()
     members.some_text("src", republish.src)
     members.text("dest", republish.dest)
@@ -220,7 +220,7 @@ def placement_json(placement: Placement) -> str:
     return members.done()
 
 
-def _consumer_limits(limits: ConsumerLimits) -> str:
+def _consumer_limits_json(limits: ConsumerLimits) -> str:
     members = Members()
     members.some_number("inactive_threshold", limits.inactive_threshold)
     members.some_number("max_ack_pending", limits.max_ack_pending)

@@ -98,7 +98,7 @@ def decode_pull_request(body: bytes) -> PullDemand:
         max_bytes=record.integer("max_bytes"),
         no_wait=record.flag("no_wait"),
         idle_heartbeat=record.integer("idle_heartbeat"),
-        error=_pull_contradiction(record),
+        error=_pull_heartbeat_error(record),
         is_json=True,
         group=record.text("group"),
         min_pending=record.integer("min_pending"),
@@ -127,15 +127,15 @@ def decode_direct_get(body: bytes) -> DirectGetRequest:
     """Decode the body of a ``DIRECT.GET.<stream>`` request."""
     if not body:
         return DirectGetRequest(refusal="408 Empty Request")
-    request = _direct_get(body)
+    request = _decode_direct_get(body)
     if not request.refusal:
-        request.refusal = _direct_get_contradiction(request)
+        request.refusal = _direct_get_error(request)
     return request
 
 
 def decode_direct_last(body: bytes, subject: str) -> DirectGetRequest:
     """Decode the body of a ``DIRECT.GET.<stream>.<subject>`` request, in which no field may select messages."""
-    request = _direct_get(body) if body else DirectGetRequest()
+    request = _decode_direct_get(body) if body else DirectGetRequest()
     plain = DirectGetRequest(no_hdr=request.no_hdr, max_bytes=request.max_bytes, refusal=request.refusal)
     if request != plain:
         return DirectGetRequest(refusal="408 Bad Request")
@@ -143,7 +143,7 @@ def decode_direct_last(body: bytes, subject: str) -> DirectGetRequest:
     return request
 
 
-def _pull_contradiction(record: Record) -> str:
+def _pull_heartbeat_error(record: Record) -> str:
     """Return an error message if a pull request's heartbeat interval exceeds half of its expiry (CON-PUL-010).
 
     Return an empty string if the heartbeat interval is valid.
@@ -152,7 +152,7 @@ def _pull_contradiction(record: Record) -> str:
     return "heartbeat value too large" if too_large else ""
 
 
-def _direct_get(body: bytes) -> DirectGetRequest:
+def _decode_direct_get(body: bytes) -> DirectGetRequest:
     record = decode_leniently(body, MESSAGE_GET)
     if isinstance(record, str):
         return DirectGetRequest(refusal="408 Malformed Request")
@@ -170,7 +170,7 @@ def _direct_get(body: bytes) -> DirectGetRequest:
     )
 
 
-def _direct_get_contradiction(request: DirectGetRequest) -> str:
+def _direct_get_error(request: DirectGetRequest) -> str:
     """Return the error status for a direct get request with missing or conflicting selectors (STR-DIR-004).
 
     Return an empty string if the request is valid.

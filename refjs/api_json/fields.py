@@ -153,13 +153,13 @@ class Integer(Kind):
         if node.kind != "number":
             raise self.mismatch(node, path)
         if not node.text.removeprefix("-").isdigit() or len(node.text) > len(str(self.high)) + 1:
-            raise self._bad_number(node, path)
+            raise self._bad_number_error(node, path)
         value = int(node.text)
         if not self.low <= value <= self.high or (self.low == 0 and node.text.startswith("-")):
-            raise self._bad_number(node, path)
+            raise self._bad_number_error(node, path)
         return value
 
-    def _bad_number(self, node: Json, path: str) -> FieldError:
+    def _bad_number_error(self, node: Json, path: str) -> FieldError:
         return FieldError(
             f"json: cannot unmarshal number {node.text} into {_location_text(path)} of type {self.go_type}"
         )
@@ -296,7 +296,7 @@ class Struct(Kind):
     def read_into(self, record: Record, node: Json, path: str, *, strict: bool) -> None:
         """Decode the fields of a JSON object into ``record``; unknown fields are an error only in strict mode."""
         for key, item in zip(node.keys, node.items, strict=True):
-            name = key if key in self.fields else _folded(key)
+            name = key if key in self.fields else _casefold_key(key)
             kind = self.fields.get(name)
             if kind is not None:
                 read = kind.read if strict else kind.read_leniently
@@ -357,13 +357,13 @@ def decode(body: bytes, request: Struct, profile: Profile) -> Record | ApiError:
             elif value.kind != "null":
                 raise request.mismatch(value, "")
         if profile.newer_members:
-            _forget_newer(record, profile)
+            _mark_newer_fields_unknown(record, profile)
     except FieldError as error:
-        return _invalid_json(str(error), profile)
-    return _invalid_json(fault, profile) if fault else record
+        return _invalid_json_error(str(error), profile)
+    return _invalid_json_error(fault, profile) if fault else record
 
 
-def _forget_newer(record: Record, profile: Profile) -> None:
+def _mark_newer_fields_unknown(record: Record, profile: Profile) -> None:
     """Treat fields that are newer than the emulated nats-server version as unknown fields.
 
     Raise ``FieldError`` if the emulated version rejects unknown fields. Otherwise remove the newer fields from
@@ -376,7 +376,7 @@ def _forget_newer(record: Record, profile: Profile) -> None:
             del record.values[name]
         for part in value if isinstance(value, list) else [value]:
             if isinstance(part, Record):
-                _forget_newer(part, profile)
+                _mark_newer_fields_unknown(part, profile)
 
 
 def decode_leniently(body: bytes, request: Struct) -> Record | str:
@@ -410,14 +410,14 @@ def is_empty_request(body: bytes) -> bool:
     return stripped[:1] == b"{" and stripped[-1:] == b"}" and not stripped[1:-1].strip(_BLANKS)
 
 
-def _invalid_json(reason: str, profile: Profile) -> ApiError:
+def _invalid_json_error(reason: str, profile: Profile) -> ApiError:
     """Return the "invalid JSON" error, which omits the reason in nats-server 2.10 and earlier (ERR-GEN-008)."""
     if profile.invalid_json_reason:
         return INVALID_JSON.filled(reason)
     return ApiError(INVALID_JSON.status, INVALID_JSON.code, "invalid JSON")
 
 
-def _folded(name: str) -> str:
+def _casefold_key(name: str) -> str:
     """Case-fold a JSON key so that it can be matched against field names case-insensitively."""
     return name.lower().replace("\u017f", "s")
 

@@ -142,13 +142,13 @@ def stream_config_of(record: Record) -> StreamConfig:
         num_replicas=record.integer("num_replicas"),
         no_ack=record.flag("no_ack"),
         duplicate_window=record.integer("duplicate_window"),
-        placement=_placement(record.record("placement")),
-        mirror=_optional_source(record.record("mirror")),
-        sources=[_source(each) for each in record.records("sources")],
+        placement=_read_placement(record.record("placement")),
+        mirror=_read_optional_source(record.record("mirror")),
+        sources=[_read_source(each) for each in record.records("sources")],
         compression=Compression(record.text("compression", "none")),
         first_seq=record.integer("first_seq"),
-        subject_transform=_optional_transform(record.record("subject_transform")),
-        republish=_republish(record.record("republish")),
+        subject_transform=_read_optional_transform(record.record("subject_transform")),
+        republish=_read_republish(record.record("republish")),
         allow_direct=record.flag("allow_direct"),
         mirror_direct=record.flag("mirror_direct"),
         sealed=record.flag("sealed"),
@@ -162,50 +162,50 @@ def stream_config_of(record: Record) -> StreamConfig:
         allow_msg_schedules=record.flag("allow_msg_schedules"),
         persist_mode=PersistMode(record.text("persist_mode") or "default"),
         allow_batched=record.flag("allow_batched"),
-        consumer_limits=_consumer_limits(record.record("consumer_limits")),
+        consumer_limits=_read_consumer_limits(record.record("consumer_limits")),
         metadata=dict(record.text_map("metadata")),
     )
 
 
-def _placement(record: Record | None) -> Placement | None:
+def _read_placement(record: Record | None) -> Placement | None:
     if record is None:
         return None
     tags = record.texts("tags") if record.values.get("tags") is not None else None
     return Placement(record.text("cluster"), tags, record.text("preferred"))
 
 
-def _consumer_limits(record: Record | None) -> ConsumerLimits:
+def _read_consumer_limits(record: Record | None) -> ConsumerLimits:
     if record is None:
         return ConsumerLimits()
     return ConsumerLimits(record.integer("inactive_threshold"), record.integer("max_ack_pending"))
 
 
-def _optional_source(record: Record | None) -> StreamSource | None:
-    return None if record is None else _source(record)
+def _read_optional_source(record: Record | None) -> StreamSource | None:
+    return None if record is None else _read_source(record)
 
 
-def _source(record: Record) -> StreamSource:
+def _read_source(record: Record) -> StreamSource:
     external, consumer = record.record("external"), record.record("consumer")
     return StreamSource(
         name=record.text("name"),
         opt_start_seq=record.integer("opt_start_seq"),
         opt_start_time=record.time("opt_start_time"),
         filter_subject=record.text("filter_subject"),
-        subject_transforms=[_transform(each) for each in record.records("subject_transforms")],
+        subject_transforms=[_read_transform(each) for each in record.records("subject_transforms")],
         external=None if external is None else ExternalStream(external.text("api"), external.text("deliver")),
         consumer=None if consumer is None else SourceConsumer(consumer.text("name"), consumer.text("deliver_subject")),
     )
 
 
-def _optional_transform(record: Record | None) -> SubjectTransform | None:
-    return None if record is None else _transform(record)
+def _read_optional_transform(record: Record | None) -> SubjectTransform | None:
+    return None if record is None else _read_transform(record)
 
 
-def _transform(record: Record) -> SubjectTransform:
+def _read_transform(record: Record) -> SubjectTransform:
     return SubjectTransform(record.text("src"), record.text("dest"))
 
 
-def _republish(record: Record | None) -> Republish | None:
+def _read_republish(record: Record | None) -> Republish | None:
     if record is None:
         return None
     return Republish(record.text("src"), record.text("dest"), record.flag("headers_only"))

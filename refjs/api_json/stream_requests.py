@@ -122,7 +122,7 @@ def decode_message_get(body: bytes, profile: Profile) -> MessageGetRequest | Api
         no_hdr=record.flag("no_hdr"),
     )
     batched = record.integer("batch") > 0 or record.integer("max_bytes") > 0
-    return BAD_REQUEST if batched or not _selects_one(request) else request
+    return BAD_REQUEST if batched or not _has_valid_selectors(request) else request
 
 
 def decode_message_delete(body: bytes, profile: Profile) -> MessageDeleteRequest | ApiError:
@@ -147,22 +147,22 @@ def decode_stream_info(body: bytes, profile: Profile) -> StreamInfoRequest | Api
 
 def decode_stream_names(body: bytes, profile: Profile) -> StreamPageRequest | ApiError:
     """Decode the body of a STREAM.NAMES request."""
-    return _stream_page(body, STREAM_NAMES, profile)
+    return _decode_page_request(body, STREAM_NAMES, profile)
 
 
 def decode_stream_list(body: bytes, profile: Profile) -> StreamPageRequest | ApiError:
     """Decode the body of a STREAM.LIST request."""
-    return _stream_page(body, STREAM_LIST, profile)
+    return _decode_page_request(body, STREAM_LIST, profile)
 
 
-def _stream_page(body: bytes, request: Struct, profile: Profile) -> StreamPageRequest | ApiError:
+def _decode_page_request(body: bytes, request: Struct, profile: Profile) -> StreamPageRequest | ApiError:
     record = decode_optional(body, request, profile)
     if isinstance(record, ApiError):
         return record
     return StreamPageRequest(max(record.integer("offset"), 0), record.text("subject"))
 
 
-def _selects_one(request: MessageGetRequest) -> bool:
+def _has_valid_selectors(request: MessageGetRequest) -> bool:
     """Return whether a STREAM.MSG.GET request has a valid combination of message selectors.
 
     The selector ``last_by_subj`` must be used alone, and the selector ``seq`` can be combined only with

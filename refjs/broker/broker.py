@@ -101,12 +101,12 @@ class Broker:
         self.options = options
         rng = Rng(seed)
         if logs is None:
-            logs = _local_logs(options, disk, keys)
+            logs = _open_local_logs(options, disk, keys)
         self._has_started = False
         self.connections_changed: Callable[[Account], None] = lambda _account: None
         """A callback that runs after a client or leaf node has joined or left an account."""
         self.engine = Engine(
-            self._hooks(), options, logs, cluster_view or SingleServer(), crypto or NoCrypto(), rng, now
+            self._build_hooks(), options, logs, cluster_view or SingleServer(), crypto or NoCrypto(), rng, now
         )
         outside = outside if outside is not None else ExternalServices()
         self.engine.zones = outside.zones
@@ -133,7 +133,7 @@ class Broker:
             from refjs.broker.monitoring.claim_requests import ClaimRequests  # noqa: PLC0415 - operator mode only
 
             ClaimRequests(self.engine, info, self.identities.claimed, self.identities.lookups)
-        self._sync_timer = Timer(self._sync)
+        self._sync_timer = Timer(self._on_sync_timeout)
         self._measure_at: Nanos = 0
         self._sync_ticket = 0
         self._awaited_ticket = 0
@@ -147,18 +147,18 @@ class Broker:
             self.engine.timers.set(self._sync_timer, now + options.sync_interval)
         self._has_started = True
 
-    def _hooks(self) -> Hooks:
+    def _build_hooks(self) -> Hooks:
         """Return the callbacks through which the engine calls the broker's other components.
 
         Some callbacks are lambdas because the components that they call are created after the engine.
         """
         return Hooks(
             write_logs=self._write_logs,
-            lose_disk=self._lose_disk,
+            lose_disk=self._handle_disk_error,
             describe=lambda: self._info.next(),  # noqa: PLW0108
-            connected=self._connected,
-            disconnected=self._disconnected,
-            decide=self._decide,
+            connected=self._on_client_connected,
+            disconnected=self._on_client_disconnected,
+            decide=self._apply_callout_result,
             route_id=lambda name: next((each.number for each in self.source.process.routes() if each.name == name), 0),
         )
 
@@ -203,9 +203,9 @@ class Broker:
                 self.engine.logs.synced()
         # A deadline event needs no handler, since ``run_until_idle`` fires all due timers.
         elif not isinstance(event, DeadlineReached):
-            self._take_rare(event)
+            self._handle_rare_event(event)
 
-    def _take_rare(self, event: RareEvent) -> None:
+    def _handle_rare_event(self, event: RareEvent) -> None:
         match event:
             case ConnectionOpened():
                 self.clients.open(event)
@@ -216,23 +216,23 @@ class Broker:
                 self.clients.close(event.conn, event.reason)
                 self.leafnodes.close(event.conn, event.reason)
             case Announced():
-                self._announce(event.announcement)
+                self._publish_announcement(event.announcement)
             case PasswordChecked():
                 self.clients.password_checked(event.conn, matches=event.matches)
                 self.leafnodes.password_checked(event.conn, matches=event.matches)
             case DiskFailed():
                 if self.jetstream is not None and not self.jetstream.ended:
-                    self._lose_disk(DiskError(event.reason))
+                    self._handle_disk_error(DiskError(event.reason))
             case SecurityChanged() | LimitsChanged() | JetStreamSwitched():
-                self._change(event)
+                self._apply_config_change(event)
             case Reloaded() | Stopping():
-                self._notify_system(event)
+                self._handle_lifecycle_event(event)
             case LeafReceived() | LeafOpened() | HubReached():
-                self._take_of_leaf(event)
+                self._handle_leaf_event(event)
             case _:
                 assert_never(event)
 
-    def _take_of_leaf(self, event: LeafReceived | LeafOpened | HubReached) -> None:
+    def _handle_leaf_event(self, event: LeafReceived | LeafOpened | HubReached) -> None:
         match event:
             case LeafReceived():
                 self.leafnodes.receive(event.conn, event.operations)
@@ -243,20 +243,20 @@ class Broker:
             case _:
                 assert_never(event)
 
-    def _connected(self, connection: Connection) -> None:
+    def _on_client_connected(self, connection: Connection) -> None:
         self.connections_changed(connection.account)
         self.events.connected(connection)
 
-    def _disconnected(self, connection: Connection) -> None:
+    def _on_client_disconnected(self, connection: Connection) -> None:
         self.connections_changed(connection.account)
         self.events.disconnected(connection)
 
-    def _decide(self, conn: ConnId, verdict: Admitted | LoginRefused) -> None:
+    def _apply_callout_result(self, conn: ConnId, verdict: Admitted | LoginRefused) -> None:
         """Apply an auth callout result to the client or leaf node connection that is waiting for it."""
         self.clients.decide(conn, verdict)
         self.leafnodes.decide(conn, verdict)
 
-    def _change(self, event: SecurityChanged | LimitsChanged | JetStreamSwitched) -> None:
+    def _apply_config_change(self, event: SecurityChanged | LimitsChanged | JetStreamSwitched) -> None:
         """Apply a configuration change."""
         match event:
             case SecurityChanged():
@@ -264,7 +264,7 @@ class Broker:
             case LimitsChanged():
                 self._change_limits(event)
             case JetStreamSwitched():
-                self._switch_jetstream(event)
+                self._toggle_jetstream(event)
             case _:
                 assert_never(event)
 
@@ -313,7 +313,7 @@ class Broker:
 
         return JetStream(self.engine)
 
-    def _switch_jetstream(self, event: JetStreamSwitched) -> None:
+    def _toggle_jetstream(self, event: JetStreamSwitched) -> None:
         """Enable or disable JetStream at run time, leaving the stored data untouched (CFG-RLD-007)."""
         if self.jetstream is not None:
             self.accounts.unwatch(self.jetstream)
@@ -321,7 +321,7 @@ class Broker:
             self.jetstream = None
         options = self.options
         options.jetstream = event.disk is not None
-        self.engine.logs = _local_logs(options, event.disk, event.keys)
+        self.engine.logs = _open_local_logs(options, event.disk, event.keys)
         if options.jetstream:
             self.jetstream = self._new_jetstream()
             self.requests.serve_purges()
@@ -329,7 +329,7 @@ class Broker:
         syncs = options.jetstream and options.sync_interval
         self.engine.timers.set(self._sync_timer, self.engine.now + options.sync_interval if syncs else None)
 
-    def _notify_system(self, event: Reloaded | Stopping) -> None:
+    def _handle_lifecycle_event(self, event: Reloaded | Stopping) -> None:
         match event:
             case Reloaded():
                 self.requests.reloaded(event.ticket, event.error)
@@ -340,11 +340,11 @@ class Broker:
                     try:
                         self.engine.logs.prepare_restart()
                     except DiskError as error:
-                        self._lose_disk(error)
+                        self._handle_disk_error(error)
             case _:
                 assert_never(event)
 
-    def _announce(self, announcement: Announcement) -> None:
+    def _publish_announcement(self, announcement: Announcement) -> None:
         if announcement.lame_duck:
             self.events.publish_shutdown("LAMEDUCK")
         self.sharing.cluster_named()
@@ -354,12 +354,12 @@ class Broker:
     def run_until_idle(self) -> None:
         """Run all pending work and fire due timers until the broker is idle or the turn's budget is used up."""
         engine = self.engine
-        self._work()
+        self._run_pending_work()
         if engine.now >= engine.timers.quiet_until:
             engine.timers.fire_due(engine.now)
-            self._work()
+            self._run_pending_work()
 
-    def _work(self) -> None:
+    def _run_pending_work(self) -> None:
         """Deliver the server's internal messages and run the scheduled workers until no work or no budget remains."""
         engine = self.engine
         if engine.router.posts or engine.router.deferred is not None:
@@ -381,7 +381,7 @@ class Broker:
         self._write_logs()
         self.engine.logs.disk.accepted = 0
         if self.engine.logs.gathers and self.engine.logs.take_fsync_request():
-            self._ask_for_sync()
+            self._request_fsync()
             self._awaited_ticket = self._sync_ticket
         effects, self._effects = self._effects, []
         lines = self.engine.logs.take_lines()
@@ -391,7 +391,7 @@ class Broker:
             effects += self.requests.reloads
             self.requests.reloads = []
         if self.engine.router.dirty:
-            self._write_all(effects)
+            self._flush_connections(effects)
         elif self.engine.lines:
             effects += self.engine.take_lines()
         if self.engine.checks:
@@ -401,7 +401,7 @@ class Broker:
             self.engine.backlog.end_turn(self.engine.now)
         return effects
 
-    def _write_all(self, effects: list[Effect]) -> None:
+    def _flush_connections(self, effects: list[Effect]) -> None:
         """Write all pending output, and then close the connections that are marked for closing."""
         router = self.engine.router
         ended: list[Effect] = []
@@ -409,24 +409,24 @@ class Broker:
         for connection in router.dirty:
             if connection.closing and not connection.ended:
                 connection.ended = True
-                self._close(connection, ended)
+                self._close_connection(connection, ended)
                 router.deliver_posts()
         if self.engine.lines:
             effects += self.engine.take_lines()
         for connection in router.dirty:
             if connection.out:
-                self._write(connection, effects)
+                self._flush_connection(connection, effects)
         router.dirty = []
         effects += ended
 
-    def _write(self, connection: Connection, effects: list[Effect]) -> None:
+    def _flush_connection(self, connection: Connection, effects: list[Effect]) -> None:
         effects.append(Send(connection.id, b"".join(connection.out)))
         connection.out = []
         if connection.out_msgs != connection.out_seen:
             connection.out_seen = connection.out_msgs
             connection.active = self.engine.now
 
-    def _close(self, connection: Connection, effects: list[Effect]) -> None:
+    def _close_connection(self, connection: Connection, effects: list[Effect]) -> None:
         if connection.kind in LEAF_KINDS:
             reason = self.leafnodes.reason(connection)
             effects.append(CloseConnection(connection.id, reason, self.leafnodes.retry_after(connection)))
@@ -445,14 +445,14 @@ class Broker:
         """Return the time at which the next ``DeadlineReached`` event is due, or None if no timer is set."""
         return self.engine.timers.next_deadline()
 
-    def _sync(self, now: Nanos) -> None:
+    def _on_sync_timeout(self, now: Nanos) -> None:
         """Request a periodic fsync. Publish acknowledgements do not wait for this fsync (STR-SEQ-004)."""
         if self.jetstream is not None and self.jetstream.fault:
             return  # The disk has failed.
-        self._ask_for_sync()
+        self._request_fsync()
         self.engine.timers.set(self._sync_timer, now + self.options.sync_interval)
 
-    def _ask_for_sync(self) -> None:
+    def _request_fsync(self) -> None:
         self._sync_ticket += 1
         self._effects.append(SyncDisk(self._sync_ticket))
 
@@ -467,9 +467,9 @@ class Broker:
         try:
             self.engine.logs.flush()
         except DiskError as error:
-            self._lose_disk(error)
+            self._handle_disk_error(error)
 
-    def _lose_disk(self, error: DiskError) -> None:
+    def _handle_disk_error(self, error: DiskError) -> None:
         """Disable JetStream after a disk error, but keep serving core NATS.
 
         A disk error that occurs during startup is raised to the caller instead.
@@ -498,7 +498,7 @@ class Broker:
             self.jetstream.check_invariants()
 
 
-def _local_logs(options: BrokerOptions, disk: Disk | None, keys: Keyring | None) -> LocalLogs:
+def _open_local_logs(options: BrokerOptions, disk: Disk | None, keys: Keyring | None) -> LocalLogs:
     """Return the logs for a standalone server."""
     return LocalLogs(
         disk if disk is not None else MemoryDisk(),

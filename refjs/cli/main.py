@@ -94,7 +94,7 @@ def main(words: list[str] | None = None) -> int:
 
 def _dispatch(arguments: list[str]) -> int:
     if not arguments or arguments[0] in ("-h", "--help", "help"):
-        sys.stdout.write(_help())
+        sys.stdout.write(_help_text())
         return OK if arguments else WRONG_USAGE
     name, rest = arguments[0], arguments[1:]
     if name in ("--version", "-v"):
@@ -112,11 +112,11 @@ def _dispatch(arguments: list[str]) -> int:
         sys.stderr.write(f"refjs {words} needs Unix signals and file locks: run it on Linux, macOS or WSL\n")
         return WRONG_USAGE
     if name == SERVE:
-        _expect_signals()
+        _install_startup_signals()
     try:
         return _run(name, rest)
     except ModuleNotFoundError as error:
-        sys.stderr.write(f"{_why_unavailable(name, error)}\n")
+        sys.stderr.write(f"{_missing_module_message(name, error)}\n")
         return WRONG_USAGE
 
 
@@ -129,7 +129,7 @@ def _is_unix() -> bool:
     return hasattr(signal, "SIGHUP") and hasattr(signal, "pthread_sigmask")
 
 
-def _expect_signals() -> None:
+def _install_startup_signals() -> None:
     """Install temporary signal handling for the time until the server has finished loading (CFG-CLI-008).
 
     While the server is loading, SIGINT and SIGTERM make the process exit cleanly. The server's other control signals
@@ -157,7 +157,7 @@ def _serve_testing(options: object, flags: object) -> int:
     return int(importlib.import_module("refjs.control.serve").serve(options, flags))
 
 
-def _why_unavailable(name: str, error: ModuleNotFoundError) -> str:
+def _missing_module_message(name: str, error: ModuleNotFoundError) -> str:
     """Return a message that names the missing module and explains how to install it.
 
     Re-raise ``error`` if the missing module is part of refjs.
@@ -172,7 +172,7 @@ def _why_unavailable(name: str, error: ModuleNotFoundError) -> str:
     return missing_extra(f"refjs {name}", command.extra, missing)
 
 
-def _help() -> str:
+def _help_text() -> str:
     """Return the help text, which lists only the commands that work in this installation."""
     from importlib.util import find_spec  # noqa: PLC0415 - no imports before ``main`` runs
 

@@ -42,15 +42,15 @@ class CatchUp:
         """Record the commit index of a message that Raft has processed, if the message came from the leader."""
         has_commit = message.prev_index > 0 or len(message.entries) > 0  # heartbeats during a snapshot have none
         if has_commit and message.term == self._state.term and message.source == self._state.leader:
-            self._note_commit(message.commit, now)
+            self._record_commit(message.commit, now)
 
     def note_heartbeat(self, now: Nanos) -> None:
         """Record a leader's own commit index, so that the replica stays current after it hands over leadership."""
         if self._state.role is Role.LEADER and _has_quorum(self._state, now):
-            self._note_commit(self._state.commit, now)
+            self._record_commit(self._state.commit, now)
 
-    def _note_commit(self, commit: int, now: Nanos) -> None:
-        term, is_after_silence = self._state.term, self._is_silent(now)
+    def _record_commit(self, commit: int, now: Nanos) -> None:
+        term, is_after_silence = self._state.term, self._is_leader_silent(now)
         self._heard_at = now
         if is_after_silence:  # the group may have committed any number of entries in the meantime
             self._keeps_up = False
@@ -68,7 +68,7 @@ class CatchUp:
                 return False
             if self._has_reached(state.term, 0):
                 return True
-        if self._is_silent(now) or self._is_overdue(now):
+        if self._is_leader_silent(now) or self._is_overdue(now):
             return False
         return self._keeps_up or self._has_reached(self._term, self._index)
 
@@ -80,7 +80,7 @@ class CatchUp:
         held = min(self._state.applied, self._state.acknowledged)
         return held >= index and self._state.memory_log.term_at(held) >= term
 
-    def _is_silent(self, now: Nanos) -> bool:
+    def _is_leader_silent(self, now: Nanos) -> bool:
         return self._term == 0 or now - self._heard_at > _SILENT_BEATS * self._state.config.heartbeat
 
     def _is_overdue(self, now: Nanos) -> bool:

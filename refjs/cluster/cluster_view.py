@@ -67,7 +67,7 @@ class GroupedClusterView(ClusterView):
     def groups(self) -> list[GroupView]:
         old = self._old_streams
         return [
-            _view_of(group, self._logs, is_new=old is not None and name not in old)
+            _group_view(group, self._logs, is_new=old is not None and name not in old)
             for name, group in self._logs.groups.items()
         ]
 
@@ -103,7 +103,7 @@ class GroupedClusterView(ClusterView):
                 PeerInfo(each, current=False, offline=not self._roster.online(each, now)) for each in joining
             ]
             info.replicas.sort(key=lambda peer: peer.name)
-            info.desired = _desired(assignment, group)
+            info.desired = _desired_placement(assignment, group)
         return info
 
     def understands(self, server: str, capability: Capability) -> bool:
@@ -155,9 +155,9 @@ class GroupedClusterView(ClusterView):
 
     def members(self, group: str) -> list[PeerInfo]:
         known = self._logs.groups[group]
-        return [self._peer(known, peer) for peer in sorted(known.raft.members.everybody())]
+        return [self._peer_info(known, peer) for peer in sorted(known.raft.members.everybody())]
 
-    def _peer(self, group: Group, peer: ServerId) -> PeerInfo:
+    def _peer_info(self, group: Group, peer: ServerId) -> PeerInfo:
         now, raft = self._logs.now, group.raft
         offline = not self._roster.online(peer, now)
         progress = raft.state.progress.get(peer)
@@ -186,7 +186,7 @@ class GroupedClusterView(ClusterView):
         refused = self._check_growth(assignment, wanted)
         if refused is not None or is_placed_alike(decode_stream_config(assignment.config), wanted):
             return refused
-        chosen = self._logs.choose(wanted, self._may_stay(assignment, wanted))
+        chosen = self._logs.choose(wanted, self._servers_to_keep(assignment, wanted))
         return chosen if isinstance(chosen, ApiError) else None
 
     def _check_growth(self, assignment: AssignStream, wanted: StreamConfig) -> ApiError | None:
@@ -199,7 +199,7 @@ class GroupedClusterView(ClusterView):
                 return table.MEMORY_RESOURCES_EXCEEDED if in_memory else table.STORAGE_RESOURCES_EXCEEDED
         return None
 
-    def _may_stay(self, assignment: AssignStream, wanted: StreamConfig) -> list[str]:
+    def _servers_to_keep(self, assignment: AssignStream, wanted: StreamConfig) -> list[str]:
         """Return the stream's current servers that may keep their replicas after a configuration update.
 
         If a stream update adds a placement tag, servers that have never reported their tags cannot keep their replicas.
@@ -214,7 +214,7 @@ class GroupedClusterView(ClusterView):
         if complete and is_placed_alike(decode_stream_config(assignment.config), wanted):
             return []
         leader = self.leader_of(assignment)
-        keep = sorted(self._may_stay(assignment, wanted), key=lambda peer: peer != leader)
+        keep = sorted(self._servers_to_keep(assignment, wanted), key=lambda peer: peer != leader)
         chosen = self._logs.choose(wanted, keep)
         return [] if isinstance(chosen, ApiError) else chosen
 
@@ -224,7 +224,7 @@ class GroupedClusterView(ClusterView):
             return None
         if known.raft.role is not Role.LEADER:  # this server has only just lost leadership
             return table.CLUSTER_NOT_AVAIL
-        successor = self._successor(known, wish)
+        successor = self._choose_successor(known, wish)
         if isinstance(successor, ApiError):
             return successor
         self._begin_handover(known, successor)
@@ -243,20 +243,20 @@ class GroupedClusterView(ClusterView):
         begin(meta, quorum, self._logs.now)
         return before
 
-    def _successor(self, group: Group, wish: Placement) -> ServerId | ApiError:
+    def _choose_successor(self, group: Group, wish: Placement) -> ServerId | ApiError:
         """Choose as next leader the voter with the longest log among those that match ``wish`` (CLU-CHG-006)."""
         raft, preferred = group.raft, wish.preferred
         if preferred and not self.find(preferred):
             return table.CLUSTER_NO_PEERS.filled(f'preferred server "{preferred}" not known')
         if preferred and self.find(preferred) == raft.me:
             return table.CLUSTER_NO_PEERS.filled(f'preferred server "{preferred}" is already leader')
-        fit = [peer for peer in raft.peers if peer != raft.me and self._suits(peer, wish)]
+        fit = [peer for peer in raft.peers if peer != raft.me and self._is_eligible_successor(peer, wish)]
         if not fit:
             return table.CLUSTER_NO_PEERS.filled("no replacement peer connected")
         fit.sort(key=lambda peer: peer < raft.me)  # Rotate through followers whose logs are equally long.
         return max(fit, key=lambda peer: raft.state.progress[peer].match)
 
-    def _suits(self, peer: ServerId, wish: Placement) -> bool:
+    def _is_eligible_successor(self, peer: ServerId, wish: Placement) -> bool:
         status = self._roster.status(peer)
         if status is None or status.leaving or not self._roster.online(peer, self._logs.now):
             return False
@@ -299,7 +299,7 @@ class GroupedClusterView(ClusterView):
                 done()
 
 
-def _desired(assignment: AssignStream, group: Group) -> DesiredInfo:
+def _desired_placement(assignment: AssignStream, group: Group) -> DesiredInfo:
     """Return the target placement and the progress of a stream that is being moved or scaled (CLU-INF-003)."""
     move = assignment.move
     assert move is not None, "the stream must have a move in progress"
@@ -312,11 +312,11 @@ def _desired(assignment: AssignStream, group: Group) -> DesiredInfo:
     return desired
 
 
-def _view_of(group: Group, logs: ClusterLogs, *, is_new: bool) -> GroupView:
+def _group_view(group: Group, logs: ClusterLogs, *, is_new: bool) -> GroupView:
     """Return the monitoring view of a Raft group."""
     raft, now = group.raft, logs.now
     state = raft.state
-    members = [_member(raft, peer, now) for peer in raft.peers if peer != raft.me]
+    members = [_member_view(raft, peer, now) for peer in raft.peers if peer != raft.me]
     is_voter = raft.me in raft.peers and raft.me in state.members.at(raft.commit).voters
     return GroupView(
         name=group.name,
@@ -345,7 +345,7 @@ def _view_of(group: Group, logs: ClusterLogs, *, is_new: bool) -> GroupView:
     )
 
 
-def _member(raft: Raft, peer: ServerId, now: Nanos) -> MemberView:
+def _member_view(raft: Raft, peer: ServerId, now: Nanos) -> MemberView:
     """Return the monitoring view of another member. Only the leader knows each member's replication progress."""
     progress = raft.state.progress.get(peer)
     if progress is None:

@@ -120,7 +120,7 @@ def encode(message: PeerMessage, last_target: LastTarget | None = None) -> bytes
             out.u64(message.version)
             _write_interest(out, message.interest, with_leaves=with_leaves)
         case ServerStatus() | LeaderQuery() | LeaderReply() | GroupMembersFinal() | GroupAbandoned():
-            _write_of_servers(out, message)
+            _write_server_message(out, message)
         case HandoverNotice():
             _write_handover(out, message)
         case AccountNote() | ReplicaNote():
@@ -142,7 +142,7 @@ def pieces_of(message: PeerMessage, last_target: LastTarget) -> list[bytes]:
     return [out.done(), *pieces]
 
 
-def _write_of_servers(
+def _write_server_message(
     out: Writer, message: ServerStatus | LeaderQuery | LeaderReply | GroupMembersFinal | GroupAbandoned
 ) -> None:
     """Encode a message about a server's status or about the streams that the server leads."""
@@ -218,7 +218,7 @@ def _read_handover(reader: Reader) -> HandoverNotice:
 def decode(data: bytes, last_target: LastTarget | None = None) -> PeerMessage:
     """Decode a message that ``encode`` produced. Raise ``CorruptData`` if ``data`` is not a valid message."""
     reader = Reader(data)
-    message = _read(reader, last_target or LastTarget())
+    message = _read_message(reader, last_target or LastTarget())
     reader.end()
     return message
 
@@ -254,7 +254,7 @@ def strays(messages: list[PeerMessage], sender: str, receiver: str) -> str:
     return ""
 
 
-def _read(reader: Reader, last_target: LastTarget) -> PeerMessage:
+def _read_message(reader: Reader, last_target: LastTarget) -> PeerMessage:
     if last_target.encoded and reader.skip(last_target.encoded):
         return _read_routed(reader, last_target)
     tag = reader.u64()
@@ -262,15 +262,15 @@ def _read(reader: Reader, last_target: LastTarget) -> PeerMessage:
         last_target.turn(reader.text(), reader.text())
         return _read_routed(reader, last_target)
     if tag == _GROUP:
-        return GroupMessage(reader.text(), _without_gap(encoding.decode(reader.blob())))
+        return GroupMessage(reader.text(), _check_consecutive(encoding.decode(reader.blob())))
     if tag == _ROUTE_FROM_LEAF:
         return _read_from_leaf(reader, last_target)
     if tag in (_ROUTE_TRACED, _ROUTE_WITH_CLIENT):
         return (_read_traced if tag == _ROUTE_TRACED else _read_with_client)(reader, last_target)
-    return _read_of_interest(tag, reader)
+    return _read_interest_message(tag, reader)
 
 
-def _read_of_interest(tag: int, reader: Reader) -> PeerMessage:
+def _read_interest_message(tag: int, reader: Reader) -> PeerMessage:
     if tag in (_UPDATE, _UPDATE_WITH_LEAVES):
         sender, birth, version = ServerId(reader.text()), reader.u64(), reader.u64()
         added = _read_interest(reader, with_leaves=tag == _UPDATE_WITH_LEAVES)
@@ -283,10 +283,10 @@ def _read_of_interest(tag: int, reader: Reader) -> PeerMessage:
         sender, birth, version = ServerId(reader.text()), reader.u64(), reader.u64()
         interest = _read_interest(reader, with_leaves=tag == _SNAPSHOT_WITH_LEAVES)
         return InterestSnapshot(sender, birth, version, interest)
-    return _read_handover(reader) if tag == _HANDOVER else _read_of_servers(tag, reader)
+    return _read_handover(reader) if tag == _HANDOVER else _read_server_message(tag, reader)
 
 
-def _read_of_servers(tag: int, reader: Reader) -> PeerMessage:
+def _read_server_message(tag: int, reader: Reader) -> PeerMessage:
     if tag == _ACCOUNT_NOTE:
         return AccountNote(ServerId(reader.text()), reader.u64(), reader.blob())
     if tag == _REPLICA_NOTE:
@@ -452,7 +452,7 @@ def _read_interest(reader: Reader, *, with_leaves: bool) -> list[PeerInterest]:
     return interest
 
 
-def _without_gap(message: RaftMessage) -> RaftMessage:
+def _check_consecutive(message: RaftMessage) -> RaftMessage:
     """Return ``message`` unchanged. Raise ``CorruptData`` if its log entries are not consecutive."""
     if isinstance(message, AppendEntries):
         index, term = message.prev_index, message.prev_term

@@ -78,11 +78,11 @@ class DetachedLogs(LocalLogs):
         self.cluster.take_lines()  # Its warning about standalone streams does not apply.
         meta = self.cluster.groups[META]
         meta.dropped = True
-        histories = [each for each in _histories(meta) if self.disk.list(f"{each[0].group}/")]
+        histories = [each for each in _assignment_histories(meta) if self.disk.list(f"{each[0].group}/")]
         self.member.me = self._name_in_cluster(meta, histories)
         for history in histories:
             self.stored.append(history[-1])
-            assignment = self._open_if_alone(history)
+            assignment = self._open_if_sole_member(history)
             if assignment is not None:
                 held.append((0, assignment))
         return log, held
@@ -98,7 +98,7 @@ class DetachedLogs(LocalLogs):
                 return ServerId(first.initial_members[0])
         return meta.raft.me
 
-    def _open_if_alone(self, history: list[AssignStream]) -> AssignStream | None:
+    def _open_if_sole_member(self, history: list[AssignStream]) -> AssignStream | None:
         """Open a file stream's Raft group, and return its assignment if this server is the only member.
 
         The end of the meta log may be uncommitted, so the stream's own log decides which assignment is current.
@@ -163,7 +163,7 @@ class DetachedLogs(LocalLogs):
         self.cluster.end()
 
 
-def _histories(meta: Group) -> list[list[AssignStream]]:
+def _assignment_histories(meta: Group) -> list[list[AssignStream]]:
     """Return the successive assignments of each stream in the meta log, whether or not the entries are committed."""
     state, codec = meta.raft.state, MetadataCodec()
     known = read_assignments(b"" if state.restoring is None else state.restoring.data)
@@ -235,7 +235,7 @@ class DetachedMember:
                 cluster.touched.clear()  # JetStream was disabled by a disk error or by a reload.
                 return
             try:
-                self._follow(jetstream)
+                self._apply_and_sync_groups(jetstream)
             except DiskError as error:
                 cluster.fault = str(error)
             if cluster.fault:
@@ -243,7 +243,7 @@ class DetachedMember:
             cluster.timers.fire_due(now)  # This starts the election of a group that has just been opened.
             self.broker.run_until_idle()
 
-    def _follow(self, jetstream: JetStream) -> None:
+    def _apply_and_sync_groups(self, jetstream: JetStream) -> None:
         """Apply the committed entries of the touched groups, and fsync their new entries."""
         cluster = self._logs.cluster
         touched = [group for group in cluster.touched if not group.dropped]

@@ -201,32 +201,32 @@ class RouteParser:
             return []
         operations: list[Operation] = []
         if self._framed and not self._buffer:
-            self._frames(data, operations)
+            self._parse_frames(data, operations)
             return operations
         self._buffer += data
         if len(self._buffer) < self._needed:
             return operations
         while not self._framed and not self._over:
-            operation = self._line()
+            operation = self._parse_handshake_line()
             if operation is None:
                 return operations
             operations.append(operation)
         if self._framed:
-            self._frames(bytes(self._buffer), operations)
+            self._parse_frames(bytes(self._buffer), operations)
         return operations
 
-    def _line(self) -> Operation | None:
+    def _parse_handshake_line(self) -> Operation | None:
         """Parse the next handshake line, or return None if the line is incomplete."""
         end = self._buffer.find(_END)
         if end < 0 or end > LINE_MAX:
-            return self._violated("a handshake line is too long") if len(self._buffer) > LINE_MAX else None
+            return self._abort_with_violation("a handshake line is too long") if len(self._buffer) > LINE_MAX else None
         line = bytes(self._buffer[:end])
         del self._buffer[: end + len(_END)]
         verb, _, rest = line.partition(b" ")
         if verb in (b"INFO", b"CONNECT"):
             hello = parse_hello(rest)
             if hello is None:
-                return self._violated(f"malformed {verb.decode()} line")
+                return self._abort_with_violation(f"malformed {verb.decode()} line")
             self._framed = verb == b"CONNECT" and hello.protocol != 0
             return Greeted(hello) if verb == b"INFO" else Answered(hello)
         if line == b"+OK":
@@ -235,9 +235,9 @@ class RouteParser:
         if verb == b"-ERR":
             self._over = True
             return RouteRefused(rest.decode("utf-8", "replace").strip("'"))
-        return self._violated("the remote side did not send a route handshake")
+        return self._abort_with_violation("the remote side did not send a route handshake")
 
-    def _frames(self, data: bytes, operations: list[Operation]) -> None:
+    def _parse_frames(self, data: bytes, operations: list[Operation]) -> None:
         """Parse all complete frames and buffer the remaining bytes."""
         at, size = 0, len(data)
         batch: MessageBatch | None = None
@@ -245,7 +245,7 @@ class RouteParser:
         while size - at >= _HEAD:
             length = data[at] << 24 | data[at + 1] << 16 | data[at + 2] << 8 | data[at + 3]
             if not 0 < length <= FRAME_MAX:
-                operations.append(self._violated(f"invalid frame length of {length} bytes"))
+                operations.append(self._abort_with_violation(f"invalid frame length of {length} bytes"))
                 return
             end = at + _HEAD + length
             if end > size:
@@ -256,7 +256,7 @@ class RouteParser:
                 try:
                     message = codec.decode(content, self._last_target)
                 except CorruptData as error:
-                    operations.append(self._violated(str(error)))
+                    operations.append(self._abort_with_violation(str(error)))
                     return
                 if batch is None:
                     batch = MessageBatch()
@@ -265,23 +265,23 @@ class RouteParser:
                 batch.size += length + _HEAD
             else:
                 batch = None
-                operations.append(self._rare(content))
+                operations.append(self._parse_control_frame(content))
                 if self._over:
                     return
             at = end
         self._buffer = bytearray(data[at:])
 
-    def _rare(self, content: bytes) -> Operation:
+    def _parse_control_frame(self, content: bytes) -> Operation:
         if content == b"\x70":
             return RoutePing()
         if content == b"\x71":
             return RoutePong()
         if content[0] == _HELLO_UPDATE:
             hello = parse_hello(content[1:])
-            return HelloUpdate(hello) if hello is not None else self._violated("malformed hello update")
-        return self._violated(f"unknown frame type {content[0]}")
+            return HelloUpdate(hello) if hello is not None else self._abort_with_violation("malformed hello update")
+        return self._abort_with_violation(f"unknown frame type {content[0]}")
 
-    def _violated(self, reason: str) -> RouteViolation:
+    def _abort_with_violation(self, reason: str) -> RouteViolation:
         self._over = True
         self._buffer = bytearray()
         return RouteViolation(reason)

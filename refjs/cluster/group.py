@@ -351,7 +351,7 @@ class GroupLog(Log[E], Generic[E]):
         if group.committed:
             entries, group.committed = group.committed, []
             group.applying = entries[0].index
-            self._terms = _terms_of(entries)
+            self._terms = _term_runs(entries)
             if group.state_health is not ReplicaHealth.BROKEN:
                 committed = [(entry.index, self._decoded(entry)) for entry in entries]
         if self._own and not group.raft.leads():
@@ -394,7 +394,7 @@ class GroupLog(Log[E], Generic[E]):
         return group.state_health is not ReplicaHealth.BROKEN
 
 
-def _terms_of(entries: list[Entry]) -> list[tuple[int, int]]:
+def _term_runs(entries: list[Entry]) -> list[tuple[int, int]]:
     """Return the first index and the term of each run of entries with the same term, last run first."""
     if entries[0].term == entries[-1].term:
         return [(entries[0].index, entries[0].term)]

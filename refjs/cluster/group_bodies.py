@@ -80,7 +80,7 @@ def is_index(state: bytes) -> bool:
     return state.startswith(_INDEX_MARK)
 
 
-def _split(state: bytes) -> tuple[bytes, Reader]:
+def _split_index_snapshot(state: bytes) -> tuple[bytes, Reader]:
     """Return the replica's checkpoint in an index snapshot, and a reader for the usage counts of its segments."""
     reader = Reader(state, len(_INDEX_MARK))
     version = reader.u64()
@@ -149,9 +149,9 @@ class GroupBodies(BodyStore):
     def clear(self) -> None:
         """Reset the body store to an empty state."""
         self.segments.resume(None, beside_log=True)
-        self._forget_plans()
+        self._reset_plans()
 
-    def _forget_plans(self) -> None:
+    def _reset_plans(self) -> None:
         self._parts = self._sparse = self._emptied_to = 0
         self._to_empty = []
 
@@ -161,17 +161,17 @@ class GroupBodies(BodyStore):
             self.clear()
             self.is_unused = True
             return Replica.restore(state, profile, self)
-        index, usage = _split(state)
+        index, usage = _split_index_snapshot(state)
         # Open the segment files before loading the index, because loading a damaged index writes to the segments.
         self.segments.resume(usage, beside_log=True)
-        self._forget_plans()
+        self._reset_plans()
         replica = Replica.from_index(index, profile, self)
         self.segments.logs.id_seqs = replica.stream.id_seqs()
-        self._empty_unjournalled()
+        self._plan_damaged_log_moves()
         self.gives_back |= replica.stream.store.rebuilt > 0  # The next snapshot saves the rebuilt index pages.
         return replica
 
-    def _empty_unjournalled(self) -> None:
+    def _plan_damaged_log_moves(self) -> None:
         """Plan to move the messages out of each earlier log file whose journal is damaged.
 
         Only the index still has their sequences. A moved message has its sequence in its own record.
@@ -186,19 +186,19 @@ class GroupBodies(BodyStore):
     def finish_erasure(self, store: MessageStore) -> None:
         """Overwrite the stray records of the last snapshot, and delete all files that may copy them."""
         self._former_checkpoint = ""
-        self._remove_checkpoints()
+        self._remove_old_checkpoints()
         if self._log is not None:
             self._log.remove_damaged_copy()
         erase_strays(store, self.stream_bodies)
 
     def copy_store(self, state: bytes, profile: Profile) -> MessageStore:
         """Return a second store with the messages of ``state``, the latest snapshot. Only one of them may change."""
-        return Replica.from_index(_split(state)[0], profile, self).stream.store
+        return Replica.from_index(_split_index_snapshot(state)[0], profile, self).stream.store
 
     def return_to(self, state: bytes) -> None:
         """Undo all changes since ``state``, the latest snapshot. Without a snapshot, only release what was added."""
         if state:
-            self.segments.resume(_split(state)[1], beside_log=True)
+            self.segments.resume(_split_index_snapshot(state)[1], beside_log=True)
         else:
             self.release_all()
 
@@ -213,7 +213,7 @@ class GroupBodies(BodyStore):
         store = replica.stream.store
         if self._parts >= _PARTS_MAX:
             return False
-        self._begin()
+        self._ensure_initialized()
         self._parts += 1
         if paging.save_index(store, _PAGES):
             return True
@@ -228,7 +228,7 @@ class GroupBodies(BodyStore):
 
         The caller must compact the log up to the entry ``applied``, and then call ``compacted``.
         """
-        self._begin()
+        self._ensure_initialized()
         sparse = self._sparse if self._parts or self.reclaimer is not None else self.segments.usage.sparse()
         if sparse and (self._emptied_to or not self._parts):
             compaction.empty_segment(replica.stream.store, sparse, self._emptied_to)
@@ -271,10 +271,10 @@ class GroupBodies(BodyStore):
     def compacted(self) -> None:
         """Finish ``save`` after the snapshot has replaced the Raft log file."""
         self.segments.trim(self._completed)
-        self._remove_checkpoints()
+        self._remove_old_checkpoints()
         self._prune_journal()
 
-    def _remove_checkpoints(self) -> None:
+    def _remove_old_checkpoints(self) -> None:
         # The former checkpoint is kept, so that the former log file can still repair the new one.
         needed = (self._former_checkpoint, "" if self._log is None else self._log.checkpoint_file)
         for name in self._disk.list(self._checkpoints):
@@ -351,7 +351,7 @@ class GroupBodies(BodyStore):
 
     def condemn(self, erased: list[StoredMessage]) -> None:
         """Mark the records of ``erased`` as stray. Snapshots record that the erasure is unfinished."""
-        self._begin()
+        self._ensure_initialized()
         for message in erased:
             condemn(self.stream_bodies, message)
         self.segments.usage.is_erasing = True
@@ -390,7 +390,7 @@ class GroupBodies(BodyStore):
 
     # -- messages -----------------------------------------------------------------------------------------------
 
-    def _begin(self) -> None:
+    def _ensure_initialized(self) -> None:
         if not self.segments.number:
             self.clear()
 
@@ -402,7 +402,7 @@ class GroupBodies(BodyStore):
         self.is_shared = shares
         # A log file that starts with a full snapshot holds a copy of each message, so it must not be kept.
         if self._log is not None and not self.is_unused:
-            self._begin()
+            self._ensure_initialized()
             location = self.segments.logs.locate(self._log, committed.index, self.segments.usage)
             set_locations(entry, location, data_offset(committed), shares=shares)
 
@@ -441,14 +441,14 @@ class GroupBodies(BodyStore):
         return found
 
     def put(self, data: bytes, origin: int = 0, label: bytes = b"") -> int:
-        self._begin()
+        self._ensure_initialized()
         location = self.stream_bodies.put(data, origin, label)
         if self.segments.gathered > _GATHERED_MAX:
             self.segments.flush()
         return location
 
     def put_all(self, pieces: list[bytes]) -> list[int]:
-        self._begin()
+        self._ensure_initialized()
         locations = self.stream_bodies.put_all(pieces)
         self.segments.flush()
         return locations
@@ -477,7 +477,9 @@ def log_of(disk: Disk, group: str, keys: Keyring) -> EncryptedFile:
         snapshot = decode_snapshot(checkpoint) if checkpoint else None
         if snapshot is None or not is_index(snapshot.data):
             return checkpoint
-        old, new = (GroupBodies(disk, _directory(group, key), keys.cipher(key, group)) for key in (former, current))
+        old, new = (
+            GroupBodies(disk, _store_directory(group, key), keys.cipher(key, group)) for key in (former, current)
+        )
         replica, lost = old.restore(snapshot.data, DEFAULT).copied_to(new)
         if lost:
             return None
@@ -494,12 +496,12 @@ def bodies_of(disk: Disk, group: str, log: str, cipher: Cipher | None, store: Di
     ``store`` is the open Raft log, in whose entries the body store finds new messages.
     """
     key = log.removeprefix(f"{group}/log").removeprefix("~")
-    directory = _directory(group, key)
+    directory = _store_directory(group, key)
     for name in disk.list(f"{group}/shelf"):
         if not name.startswith(f"{directory}/"):
             disk.remove(name)
     return GroupBodies(disk, directory, cipher, store)
 
 
-def _directory(group: str, key: str) -> str:
+def _store_directory(group: str, key: str) -> str:
     return f"{group}/shelf~{key}" if key else f"{group}/shelf"

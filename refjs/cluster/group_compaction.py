@@ -51,50 +51,50 @@ class GroupCompaction:
             return
         group.was_leading = leads
         try:
-            self._follow(group, jetstream)
+            self._process_group(group, jetstream)
         except LostBodyError as error:
             self._logs.note_damage(group, str(error), ReplicaHealth.BROKEN)
 
-    def _follow(self, group: Group, jetstream: JetStream) -> None:
+    def _process_group(self, group: Group, jetstream: JetStream) -> None:
         if group.name == META:
             jetstream.follow_meta()
         elif group.body_store is not None:
-            self._follow_with_bodies(group, group.body_store, jetstream)
+            self._apply_with_bodies(group, group.body_store, jetstream)
         if group.dropped or group.raft.halted:
             return
         disk, bodies, is_low = self._logs.disk, group.body_store, False
         if bodies is not None and (disk.is_low or bodies.reclaimer is not None):
             is_low = watch_space(disk, group, bodies, jetstream)
         if group.erased and group.state_health is not ReplicaHealth.BROKEN:
-            self._erase(group, jetstream)
+            self._erase_deleted_messages(group, jetstream)
         if group.work.is_due:
-            self._exchange(group, jetstream)
+            self._exchange_with_replicas(group, jetstream)
         # While a snapshot is being fetched or waits to be restored, the files no longer belong to the current replica.
         is_replaced = group.work.download is not None or group.raft.state.restoring is not None
         if not is_replaced and group.health < ReplicaHealth.BROKEN:
-            self._maintain(group, jetstream, is_low=is_low)
+            self._run_maintenance(group, jetstream, is_low=is_low)
 
-    def _maintain(self, group: Group, jetstream: JetStream, *, is_low: bool) -> None:
+    def _run_maintenance(self, group: Group, jetstream: JetStream, *, is_low: bool) -> None:
         """Continue an erasure, offer a snapshot, compact, reclaim disk space and compress, as far as each is due."""
         disk, bodies = self._logs.disk, group.body_store
         if bodies is not None and bodies.segments.usage.is_erasing and bodies.room_awaited <= disk.room:
-            self._erase(group, jetstream)
+            self._erase_deleted_messages(group, jetstream)
         if group.raft.state.snapshot_wanted:
-            self._offer(group, jetstream)
+            self._offer_snapshot(group, jetstream)
         if group.is_long(self._entries_max) and may_compact(disk, group):
-            self._shorten(group, jetstream)
+            self._compact_if_worthwhile(group, jetstream)
         elif (size := group.raft.state.store.entries_size) >= disk.file_max and can_compact_early(disk, group, size):
             # A small disk could not copy a larger file.
-            self._compact(group, jetstream, jetstream.size_of(group.name))
+            self._compact_log(group, jetstream, jetstream.size_of(group.name))
         if is_low:
             reclaim_space(disk, group, jetstream)
             return
         if group.body_store is not None and group.body_store.has_waste():
-            self._give_back(group, group.body_store, jetstream)
+            self._reclaim_disk_space(group, group.body_store, jetstream)
         if group.body_store is not None and not group.raft.halted:
-            self._compress(group, group.body_store, jetstream)
+            self._compress_bodies(group, group.body_store, jetstream)
 
-    def _exchange(self, group: Group, jetstream: JetStream) -> None:
+    def _exchange_with_replicas(self, group: Group, jetstream: JetStream) -> None:
         """Handle the notes from other replicas, and continue the snapshot transfers and repairs."""
         logs, work, host = self._logs, group.work, jetstream.host_of(group.name)
         notes, work.notes, work.is_due, work.has_more = work.notes, [], False, False
@@ -103,7 +103,7 @@ class GroupCompaction:
         for note in notes:
             if group.raft.state.restoring is None and not group.raft.halted:
                 with suppress(CorruptData):  # The sender repeats its request, as if the note had been lost.
-                    _handle(logs, group, host, note)
+                    _dispatch_note(logs, group, host, note)
         if group.raft.state.restoring is not None or group.raft.halted:
             return
         if work.sources:
@@ -116,14 +116,14 @@ class GroupCompaction:
         if group.state_health is ReplicaHealth.INCOMPLETE and work.download is None and logs.exchanges_notes(group):
             message_repair.continue_repair(logs, group, host)
 
-    def _compress(self, group: Group, body_store: GroupBodies, jetstream: JetStream) -> None:
+    def _compress_bodies(self, group: Group, body_store: GroupBodies, jetstream: JetStream) -> None:
         host = jetstream.host_of(group.name)
         if host is None:
             body_store.is_busy = False
         else:
             body_store.compress(host.replica)
 
-    def _follow_with_bodies(self, group: Group, body_store: GroupBodies, jetstream: JetStream) -> None:
+    def _apply_with_bodies(self, group: Group, body_store: GroupBodies, jetstream: JetStream) -> None:
         """Apply the committed entries, and raise an error if an entry needs a message that the disk has lost.
 
         If one replica applied an entry without a message that the other replicas have, the replicas would diverge.
@@ -139,13 +139,13 @@ class GroupCompaction:
         finally:
             body_store.is_strict = False
 
-    def _shorten(self, group: Group, jetstream: JetStream) -> None:
+    def _compact_if_worthwhile(self, group: Group, jetstream: JetStream) -> None:
         """Compact the log if compaction is worthwhile."""
         size = jetstream.size_of(group.name)
-        if group.is_worth_a_snapshot(size) and not self._postpones(group, jetstream):
-            self._compact(group, jetstream, size)
+        if group.is_worth_a_snapshot(size) and not self._should_postpone(group, jetstream):
+            self._compact_log(group, jetstream, size)
 
-    def _postpones(self, group: Group, jetstream: JetStream) -> bool:
+    def _should_postpone(self, group: Group, jetstream: JetStream) -> bool:
         """Return whether to postpone compaction because the snapshot is still being prepared incrementally.
 
         Each call can do one step of preparing the snapshot.
@@ -155,17 +155,17 @@ class GroupCompaction:
             return False
         return host.is_counting() or (group.body_store is not None and group.body_store.prepare(host.replica))
 
-    def _offer(self, group: Group, jetstream: JetStream) -> None:
+    def _offer_snapshot(self, group: Group, jetstream: JetStream) -> None:
         """Provide a snapshot for the followers that need one."""
         host = jetstream.host_of(group.name)
         if host is not None and self._logs.exchanges_notes(group):
             snapshot_download.offer_snapshot(self._logs, group, host)
         elif group.health is not ReplicaHealth.INCOMPLETE:
-            self._compact(group, jetstream, jetstream.size_of(group.name))
+            self._compact_log(group, jetstream, jetstream.size_of(group.name))
             if host is not None:
-                self._offer_whole(group, jetstream)
+                self._offer_full_snapshot(group, jetstream)
 
-    def _offer_whole(self, group: Group, jetstream: JetStream) -> None:
+    def _offer_full_snapshot(self, group: Group, jetstream: JetStream) -> None:
         """Offer a snapshot with all messages, which is the only kind that version 0.3.0 accepts."""
         try:
             whole = jetstream.snapshot_of(group.name)
@@ -176,7 +176,7 @@ class GroupCompaction:
             group.raft.offer(whole)
             group.touch()
 
-    def _give_back(self, group: Group, body_store: GroupBodies, jetstream: JetStream) -> None:
+    def _reclaim_disk_space(self, group: Group, body_store: GroupBodies, jetstream: JetStream) -> None:
         """Do one step of reclaiming the disk space of removed messages, without waiting for new log entries."""
         host = jetstream.host_of(group.name)
         if host is None or group.health > ReplicaHealth.FENCED:
@@ -185,7 +185,7 @@ class GroupCompaction:
             group.write_checkpoint(host.replica, NO_PAST)
             body_store.give_back()
 
-    def _erase(self, group: Group, jetstream: JetStream) -> None:
+    def _erase_deleted_messages(self, group: Group, jetstream: JetStream) -> None:
         """Erase securely deleted messages from the body store, the log and the retained compacted entries.
 
         If the disk is too full, the erasure is postponed. A leader that must reply to the request never postpones it.
@@ -208,7 +208,7 @@ class GroupCompaction:
         body_store.finish_erasure(store)
         self._logs.note_missing(group, host.replica)
 
-    def _compact(self, group: Group, jetstream: JetStream, size: int) -> None:
+    def _compact_log(self, group: Group, jetstream: JetStream, size: int) -> None:
         """Replace the applied log entries with a snapshot.
 
         For lagging followers, a stream keeps compacted entries on disk, up to a total of ``size`` bytes.
@@ -233,7 +233,7 @@ def _end_transfers(group: Group) -> None:
         snapshot_download.abandon_download(group)
 
 
-def _handle(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNote) -> None:
+def _dispatch_note(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNote) -> None:
     """Pass a note to the module that owns its topic. A note of an unknown topic is ignored."""
     if note.topic == Topic.PART_REQUEST:
         snapshot_download.send_part(logs, group, host, note)

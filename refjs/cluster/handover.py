@@ -97,7 +97,7 @@ class Handovers:
 
         If a server does not understand handovers, the Raft leadership transfer starts immediately.
         """
-        now, others = self._logs.now, self._online()
+        now, others = self._logs.now, self._online_peers()
         scope = self._scope_of(group)
         departure = self._departures.get(group.name)
         if departure is not None:
@@ -105,7 +105,7 @@ class Handovers:
         elif scope is not None and group.raft.leads() and self._all_understand(others):
             self._departures[group.name] = _Departure(group, successor, others, now)
             self._pause(group.name, scope)
-            self._send(others, HandoverNotice(self._roster.me, HandoverStage.PAUSE, group.name, scope))
+            self._send_notice(others, HandoverNotice(self._roster.me, HandoverStage.PAUSE, group.name, scope))
         else:
             group.raft.transfer(successor, now)
             group.touch()
@@ -114,9 +114,9 @@ class Handovers:
         """Handle another server's part of a handover."""
         if notice.stage is HandoverStage.PAUSE:
             self._pause(notice.group, notice.scope)
-            self._send([notice.sender], HandoverNotice(self._roster.me, HandoverStage.PAUSED, notice.group))
+            self._send_notice([notice.sender], HandoverNotice(self._roster.me, HandoverStage.PAUSED, notice.group))
         elif notice.stage is HandoverStage.RESUME:
-            self._resume(notice.group, notice.sender)
+            self._resume_group(notice.group, notice.sender)
         elif notice.group in self._departures:
             self._departures[notice.group].awaited.pop(notice.sender, None)
 
@@ -142,7 +142,7 @@ class Handovers:
                 has_work |= self._adopt_sessions(group)
                 self._announce_resume(name, now)
             elif now >= until or self.input.is_full():
-                self._resume(name)
+                self._resume_group(name)
         is_due = self._has_resumed or now >= self.pulls.retry_at
         if is_due and self.pulls.orphans and self.pulls.send_orphans(now, self.input.covers):
             has_work = True
@@ -162,7 +162,7 @@ class Handovers:
     def end_pauses(self, now: Nanos) -> None:
         """Process all delayed input, because this server is about to stop."""
         for name in list(self._paused_until):
-            self._resume(name)
+            self._resume_group(name)
         self.pulls.send_orphans(now, self.input.covers)
         self.pulls.end_orphans()
         self.input.release(now)
@@ -186,7 +186,7 @@ class Handovers:
                 del self._departures[name]
             elif (is_drained := is_paused and self._is_drained(group, now)) or now >= departure.began + DRAIN_TIMEOUT:
                 if is_drained:
-                    self._pass_sessions_on(group, departure.successor, now)
+                    self._transfer_sessions(group, departure.successor, now)
                 else:
                     self._logs.log(
                         Level.WARN, f"JetStream group {name}: the leader steps down with requests in progress"
@@ -197,7 +197,7 @@ class Handovers:
                 has_started = True
         return has_started
 
-    def _pass_sessions_on(self, group: Group, successor: ServerId, now: Nanos) -> None:
+    def _transfer_sessions(self, group: Group, successor: ServerId, now: Nanos) -> None:
         """Send the pins and fast batches to the successor, and hold the pull requests until there is a next leader."""
         host = self._host_of(group)
         if host is None or not host.leading or not self._roster.understands(successor, Capability.SESSIONS):
@@ -251,7 +251,7 @@ class Handovers:
         self.input.pause(group, scope)
         self.is_active = True
 
-    def _resume(self, group: str, leader: str = "") -> None:
+    def _resume_group(self, group: str, leader: str = "") -> None:
         scope = self.input.scope_of(group)
         if leader and scope is not None and scope.streams:
             self.pulls.note_leader(scope.account, scope.streams[0], leader)
@@ -263,14 +263,14 @@ class Handovers:
     def _announce_resume(self, group: str, now: Nanos) -> None:
         self._advertise(now)  # The other servers must know this leader's subscriptions before they resume.
         others = [each for each in self._roster.others if self._all_understand([each])]
-        self._send(others, HandoverNotice(self._roster.me, HandoverStage.RESUME, group))
-        self._resume(group, self._roster.me)
+        self._send_notice(others, HandoverNotice(self._roster.me, HandoverStage.RESUME, group))
+        self._resume_group(group, self._roster.me)
 
-    def _online(self) -> list[ServerId]:
+    def _online_peers(self) -> list[ServerId]:
         return [each for each in self._roster.others if self._roster.online(each, self._logs.now)]
 
     def _all_understand(self, servers: list[ServerId]) -> bool:
         return all(self._roster.understands(each, Capability.HANDOVER) for each in servers)
 
-    def _send(self, servers: list[ServerId], notice: HandoverNotice) -> None:
+    def _send_notice(self, servers: list[ServerId], notice: HandoverNotice) -> None:
         self._outgoing += [SendPeer(each, notice) for each in servers]

@@ -150,13 +150,13 @@ class ClusterInterest(AccountWatcher):
             del self._counts[key]
         self.has_changed = True
         if (delta > 0 and count == delta) or (delta < 0 and count == 0):
-            self._note(key, began=delta > 0)
+            self._record_change(key, began=delta > 0)
         if link is not None:
-            self._count_leaf(key, subscription.leaf_cluster or "", delta)
+            self._update_leaf_count(key, subscription.leaf_cluster or "", delta)
         if subscription.queue or link is not None or (self._leaf_counts and key in self._leaf_counts):
             self._weight_changed[key] = None
 
-    def _count_leaf(self, key: Key, cluster: str, delta: int) -> None:
+    def _update_leaf_count(self, key: Key, cluster: str, delta: int) -> None:
         counts = self._leaf_counts.setdefault(key, {})
         counts[cluster] = counts.get(cluster, 0) + delta
         if not counts[cluster]:
@@ -164,7 +164,7 @@ class ClusterInterest(AccountWatcher):
         if not counts:
             del self._leaf_counts[key]
 
-    def _note(self, key: Key, *, began: bool) -> None:
+    def _record_change(self, key: Key, *, began: bool) -> None:
         """Record that interest in a subject began or ended. Two opposite unsent changes cancel each other."""
         if self._changed.get(key, began) is not began:
             del self._changed[key]
@@ -176,8 +176,8 @@ class ClusterInterest(AccountWatcher):
         self._send_changes()
         if now >= self.heartbeat_at:
             self.heartbeat_at = next_beat(now, HEARTBEAT_INTERVAL)
-            self._to_all(InterestHeartbeat(self._me, self._birth, self._version))
-            self._drop_silent(now)
+            self._broadcast(InterestHeartbeat(self._me, self._birth, self._version))
+            self._drop_silent_peers(now)
 
     def _send_changes(self) -> None:
         self.has_changed = False
@@ -198,12 +198,12 @@ class ClusterInterest(AccountWatcher):
 
     def _changes(self, advertised: dict[Key, bool], *, with_leaves: bool) -> PeerMessage:
         if self._version == 1:  # this is the first update since this server started
-            return self._whole(with_leaves=with_leaves)
+            return self._build_snapshot(with_leaves=with_leaves)
         added = [self._interest(key, with_leaves=with_leaves) for key, began in advertised.items() if began]
         removed = [PeerInterest(*key) for key, began in advertised.items() if not began]
         return InterestUpdate(self._me, self._birth, self._version, added, removed)
 
-    def _to_all(self, message: PeerMessage) -> None:
+    def _broadcast(self, message: PeerMessage) -> None:
         self._advertised += [SendPeer(other, message) for other in self._peers]
 
     def found(self, server: ServerId, capabilities: Capabilities = ALL_CAPABILITIES) -> None:
@@ -219,7 +219,7 @@ class ClusterInterest(AccountWatcher):
         """Drop the interest of a server that is no longer reachable."""
         peer = self._peers.get(server)
         if peer is not None:
-            self._drop(peer, list(peer.subscriptions))
+            self._drop_peer_interest(peer, list(peer.subscriptions))
             self._mark_silent(peer, is_silent=False)
 
     # -- remote interest ------------------------------------------------------------------------------------------
@@ -233,10 +233,10 @@ class ClusterInterest(AccountWatcher):
             return
         peer.heard = now
         if isinstance(message, InterestUpdate):  # under mypyc, isinstance is faster than a match statement
-            self._update(message.sender, peer, message, now)
+            self._apply_update(message.sender, peer, message, now)
         elif isinstance(message, InterestHeartbeat):
             if not peer.known or message.birth != peer.birth or message.version != peer.version:
-                self._ask(message.sender, peer, now)
+                self._request_snapshot(message.sender, peer, now)
         elif isinstance(message, InterestSnapshot):
             self._replace(message.sender, peer, message)
         elif isinstance(message, InterestRequest):
@@ -248,9 +248,9 @@ class ClusterInterest(AccountWatcher):
         # Send pending changes before the snapshot. If a subscription in the snapshot were still pending, an unsubscribe
         # would cancel the pending change, and the remote server would never be notified.
         self._send_changes()
-        self._advertised.append(SendPeer(server, self._whole(with_leaves=self._peers[server].reads_leaves)))
+        self._advertised.append(SendPeer(server, self._build_snapshot(with_leaves=self._peers[server].reads_leaves)))
 
-    def _whole(self, *, with_leaves: bool) -> InterestSnapshot:
+    def _build_snapshot(self, *, with_leaves: bool) -> InterestSnapshot:
         interest = [self._interest(key, with_leaves=with_leaves) for key in self._counts]
         return InterestSnapshot(self._me, self._birth, self._version, interest)
 
@@ -265,19 +265,19 @@ class ClusterInterest(AccountWatcher):
         leaves = tuple([(cluster, weight if queue else 1) for cluster, weight in counts.items()])
         return PeerInterest(name, subject, queue, own if queue else min(own, 1), leaves)
 
-    def _update(self, sender: ServerId, peer: Peer, update: InterestUpdate, now: Nanos) -> None:
+    def _apply_update(self, sender: ServerId, peer: Peer, update: InterestUpdate, now: Nanos) -> None:
         same_life = peer.known and update.birth == peer.birth
         if same_life and update.version <= peer.version:
             return
         if not same_life or update.version > peer.version + 1:
-            self._ask(sender, peer, now)
+            self._request_snapshot(sender, peer, now)
             return
         peer.version = update.version
         for interest in update.removed:
             self._remove(peer, interest.key())
-        self._add(sender, peer, update.added)
+        self._add_remote_interest(sender, peer, update.added)
 
-    def _ask(self, other: ServerId, peer: Peer, now: Nanos) -> None:
+    def _request_snapshot(self, other: ServerId, peer: Peer, now: Nanos) -> None:
         """Request a full interest snapshot, unless one was requested within the last ``ASK_INTERVAL``."""
         if now - peer.asked_at >= ASK_INTERVAL:
             peer.asked_at = now
@@ -299,9 +299,9 @@ class ClusterInterest(AccountWatcher):
             wanted = {interest.key() for interest in snapshot.interest}
             for key in [key for key in peer.subscriptions if key not in wanted]:
                 self._remove(peer, key)
-        self._add(sender, peer, snapshot.interest)
+        self._add_remote_interest(sender, peer, snapshot.interest)
 
-    def _add(self, sender: ServerId, peer: Peer, wanted: list[PeerInterest]) -> None:
+    def _add_remote_interest(self, sender: ServerId, peer: Peer, wanted: list[PeerInterest]) -> None:
         """Record a remote server's subscriptions, including those in accounts that do not exist locally."""
         new: dict[str, list[Subscription]] = {}
         for interest in wanted:
@@ -311,11 +311,15 @@ class ClusterInterest(AccountWatcher):
                 peer.subscriptions[key] = subscriptions = _subscriptions_for(sender, interest)
                 new.setdefault(interest.account, []).extend(subscriptions)
             else:
-                self._subscribe(new)  # ``wanted`` may list a key twice
-                peer.subscriptions[key] = self._revise(key[0], known, _subscriptions_for(sender, interest))
-        self._subscribe(new)
+                self._install_subscriptions(new)  # ``wanted`` may list a key twice
+                peer.subscriptions[key] = self._update_subscriptions(
+                    key[0], known, _subscriptions_for(sender, interest)
+                )
+        self._install_subscriptions(new)
 
-    def _revise(self, name: str, known: list[Subscription], wanted: list[Subscription]) -> list[Subscription]:
+    def _update_subscriptions(
+        self, name: str, known: list[Subscription], wanted: list[Subscription]
+    ) -> list[Subscription]:
         """Change the subscriptions for one interest from ``known`` to ``wanted``, without a gap in the interest."""
         account = self._accounts.get(name)
         if account is None:
@@ -332,7 +336,7 @@ class ClusterInterest(AccountWatcher):
             account.unsubscribe(subscription)
         return wanted
 
-    def _subscribe(self, new: dict[str, list[Subscription]]) -> None:
+    def _install_subscriptions(self, new: dict[str, list[Subscription]]) -> None:
         """Move the subscriptions in ``new`` into their accounts."""
         for name, subscriptions in new.items():
             account = self._accounts.get(name)
@@ -347,10 +351,10 @@ class ClusterInterest(AccountWatcher):
             for subscription in subscriptions:
                 account.unsubscribe(subscription)
 
-    def _drop_silent(self, now: Nanos) -> None:
+    def _drop_silent_peers(self, now: Nanos) -> None:
         for server, peer in self._peers.items():
             if peer.known and now - peer.heard > SILENCE_MAX:
-                self._drop(peer, [key for key in peer.subscriptions if not self.outlasts_silence(key)])
+                self._drop_peer_interest(peer, [key for key in peer.subscriptions if not self.outlasts_silence(key)])
                 self._mark_silent(peer, is_silent=True)
                 self.silenced(server)
 
@@ -358,7 +362,7 @@ class ClusterInterest(AccountWatcher):
         peer.is_silent = is_silent
         self.has_silent = any(each.is_silent for each in self._peers.values())
 
-    def _drop(self, peer: Peer, keys: list[Key]) -> None:
+    def _drop_peer_interest(self, peer: Peer, keys: list[Key]) -> None:
         peer.known = False
         gone: dict[str, list[Subscription]] = {}
         for key in keys:

@@ -83,19 +83,19 @@ class LeaderQueries:
             return
         self._number += 1
         number = self._number
-        query, timer = LeaderQuery(self._roster.me, number, account, about), Timer(partial(self._attempt, number))
+        query, timer = LeaderQuery(self._roster.me, number, account, about), Timer(partial(self._attempt_query, number))
         self._open[number] = _Question(query, streams, callback, timer, now + TIMEOUT)
-        self._attempt(number, now)
+        self._attempt_query(number, now)
 
     def is_waiting(self) -> bool:
         """Return whether any query is pending."""
         return len(self._open) > 0
 
-    def _attempt(self, number: int, now: Nanos) -> None:
+    def _attempt_query(self, number: int, now: Nanos) -> None:
         question = self._open[number]
         query = question.query
         if now >= question.deadline or question.take(self._known(query.account, query.about)):
-            self._close(number)
+            self._finish_query(number)
             return
         self._on_reply += [SendPeer(other, query) for other in self._roster.others]
         question.silent = {other: None for other in self._roster.others if self._roster.online(other, now)}
@@ -111,14 +111,14 @@ class LeaderQueries:
         if question is None:
             return
         if question.take(message.known):
-            self._close(message.number)
+            self._finish_query(message.number)
         elif message.sender in question.silent:
             del question.silent[message.sender]
             if not question.silent:  # All servers have replied, so the remaining streams are between two leaders.
                 self._timers.set(question.timer, min(now + question.retry_delay, question.deadline))
                 question.retry_delay *= 2
 
-    def _close(self, number: int) -> None:
+    def _finish_query(self, number: int) -> None:
         question = self._open.pop(number)
         self._timers.set(question.timer, None)
         question.callback(question.known)

@@ -147,9 +147,9 @@ class ClusterLogs(Logs):
         """The time at which this server last compacted the meta log, or 0 if it has not done so since it started."""
         self.fault = ""
         """The reason why the disk failed, or an empty string if the disk works."""
-        self._use_keys()
+        self._reencrypt_logs()
 
-    def _use_keys(self) -> None:
+    def _reencrypt_logs(self) -> None:
         """Re-encrypt all logs with the current key, so that the previous key is not needed after this startup."""
         try:
             names = [name for name in self._disk.list("") if not name.startswith((LEFT, MARKERS, STANDALONE_META))]
@@ -170,7 +170,9 @@ class ClusterLogs(Logs):
     def open_meta(self) -> tuple[Log[MetaEntry], list[tuple[int, MetaEntry]]]:
         if self._disk.list("streams/"):
             self.log(Level.WARN, "JetStream streams that were stored in standalone mode are not served in cluster mode")
-        log = GroupLog(self._open(META, [] if self._options.joins else self._options.servers), MetadataCodec())
+        log = GroupLog(
+            self._open_raft_group(META, [] if self._options.joins else self._options.servers), MetadataCodec()
+        )
         memory_log = self.groups[META].raft.state.memory_log
         # A fenced log may end before the creation of a stream whose files this server has lost too.
         self._metadata_found = 0 if self.groups[META].raft.fenced else memory_log.last_index
@@ -181,11 +183,11 @@ class ClusterLogs(Logs):
         self, assignment: AssignStream, config: StreamConfig, profile: Profile
     ) -> tuple[Log[GroupEntry], Replica]:
         try:
-            return self._open_group(assignment, config, profile)
+            return self._open_stream_group(assignment, config, profile)
         except (NotAllowed, Unreadable, WrongKey) as error:
-            return self._closed(assignment, error), Replica(config, assignment.timestamp, profile)
+            return self._take_stream_offline(assignment, error), Replica(config, assignment.timestamp, profile)
 
-    def _closed(self, assignment: AssignStream, error: Exception) -> Log[GroupEntry]:
+    def _take_stream_offline(self, assignment: AssignStream, error: Exception) -> Log[GroupEntry]:
         """Take a stream offline on this server because its files are unusable, and leave the files untouched.
 
         The server tries to open the stream's files again at the next restart.
@@ -194,7 +196,7 @@ class ClusterLogs(Logs):
         self.log(Level.ERROR, text)
         return ClosedLog(fault_of(error), hidden=True)
 
-    def _open_group(
+    def _open_stream_group(
         self, assignment: AssignStream, config: StreamConfig, profile: Profile
     ) -> tuple[Log[GroupEntry], Replica]:
         files, is_initial_member = self._disk.list(f"{assignment.group}/"), self._is_initial_member(assignment)
@@ -202,10 +204,10 @@ class ClusterLogs(Logs):
             with suppress(Unreadable):  # the other replicas can restore damaged data
                 self._disk.read_part(name, 0, 1)
         if not files:
-            self._disk.replace(_since(assignment), b"%d" % assignment.revision)
-        servers = _servers(assignment.initial_members) if is_initial_member else []
-        is_new = is_initial_member and not files and self._is_new(assignment)
-        group = self._open(assignment.group, servers, is_new=is_new)
+            self._disk.replace(_joined_marker_file(assignment), b"%d" % assignment.revision)
+        servers = _to_server_ids(assignment.initial_members) if is_initial_member else []
+        is_new = is_initial_member and not files and self._is_new_stream(assignment)
+        group = self._open_raft_group(assignment.group, servers, is_new=is_new)
         log = GroupLog(group, GroupCodec(), group.locate)
         raft = group.raft
         if (
@@ -224,10 +226,10 @@ class ClusterLogs(Logs):
         return log, Replica(config, assignment.timestamp, profile, group.body_store)
 
     def _is_initial_member(self, assignment: AssignStream) -> bool:
-        has_left = self._revision(_left(assignment.group)) > 0
+        has_left = self._read_revision(_left_marker_file(assignment.group)) > 0
         return assignment.is_founded_by(self._options.me, self.placed_in(assignment), has_left=has_left)
 
-    def _is_new(self, assignment: AssignStream) -> bool:
+    def _is_new_stream(self, assignment: AssignStream) -> bool:
         """Return whether the stream was created after this server started.
 
         A server cannot have lost any data of a stream that was created after the server started. A stream is known to
@@ -314,7 +316,7 @@ class ClusterLogs(Logs):
         """Queue a note for its group, which handles it after applying the committed entries."""
         group = self.groups.get(note.group)
         is_open = group is not None and group.body_store is not None and group.raft.state.open and not group.raft.halted
-        if group is not None and is_open and not self._is_deaf(note.group, group, note.sender):
+        if group is not None and is_open and not self._should_ignore_server(note.group, group, note.sender):
             group.work.notes.append(note)
             group.look_at_work()
 
@@ -325,7 +327,7 @@ class ClusterLogs(Logs):
             progress = group.raft.state.progress.get(message.target)
             transfer = None if progress is None else progress.snapshot_transfer
             is_announced = transfer is not None and transfer.snapshot.data == IN_PARTS
-            if not _is_announcement(message):
+            if not _is_snapshot_offer(message):
                 adjusted.append(message)
             if transfer is None or not is_announced or not isinstance(message, (AppendEntries, InstallSnapshot)):
                 continue
@@ -352,8 +354,8 @@ class ClusterLogs(Logs):
         if group is None:  # the group's files are unusable
             return
         self._founders.follow(assignment)
-        group.wanted = () if assignment.move is None else tuple(sorted(_servers(assignment.peers)))
-        group.origin = () if assignment.move is None else tuple(_servers(assignment.move.origin))
+        group.wanted = () if assignment.move is None else tuple(sorted(_to_server_ids(assignment.peers)))
+        group.origin = () if assignment.move is None else tuple(_to_server_ids(assignment.move.origin))
         if group.revision != assignment.revision:
             group.count_on_partner()
         group.revision, group.progress = assignment.revision, None
@@ -363,11 +365,11 @@ class ClusterLogs(Logs):
     def hear(self, message: GroupMessage) -> None:
         """Deliver a Raft message to its group. Buffer a vote request if the group is not open yet."""
         group = self.groups.get(message.group)
-        if self._is_deaf(message.group, group, message.message.source):
+        if self._should_ignore_server(message.group, group, message.message.source):
             return
         if group is None or not group.raft.state.open:
             self._early_votes.leave(message.group, message.message)
-        elif isinstance(message.message, InstallSnapshot) and _is_announcement(message.message):
+        elif isinstance(message.message, InstallSnapshot) and _is_snapshot_offer(message.message):
             known = group.work.offer
             if known is None or known.term <= message.message.term:
                 group.work.offer = message.message
@@ -376,7 +378,7 @@ class ClusterLogs(Logs):
             group.raft.step(message.message, self.now)
             group.touch_if_changed()
 
-    def _is_deaf(self, name: str, group: Group | None, server: ServerId) -> bool:
+    def _should_ignore_server(self, name: str, group: Group | None, server: ServerId) -> bool:
         """Return whether to ignore Raft messages from ``server``.
 
         A server that was removed from the cluster may still act as a leader, so its Raft messages are ignored. If this
@@ -389,10 +391,10 @@ class ClusterLogs(Logs):
         if server in meta.peers or server in meta.members.learners:
             return server in self.left_out and name != META
         if group is None or name == META:
-            return self._is_led(meta)
+            return self._has_or_expects_leader(meta)
         return not group.comes_from(server, meta.members.everybody())
 
-    def _is_led(self, meta: Raft) -> bool:
+    def _has_or_expects_leader(self, meta: Raft) -> bool:
         """Return whether a known cluster member is the meta leader or may soon be elected meta leader.
 
         A lagging server may not know yet that the current meta leader has joined the cluster. A server therefore
@@ -419,10 +421,10 @@ class ClusterLogs(Logs):
         """
         members = assignment.initial_members
         first = sum(assignment.group.encode()) % len(members)
-        order = _servers(members[first:] + members[:first])
+        order = _to_server_ids(members[first:] + members[:first])
         return next((each for each in order if is_new and self._roster.online(each, self.now)), order[0])
 
-    def _open(self, name: str, servers: list[ServerId], *, is_new: bool = False) -> Group:
+    def _open_raft_group(self, name: str, servers: list[ServerId], *, is_new: bool = False) -> Group:
         file, cipher = log_of(self._disk, name, self._keys).open_with_current_key()
         store = DiskStore(self._disk, name, (file, cipher), state_elsewhere=name != META)
         rules = self._options.rules
@@ -529,7 +531,7 @@ class ClusterLogs(Logs):
         with suppress(NotAllowed, Unreadable):  # inaccessible files remain on disk as orphans
             files = self._disk.list(f"{group}/")
             if files:
-                self._disk.replace(_left(group), b"%d" % revision)
+                self._disk.replace(_left_marker_file(group), b"%d" % revision)
             for name in files:
                 self._disk.remove(name)
             # Fsync the deletion. Otherwise, a power failure could bring back the files of a stream that is no longer in
@@ -548,9 +550,9 @@ class ClusterLogs(Logs):
 
     def placed_in(self, assignment: AssignStream) -> int:
         """Return the revision of the assignment that placed the stream on this server, or 0 if there is none."""
-        return self._revision(_since(assignment))
+        return self._read_revision(_joined_marker_file(assignment))
 
-    def _revision(self, name: str) -> int:
+    def _read_revision(self, name: str) -> int:
         """Return the revision number stored in the file ``name``: 0 if the file is missing, 1 if it is damaged."""
         try:
             data = self._disk.read(name) or b"0"
@@ -561,11 +563,11 @@ class ClusterLogs(Logs):
     def choose(
         self, config: StreamConfig, keep: list[str], without: Sequence[str] = (), beside: Sequence[str] = ()
     ) -> list[str] | ApiError:
-        spread, everybody = self._options.spread, self._candidates()
+        spread, everybody = self._options.spread, self._placement_candidates()
         taken = [zone_of(each, spread) for each in everybody if each.server in beside]
         return choose(config, [each for each in everybody if each.server not in without], keep, spread, taken)
 
-    def _candidates(self) -> list[Candidate]:
+    def _placement_candidates(self) -> list[Candidate]:
         """Return the cluster's members as candidates for stream placement."""
         candidates = []
         for server in self.groups[META].raft.members.everybody():
@@ -581,19 +583,19 @@ class ClusterLogs(Logs):
             kept, replicated = self._kept.get(peer, (0, 0))
             self._kept[peer] = kept + delta, replicated + shared
         if delta > 0 and assignment.revision > 1:  # a new stream always has all of its configured replicas
-            self._note_short(assignment)
+            self._track_under_replicated(assignment)
 
-    def _note_short(self, assignment: AssignStream) -> None:
+    def _track_under_replicated(self, assignment: AssignStream) -> None:
         if len(assignment.peers) >= decode_stream_config(assignment.config).num_replicas:
             self.short.pop(assignment.group, None)
             return
         members, before = self.groups[META].raft.members.everybody(), self.short.get(assignment.group, [])
-        had_it = [*before, *_servers(assignment.holders())]
+        had_it = [*before, *_to_server_ids(assignment.holders())]
         self.short[assignment.group] = [each for each in members if each in had_it and each not in assignment.peers]
 
     def has_kept(self, assignment: AssignStream) -> bool:
         with suppress(NotAllowed, Unreadable):  # ignore the file if it cannot be read
-            since = self._disk.read(_since(assignment)) if assignment.revision > 1 else b""
+            since = self._disk.read(_joined_marker_file(assignment)) if assignment.revision > 1 else b""
             return since.isdigit() and int(since) < assignment.revision
         return False
 
@@ -619,17 +621,17 @@ def last_revision(group: Group) -> int:
     return max([entry.revision for entry in entries if isinstance(entry, Adopt)], default=begun_with)
 
 
-def _is_announcement(message: Message) -> bool:
+def _is_snapshot_offer(message: Message) -> bool:
     """Return whether ``message`` announces a snapshot that must be fetched in parts (``cluster.snapshot_download``)."""
     return isinstance(message, InstallSnapshot) and message.parts == 1 and message.snapshot.data == IN_PARTS
 
 
-def _since(assignment: AssignStream) -> str:
+def _joined_marker_file(assignment: AssignStream) -> str:
     """Return the name of the file that records which assignment revision placed the stream on this server."""
     return f"{assignment.group}/since"
 
 
-def _left(group: str) -> str:
+def _left_marker_file(group: str) -> str:
     """Return the name of the file that records which assignment revision removed this server from ``group``.
 
     The record of leaving a group is kept for as long as a restart could replay older assignments from the meta log.
@@ -637,5 +639,5 @@ def _left(group: str) -> str:
     return f"{LEFT}{group}"
 
 
-def _servers(names: list[str]) -> list[ServerId]:
+def _to_server_ids(names: list[str]) -> list[ServerId]:
     return [ServerId(name) for name in names]

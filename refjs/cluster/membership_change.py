@@ -76,7 +76,7 @@ def reshape(
     )
     after = find_next(members, wanted, ready, tuple(others), is_alone=state.members.lowered == 1)
     if after is None:
-        return _hand_over(raft, wanted, now, hand_over)
+        return _transfer_leadership(raft, wanted, now, hand_over)
     if after != members:
         raft.change_peers(after.voters, after.learners)
     for peer in sorted(set(members.voters) ^ set(after.voters)):
@@ -124,7 +124,7 @@ def _has_caught_up(raft: Raft, peer: ServerId) -> bool:
     return progress.match > 0 and raft.commit - progress.match <= CAUGHT_UP
 
 
-def _hand_over(raft: Raft, wanted: Peers, now: Nanos, hand_over: HandOver | None) -> MembershipProgress:
+def _transfer_leadership(raft: Raft, wanted: Peers, now: Nanos, hand_over: HandOver | None) -> MembershipProgress:
     progress = raft.state.progress
     last = max(progress[peer].match for peer in wanted)
     successors = [peer for peer in wanted if progress[peer].match == last]

@@ -119,10 +119,10 @@ class Node:
         others = [server for server in cluster.servers if server != cluster.me]
         self._outgoing: list[SendPeer] = []
         """The queued messages to other servers, apart from Raft messages and routed client messages."""
-        self._roster = Roster(cluster.me, others, self._status, self._outgoing, now)
+        self._roster = Roster(cluster.me, others, self._server_status, self._outgoing, now)
         self._logs = ClusterLogs(cluster, disk, keys or NoKeys(), self._roster, rng.split(), now)
         self._leader_queries = LeaderQueries(
-            self._roster, self._outgoing, self._logs.timers, self._known, self._admits_question
+            self._roster, self._outgoing, self._logs.timers, self._answer_leader_query, self._can_query_leaders
         )
         self._membership_manager = MembershipManager(self._logs, self._roster)
         self._lost_quorums = LostQuorums(self._logs, self._roster)
@@ -142,12 +142,15 @@ class Node:
         self._storage_limits: StorageLimits | None = None
         if self.broker.jetstream is not None:
             self._storage_limits = StorageLimits(self._logs, self.broker.jetstream)
-            MetadataRequests(self.broker.engine, self.broker.jetstream, self.broker.jetstream.streams, self._id_of)
+            MetadataRequests(self.broker.engine, self.broker.jetstream, self.broker.jetstream.streams, self._server_id)
         accounts = self.broker.accounts.by_name
         self._interest = ClusterInterest(cluster.me, rng.next64(), others, accounts, self._outgoing, now)
         self.broker.accounts.watchers.append(self._interest)
         if cluster.routes_time_out:
-            self._interest.outlasts_silence, self._interest.silenced = self._outlasts_silence, self._do_without
+            self._interest.outlasts_silence, self._interest.silenced = (
+                self._outlasts_silence,
+                self._report_peer_loss,
+            )
         self._accounts = SharedAccounts(self.broker, self._roster, self._outgoing, self._cluster_view.consumer_lists)
         self._handovers = Handovers(
             self.broker,
@@ -178,7 +181,7 @@ class Node:
         """Handle ``event`` and return the resulting effects. ``now`` must never decrease between calls."""
         self._logs.now = now
         if self._handovers.is_active:
-            self._take_during_handover(event, now)
+            self._handle_during_handover(event, now)
         else:
             self._take(event, now)
         if now >= self._logs.timers.quiet_until:
@@ -187,7 +190,7 @@ class Node:
         if is_status_due:
             self._accounts.tick(now)
             self._pulls.look_after(now)
-            self._look_after(now)
+            self._run_recovery_policies(now)
         effects: list[NodeEffect] = []
         self._finish_turn(effects, now)
         flushed = self.broker.flush()
@@ -205,12 +208,12 @@ class Node:
             effects += self._outgoing
             self._outgoing.clear()
         if self.broker.engine.router.routed:
-            self._route(effects, now)
+            self._send_routed_messages(effects, now)
         if self._wanted:
-            self._sync(effects)
+            self._request_fsync(effects)
         return effects
 
-    def _route(self, effects: list[NodeEffect], now: Nanos) -> None:
+    def _send_routed_messages(self, effects: list[NodeEffect], now: Nanos) -> None:
         for routed in self.broker.engine.router.take_routed():
             effects.append(SendPeer(ServerId(routed.peer), routed))
             if routed.message.reply and routed.message.target.startswith(NEXT):
@@ -240,24 +243,24 @@ class Node:
     def _take(self, event: NodeEvent, now: Nanos) -> None:
         if isinstance(event, PeerReceived):  # under mypyc, isinstance is faster than a match statement
             self.broker.begin(now)
-            self._receive(event.message, now)
+            self._receive_peer_message(event.message, now)
         elif isinstance(event, DiskSynced):
             self.broker.begin(now)
-            self._synced(event.ticket)
+            self._on_fsync_done(event.ticket)
         elif isinstance(event, PeersReceived):
             self.broker.begin(now)
             for message in event.messages:
-                self._receive(message, now)
+                self._receive_peer_message(message, now)
         elif isinstance(event, SyncsDone):
             self.broker.begin(now)
             for ticket in event.tickets:
-                self._synced(ticket)
+                self._on_fsync_done(ticket)
         elif isinstance(event, (Received, DeadlineReached)):
             self.broker.take(event, now)
         else:
-            self._take_rare(event, now)
+            self._handle_rare_event(event, now)
 
-    def _take_during_handover(self, event: NodeEvent, now: Nanos) -> None:
+    def _handle_during_handover(self, event: NodeEvent, now: Nanos) -> None:
         self.broker.begin(now)
         if isinstance(event, (Received, LeafReceived, ConnectionClosed)):
             self._handovers.input.take(event, now)
@@ -266,13 +269,13 @@ class Node:
             self._handovers.end_pauses(now)
         self._take(event, now)
 
-    def _take_rare(self, event: RareEvent | PeerEvent, now: Nanos) -> None:
+    def _handle_rare_event(self, event: RareEvent | PeerEvent, now: Nanos) -> None:
         match event:
             case PeerFound() | PeerLost() | ClusterBootstrapped() | Retiring():
                 self.broker.begin(now)
-                self._take_part(event, now)
+                self._handle_cluster_event(event, now)
             case Announced():
-                self._announce(event, now)
+                self._handle_announcement(event, now)
             case DiskFailed():
                 self._logs.fault = event.reason
                 self.broker.take(event, now)
@@ -286,7 +289,7 @@ class Node:
             case _:  # the broker handles all other events
                 self.broker.take(event, now)
 
-    def _take_part(self, event: PeerEvent, now: Nanos) -> None:
+    def _handle_cluster_event(self, event: PeerEvent, now: Nanos) -> None:
         """Handle a peer becoming reachable or unreachable, the cluster's bootstrap, or this server's shutdown."""
         match event:
             case PeerFound():
@@ -297,15 +300,15 @@ class Node:
                     group.raft.find(event.peer, group.turn(), now)
                     group.touch()
             case PeerLost():
-                self._lose(event.peer, now)
+                self._on_peer_lost(event.peer, now)
             case ClusterBootstrapped():
-                self._found(event.members, now)
+                self._bootstrap_meta_group(event.members, now)
             case Retiring():
                 self._retire()
             case _:
                 assert_never(event)
 
-    def _announce(self, event: Announced, now: Nanos) -> None:
+    def _handle_announcement(self, event: Announced, now: Nanos) -> None:
         """Pass an announcement on to clients, and transfer leadership if the server enters lame duck mode.
 
         A server in lame duck mode remains a member of its groups until it stops.
@@ -317,9 +320,9 @@ class Node:
     def _retire(self) -> None:
         """Transfer leadership of all groups if possible, and stop accepting new streams."""
         self._is_retiring = True
-        self._hand_over()
+        self._transfer_leaderships()
 
-    def _hand_over(self) -> None:
+    def _transfer_leaderships(self) -> None:
         """Transfer leadership of each group that this server leads, if the group has a suitable successor."""
         for group in self._logs.groups.values():
             if group.raft.leads():
@@ -328,7 +331,7 @@ class Node:
     def _begin_handover(self, group: Group, successor: ServerId) -> None:
         self._handovers.begin(group, successor)
 
-    def _receive(self, message: PeerMessage, now: Nanos) -> None:
+    def _receive_peer_message(self, message: PeerMessage, now: Nanos) -> None:
         if isinstance(message, GroupMessage):
             self._receive_raft(message, now)
         elif isinstance(message, RouteTo):
@@ -348,13 +351,13 @@ class Node:
         elif isinstance(message, HandoverNotice):
             self._handovers.receive(message)
         else:
-            self._hear(message)
+            self._handle_leader_report(message)
 
     def _receive_routed(self, routed: RouteTo) -> None:
         account = self.broker.accounts.get(routed.account)
         if self._pulls.inboxes:
             self._pulls.note_reply(routed)
-        if self._interest.has_silent and account is not None and _is_stale(account, routed.message):
+        if self._interest.has_silent and account is not None and _is_stale_request(account, routed.message):
             return
         if account is not None and routed.traced is None:
             self.broker.engine.router.receive_routed(account, routed)
@@ -382,7 +385,7 @@ class Node:
         if isinstance(message, AppendEntries) and (group := self._logs.groups.get(admitted.group)) is not None:
             group.catch_up.note_append(message, now)
 
-    def _hear(self, message: GroupMembersFinal | GroupAbandoned) -> None:
+    def _handle_leader_report(self, message: GroupMembersFinal | GroupAbandoned) -> None:
         """Pass a group leader's report to the membership manager."""
         jetstream = self.broker.jetstream
         if jetstream is None:
@@ -392,14 +395,14 @@ class Node:
         else:
             self._membership_manager.abandoned(jetstream, message)
 
-    def _lose(self, peer: ServerId, now: Nanos) -> None:
+    def _on_peer_lost(self, peer: ServerId, now: Nanos) -> None:
         """Stop routing to an unreachable server, and trigger elections in the groups that it led."""
         self._roster.lost(peer)
         self._interest.lost(peer)
         self._accounts.lost(peer)
-        self._do_without(peer)
+        self._report_peer_loss(peer)
 
-    def _do_without(self, peer: ServerId) -> None:
+    def _report_peer_loss(self, peer: ServerId) -> None:
         now = self._logs.now
         self._handovers.lose(peer, now)
         for group in self._logs.groups.values():
@@ -413,7 +416,7 @@ class Node:
         is_stored = streams is not None and streams.captures(subject)
         return not (queue or is_stored or subject.startswith(_NOT_FOR_LATER))
 
-    def _found(self, members: tuple[ServerId, ...], now: Nanos) -> None:
+    def _bootstrap_meta_group(self, members: tuple[ServerId, ...], now: Nanos) -> None:
         meta = self._logs.groups.get(META)
         if meta is not None and meta.raft.found(members, now):
             meta.touch()
@@ -436,12 +439,12 @@ class Node:
             touched = logs.touched.copy()
             logs.touched.clear()
             for group in touched:
-                self._follow(group, effects)
-            self._report(effects)
-            self._look_at_disk()
+                self._process_group(group, effects)
+            self._report_to_meta_leader(effects)
+            self._check_disk_failure()
             self.broker.run_until_idle()
 
-    def _look_at_disk(self) -> None:
+    def _check_disk_failure(self) -> None:
         """Shut down JetStream on this server if a disk write has failed. Other servers take over (CLU-REC-006)."""
         if not self._logs.fault:
             return
@@ -451,14 +454,14 @@ class Node:
 
     # -- groups -------------------------------------------------------------------------------------------------
 
-    def _follow(self, group: Group, effects: list[NodeEffect]) -> None:
+    def _process_group(self, group: Group, effects: list[NodeEffect]) -> None:
         """Send the pending messages of ``group`` and apply its committed entries."""
         self.followed += 1
         group.touched = False
         if group.dropped:
             return
         if group.wanted and group.raft.leads():
-            self._reshape(group)
+            self._advance_membership(group)
         messages, sync = group.ready()
         if group.work.has_announced:
             messages = self._logs.adjust_announcements(group, messages)
@@ -482,11 +485,11 @@ class Node:
             self._membership_manager.note_members(group)
             self._cluster_view.announce_removals()
             self._cluster_view.note_old_streams(self.broker.jetstream)
-            self._log_leader(group.raft.leader)
+            self._log_meta_leader(group.raft.leader)
             if group.led_since and not led_before:
                 publish_metadata_leader(self.broker.engine, self.cluster.me, self._cluster_view.members(META))
 
-    def _log_leader(self, leader: ServerId) -> None:
+    def _log_meta_leader(self, leader: ServerId) -> None:
         """Log the meta leader whenever it changes."""
         if leader == self._meta_leader:
             return
@@ -499,7 +502,7 @@ class Node:
 
     # -- members ------------------------------------------------------------------------------------------------
 
-    def _reshape(self, group: Group) -> None:
+    def _advance_membership(self, group: Group) -> None:
         """Advance a group's membership change, and queue a report to the meta leader when the change is complete.
 
         The membership changes only if the stream's log and the metadata agree on the revision of the stream's
@@ -516,7 +519,7 @@ class Node:
                 GroupMembersFinal(self.cluster.me, group.name, group.revision, group.raft.term)
             )
 
-    def _report(self, effects: list[NodeEffect]) -> None:
+    def _report_to_meta_leader(self, effects: list[NodeEffect]) -> None:
         """Report completed membership changes and abandoned stream restores to the meta leader."""
         if not self._on_members_final and not self._cluster_view.abandoned:
             return
@@ -526,11 +529,11 @@ class Node:
         leader = self._logs.groups[META].raft.leader
         for message in said:
             if leader == self.cluster.me:
-                self._hear(message)
+                self._handle_leader_report(message)
             elif leader:
                 effects.append(SendPeer(leader, message))
 
-    def _look_after(self, now: Nanos) -> None:
+    def _run_recovery_policies(self, now: Nanos) -> None:
         """Run each recovery policy, in the order documented in ``cluster.recovery``."""
         jetstream = self.broker.jetstream
         if jetstream is None:
@@ -548,13 +551,13 @@ class Node:
         if self._logs.groups[META].catch_up.is_current(now):
             self._accounts.consumer_lists.forget_deleted()
         if self._is_retiring:
-            self._hand_over()  # this server may have won elections since it began to shut down
+            self._transfer_leaderships()  # this server may have won elections since it began to shut down
         for group in self._logs.groups.values():
             if group.wanted:
                 group.progress = None  # resend the completion report in case it was lost
                 group.touch()
 
-    def _status(self) -> ServerStatus:
+    def _server_status(self) -> ServerStatus:
         """Return this server's current status report."""
         jetstream = self.broker.jetstream
         room = dict.fromkeys(StorageKind, 0) if jetstream is None else jetstream.free_space()
@@ -569,7 +572,7 @@ class Node:
             asleep=[] if jetstream is None else jetstream.sleeping_accounts(),
         )
 
-    def _id_of(self, server: str) -> str:
+    def _server_id(self, server: str) -> str:
         """Return the ID of the server called ``server``, or an empty string if that server is offline."""
         source = self.broker.source
         if server == self.cluster.me:
@@ -578,22 +581,22 @@ class Node:
             return ""
         return next((route.server_id for route in source.process.routes() if route.name == server), server)
 
-    def _known(self, account: str, about: str) -> list[tuple[str, bytes]]:
+    def _answer_leader_query(self, account: str, about: str) -> list[tuple[str, bytes]]:
         """Answer another server's query with one response for each stream of ``account`` that this server leads."""
         return [] if self.broker.jetstream is None else self.broker.jetstream.know(account, about)
 
-    def _admits_question(self, waiting: int) -> bool:
+    def _can_query_leaders(self, waiting: int) -> bool:
         """Return whether a client request may query the stream leaders while ``waiting`` queries are pending."""
         return self.broker.jetstream is None or self.broker.jetstream.queue.admits_question(waiting)
 
-    def _sync(self, effects: list[NodeEffect]) -> None:
+    def _request_fsync(self, effects: list[NodeEffect]) -> None:
         """Request a single fsync on behalf of all Raft groups that have written data during this step."""
         self._ticket += 1
         self._tickets[self._ticket] = self._wanted
         self._wanted = []
         effects.append(SyncDisk(self._ticket))
 
-    def _synced(self, ticket: int) -> None:
+    def _on_fsync_done(self, ticket: int) -> None:
         for group, wanted in self._tickets.pop(ticket, []):
             if not group.dropped:
                 self._logs.group_synced(group, wanted)
@@ -648,7 +651,7 @@ class Node:
             group.raft.check()
 
 
-def _is_stale(account: Account, message: Message) -> bool:
+def _is_stale_request(account: Account, message: Message) -> bool:
     """Return whether an API request comes from a server that has been silent, judging by its unknown inbox.
 
     Another server may have served or refused the request long ago (CLU-RD-006).

@@ -107,7 +107,7 @@ class PausedInput:
     def take(self, event: Input, now: Nanos) -> None:
         """Pass ``event`` to the broker, except for the part that must wait."""
         waiting = self._waiting.get(event.conn)
-        rest = event if waiting is not None else self._pass_on(event, now)
+        rest = event if waiting is not None else self._forward_until_paused(event, now)
         if rest is not None:
             self._waiting.setdefault(event.conn, deque()).append(rest)
             self._size += _size_of(rest)
@@ -116,7 +116,7 @@ class PausedInput:
         """Process the waiting input of each connection, up to its first message for a group that is still paused."""
         for conn, waiting in list(self._waiting.items()):
             while waiting:
-                rest = self._pass_on(waiting[0], now)
+                rest = self._forward_until_paused(waiting[0], now)
                 if rest is not None:
                     waiting[0] = rest
                     break
@@ -126,12 +126,12 @@ class PausedInput:
         if not self._waiting:
             self._size = 0
 
-    def _pass_on(self, event: Input, now: Nanos) -> Input | None:
+    def _forward_until_paused(self, event: Input, now: Nanos) -> Input | None:
         """Pass the operations before the first paused message to the broker, and return the remaining operations."""
         if isinstance(event, Received) and len(event.operations) > 1 and isinstance(event.operations[0], Connect):
             self._broker.take(Received(event.conn, event.operations[:1]), now)  # This determines the account.
             event = Received(event.conn, event.operations[1:])
-        count = -1 if isinstance(event, ConnectionClosed) else self._first_paused(event.conn, event.operations)
+        count = -1 if isinstance(event, ConnectionClosed) else self._first_paused_index(event.conn, event.operations)
         if count == 0:
             return event
         if count > 0 and isinstance(event, Received):
@@ -143,7 +143,7 @@ class PausedInput:
         self._broker.take(event, now)
         return None
 
-    def _first_paused(self, conn: ConnId, operations: Sequence[object]) -> int:
+    def _first_paused_index(self, conn: ConnId, operations: Sequence[object]) -> int:
         """Return the index of the first message that must wait, or -1 if there is none."""
         account = self._account_of(conn) if self._scopes else None
         if account is not None:
@@ -178,14 +178,14 @@ class PausedInput:
         if any(self.covers(each.name, each.subject) for each in cross_account.accounts):
             return True
         imports = [each for each in account.config.service_imports if matches(service_name(each), subject)]
-        return any(self._may_cover(each.account, each.subject.encode()) for each in imports)
+        return any(self._may_reach_paused_group(each.account, each.subject.encode()) for each in imports)
 
     def covers(self, account: str, subject: Subject) -> bool:
         """Return whether ``subject`` addresses a paused stream of ``account``."""
         paused = self._accounts.get(account)
         return paused is not None and paused.covers(subject)
 
-    def _may_cover(self, account: str, pattern: Subject) -> bool:
+    def _may_reach_paused_group(self, account: str, pattern: Subject) -> bool:
         """Return whether a request through the imported service ``pattern`` of ``account`` may reach a paused group."""
         if self._is_meta_paused and collides(pattern, _API + b">"):
             return True

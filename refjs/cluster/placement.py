@@ -74,12 +74,12 @@ class _Reasons:
         text += ", insufficient storage" if self.full else ""
         text += ", server tag not unique" if self.alike else ""
         text += ", miscellaneous issue" if self.overloaded else ""
-        text += _tags("not matched", list(self.missing)) if self.missing else ""
-        text += _tags("excluded", list(self.excluded)) if self.excluded else ""
+        text += _format_tags("not matched", list(self.missing)) if self.missing else ""
+        text += _format_tags("excluded", list(self.excluded)) if self.excluded else ""
         return table.CLUSTER_NO_PEERS.filled(text)
 
 
-def _tags(what: str, tags: list[str]) -> str:
+def _format_tags(what: str, tags: list[str]) -> str:
     return f", tags {what} [{', '.join([repr(tag) for tag in tags])}]"
 
 
@@ -112,7 +112,7 @@ def choose(
             *_load_rank(each, config),
         )
     )
-    fit = _apart(fit, config, spread, list(taken), keep, reasons)
+    fit = _filter_by_unique_tag(fit, config, spread, list(taken), keep, reasons)
     if len(fit) < config.num_replicas:
         return table.INSUFFICIENT_RESOURCES if keep and reasons.overloaded else reasons.error()
     chosen = fit[: config.num_replicas]
@@ -139,7 +139,7 @@ def _free_space(status: ServerStatus, config: StreamConfig) -> int:
     return status.free_memory if config.storage is StorageKind.MEMORY else status.free_storage
 
 
-def _apart(
+def _filter_by_unique_tag(
     fit: list[Candidate], config: StreamConfig, spread: Spread, taken: list[str], keep: Sequence[str], reasons: _Reasons
 ) -> list[Candidate]:
     """Filter out the servers whose ``unique_tag`` value is missing or already used by another replica.

@@ -113,11 +113,11 @@ class PullRecovery:
     def note_request(self, routed: RouteTo, now: Nanos) -> None:
         """Follow a pull request that this server routes, if it reaches one leader and its replies come back here."""
         message, account = routed.message, self._broker.accounts.get(routed.account)
-        if account is None or not message.reply or _leaders(account, message.target) != [routed.peer]:
+        if account is None or not message.reply or _serving_servers(account, message.target) != [routed.peer]:
             return
         inbox = self.inboxes.get(message.reply)
         if inbox is not None and (inbox.account is not account or inbox.subject != message.target):
-            self._forget(inbox)  # The deliveries of two consumers cannot be told apart.
+            self._forget_inbox(inbox)  # The deliveries of two consumers cannot be told apart.
             return
         if message.payload() != self._last_body:
             self._last_body, self._last_demand = message.payload(), decode_pull_request(message.payload())
@@ -143,14 +143,14 @@ class PullRecovery:
         elif not message.body.startswith(_NOT_FINAL):
             inbox.end_request(message.headers())
         if not inbox.requests:
-            self._forget(inbox)
+            self._forget_inbox(inbox)
 
     def note_leader(self, account: str, stream: bytes, leader: str) -> None:
         """Record that a handover has moved the waiting requests of a stream's consumers to ``leader``."""
         for inbox in list(self._by_stream.get((account, stream), {}).values()):
             inbox.requests = deque([(request, leader) for request, _ in inbox.requests])
             if leader == self._roster.me:
-                self._forget(inbox)
+                self._forget_inbox(inbox)
 
     def look_after(self, now: Nanos) -> None:
         """Stop following the requests that have been abandoned, or that expired long ago."""
@@ -159,9 +159,9 @@ class PullRecovery:
             while requests and 0 < requests[0][0].expires < now - _STATUS_WAIT:
                 requests.popleft()
             if not requests or not _receives_here(inbox.account, inbox.reply):
-                self._forget(inbox)
+                self._forget_inbox(inbox)
 
-    def _forget(self, inbox: _Inbox) -> None:
+    def _forget_inbox(self, inbox: _Inbox) -> None:
         del self.inboxes[inbox.reply]
         of_stream = self._by_stream[inbox.stream]
         del of_stream[inbox.reply]
@@ -178,7 +178,7 @@ class PullRecovery:
                     self.repeat(inbox.account, inbox.subject, request, now)
             inbox.requests = deque([each for each in inbox.requests if each[1] != server])
             if not inbox.requests:
-                self._forget(inbox)
+                self._forget_inbox(inbox)
         jetstream = self._broker.jetstream
         if jetstream is not None and self._roster.understands(server, Capability.SESSIONS):
             for streams in jetstream.streams.values():
@@ -200,7 +200,7 @@ class PullRecovery:
         self.retry_at = now + max(MILLISECOND, (now - self._orphaned_at) // 4)
         for orphan in waiting:
             account, reply = orphan.account, orphan.request.reply
-            leaders = _leaders(account, orphan.subject)
+            leaders = _serving_servers(account, orphan.subject)
             if is_paused(account.name, orphan.subject):
                 orphan.until = max(orphan.until, self.retry_at + ELECTION_WAIT // 2)
                 self.orphans.append(orphan)
@@ -210,7 +210,7 @@ class PullRecovery:
                 )
                 self._broker.engine.router.post_message(account, message)
             elif leaders or now >= orphan.until:
-                self._end(orphan)
+                self._send_leadership_change(orphan)
             else:
                 self.orphans.append(orphan)
         return len(self.orphans) < len(waiting)
@@ -218,14 +218,14 @@ class PullRecovery:
     def end_orphans(self) -> None:
         """Tell the clients of all queued requests to pull again, because this server is about to stop."""
         for orphan in self.orphans:
-            self._end(orphan)
+            self._send_leadership_change(orphan)
         self.orphans = []
 
-    def _end(self, orphan: _Orphan) -> None:
+    def _send_leadership_change(self, orphan: _Orphan) -> None:
         self._broker.engine.router.post(orphan.account, orphan.request.reply, b"", len(_DEPOSED), _DEPOSED)
 
 
-def _leaders(account: Account, subject: Subject) -> list[str]:
+def _serving_servers(account: Account, subject: Subject) -> list[str]:
     """Return the servers that serve the pull requests on ``subject``. An empty name stands for this server."""
     members = account.route(subject).plain
     return [each.peer for each in members if each.subject == subject and (each.peer or each.sink is not None)]

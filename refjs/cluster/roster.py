@@ -92,14 +92,14 @@ class Roster:
 
         A follower keeps naming a leader that has stepped down until its own election timeout ends.
         """
-        leaders = [status.leader for status in self._present(now) if status.leader not in ("", self.me)]
+        leaders = [status.leader for status in self._online_statuses(now) if status.leader not in ("", self.me)]
         return any(self.online(leader, now) for leader in leaders)
 
     def leaderless(self, now: Nanos) -> set[ServerId]:
         """Return the other online servers that report no meta leader."""
-        return {status.sender for status in self._present(now) if not status.leader}
+        return {status.sender for status in self._online_statuses(now) if not status.leader}
 
-    def _present(self, now: Nanos) -> list[ServerStatus]:
+    def _online_statuses(self, now: Nanos) -> list[ServerStatus]:
         return [status for server, status in self._statuses.items() if self.online(server, now)]
 
     def serves(self, server: ServerId, account: str, now: Nanos) -> bool:

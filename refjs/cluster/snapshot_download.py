@@ -124,7 +124,7 @@ def continue_download(logs: ClusterLogs, group: Group, host: StreamHost) -> None
         download.index, download.ask_at, download.patience = offer.snapshot.index, 0, _PATIENCE_MIN
     if logs.now >= download.ask_at:
         download.ask_at, download.patience = logs.now + download.patience, min(2 * download.patience, _PATIENCE_MAX)
-        logs.send(offer.source, group, Topic.PART_REQUEST, _request(offer, download))
+        logs.send(offer.source, group, Topic.PART_REQUEST, _encode_part_request(offer, download))
 
 
 def _begin_download(group: Group, host: StreamHost, *, reuses_messages: bool) -> Download:
@@ -142,7 +142,7 @@ def _begin_download(group: Group, host: StreamHost, *, reuses_messages: bool) ->
     return download
 
 
-def _request(offer: InstallSnapshot, download: Download) -> bytes:
+def _encode_part_request(offer: InstallSnapshot, download: Download) -> bytes:
     writer = Writer()
     writer.u64s([offer.term, offer.snapshot.index, *download.builder.position])
     return writer.done()
@@ -161,7 +161,7 @@ def take_part(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNo
     offer, download, reader = group.work.offer, group.work.download, Reader(note.body)
     if offer is None or download is None or download.index != offer.snapshot.index:
         return
-    if reader.blob() != _request(offer, download) or not needs_snapshot(group.raft.state, offer):
+    if reader.blob() != _encode_part_request(offer, download) or not needs_snapshot(group.raft.state, offer):
         return
     builder, bodies = download.builder, group.bodies
     download.ask_at, download.patience = 0, _PATIENCE_MIN

@@ -85,8 +85,8 @@ class StorageLimits:
             # A discarded chunk is resent only after several seconds, so accept chunks until the leader has replied.
             backlog = self._track_backlog(group, storage)
             backlog.is_offered_snapshot = True
-            if not backlog.fits or not self._fits_snapshot(backlog, message, host.replica.stream.store.bytes):
-                return self._refuse(group, storage, message)
+            if not backlog.fits or not self._has_room_for_snapshot(backlog, message, host.replica.stream.store.bytes):
+                return self._refuse_for_lack_of_space(group, storage, message)
             group.lacks_space = False
         elif isinstance(message, RequestVote) and group.lacks_space and group.raft.leader:
             # This follower does not help its leader to commit, so it must not shield the leader from an election.
@@ -102,19 +102,19 @@ class StorageLimits:
         if self.quota.limit(storage) < 0 and not self.quota.disk.is_low:
             return True
         backlog = self._track_backlog(group, storage)
-        group.lacks_space = not backlog.fits or not self._fits_part(backlog, len(note.body))
+        group.lacks_space = not backlog.fits or not self._has_room_for_part(backlog, len(note.body))
         if group.lacks_space:  # Further requests would keep the leader at this snapshot, even after a purge.
             backlog.part_size, group.work.offer = len(note.body), None
         return not group.lacks_space
 
-    def _fits_snapshot(self, backlog: _Backlog, message: InstallSnapshot, stored: int) -> bool:
+    def _has_room_for_snapshot(self, backlog: _Backlog, message: InstallSnapshot, stored: int) -> bool:
         """Return whether the disk has room to continue with a snapshot for a replica of ``stored`` bytes."""
         if message.snapshot.data == IN_PARTS:
-            return self._fits_part(backlog, backlog.part_size)
+            return self._has_room_for_part(backlog, backlog.part_size)
         size = max(message.parts - 1, 1) * len(message.snapshot.data)  # The snapshot can be older than a purge.
-        return backlog.fits_disk and self._fits_disk(size, size - stored)
+        return backlog.fits_disk and self._has_disk_room(size, size - stored)
 
-    def _fits_part(self, backlog: _Backlog, size: int) -> bool:
+    def _has_room_for_part(self, backlog: _Backlog, size: int) -> bool:
         """Return whether to store a part. It may use the whole margin only if the rest of the stream is sure to fit."""
         return size < self._measure_disk_room() or (
             backlog.fits_disk and 2 * min(size, backlog.size) < self.quota.disk.room
@@ -137,7 +137,7 @@ class StorageLimits:
         if not entries and not commits_more:
             backlog = self._track_backlog(group, storage)
             backlog.commit, backlog.is_offered_snapshot = message.commit, False
-            heartbeat = self._refuse(group, storage, message)
+            heartbeat = self._refuse_for_lack_of_space(group, storage, message)
             is_committed_elsewhere = message.commit > message.prev_index
             return heartbeat if is_committed_elsewhere else None
         if entries and is_next:
@@ -157,7 +157,7 @@ class StorageLimits:
         disk.measure()
         return disk.free - disk.margin // 2
 
-    def _fits_disk(self, size: int, growth: int) -> bool:
+    def _has_disk_room(self, size: int, growth: int) -> bool:
         """Return whether the disk has room for a snapshot of ``size`` bytes that grows the replica by ``growth``.
 
         The snapshot is stored beside the old replica, and then copied into the space that the old replica has freed.
@@ -165,7 +165,9 @@ class StorageLimits:
         needed = size + size // 16 + max(growth, 0)
         return needed <= self.quota.disk.room and (growth <= 0 or growth <= self._measure_disk_room())
 
-    def _refuse(self, group: Group, storage: StorageKind, message: AppendEntries | InstallSnapshot) -> GroupMessage:
+    def _refuse_for_lack_of_space(
+        self, group: Group, storage: StorageKind, message: AppendEntries | InstallSnapshot
+    ) -> GroupMessage:
         """Mark a replica as out of space, and return a heartbeat that keeps it from starting an election."""
         group.lacks_space = True
         host = self._jetstream.host_of(group.name)
@@ -190,7 +192,7 @@ class StorageLimits:
             if group is None or (not group.lacks_space and group.catch_up.is_current(self._logs.now)):
                 del self.backlogs[name]
             else:
-                self._ask_size(name, backlog)
+                self._request_stream_size(name, backlog)
 
     def _track_backlog(self, group: Group, storage: StorageKind) -> _Backlog:
         """Return the backlog of ``group``. If it has none yet, create one and ask the leader for the stream's size."""
@@ -198,30 +200,30 @@ class StorageLimits:
         if backlog is None:
             backlog = self.backlogs[group.name] = _Backlog(storage)
             backlog.fits_disk = not self.quota.disk.is_low
-            self._ask_size(group.name, backlog)
+            self._request_stream_size(group.name, backlog)
         return backlog
 
-    def _ask_size(self, name: str, backlog: _Backlog) -> None:
+    def _request_stream_size(self, name: str, backlog: _Backlog) -> None:
         from refjs.jetstream.api.leader_info import USAGE  # noqa: PLC0415 - rarely needed
 
         host = self._jetstream.host_of(name)
         if host is not None:
-            note = partial(self._note_size, name, backlog, backlog.commit)
+            note = partial(self._on_stream_size, name, backlog, backlog.commit)
             host.engine.cluster_view.ask(host.account.name, USAGE, [host.name], note)
 
-    def _note_size(self, name: str, backlog: _Backlog, commit: int, replies: dict[str, bytes]) -> None:
+    def _on_stream_size(self, name: str, backlog: _Backlog, commit: int, replies: dict[str, bytes]) -> None:
         """Decide whether a stream fits. The leader's reply includes the effect of all entries up to ``commit``."""
         from refjs.jetstream.api.leader_info import read_usage  # noqa: PLC0415 - rarely needed
 
         # A leader that needs this follower for its first commit cannot reply, so an unknown size must not block it.
         backlog.size = max([read_usage(reply).size for reply in replies.values()], default=0)
         others = [each for each, known in self.backlogs.items() if known.fits and known.storage is backlog.storage]
-        growth = self._growth(name, backlog)
-        promised = sum([max(0, self._growth(each, self.backlogs[each])) for each in others if each != name])
+        growth = self._catch_up_growth(name, backlog)
+        promised = sum([max(0, self._catch_up_growth(each, self.backlogs[each])) for each in others if each != name])
         if replies:
             backlog.fits = growth <= 0 or self._has_room(backlog.storage, growth + promised)
             backlog.admitted = commit if backlog.fits else 0
-            backlog.fits_disk = self._fits_disk(backlog.size, growth)
+            backlog.fits_disk = self._has_disk_room(backlog.size, growth)
             group = self._logs.groups.get(name)
             is_worth_asking = backlog.fits and backlog.fits_disk and growth <= 0 and not backlog.is_offered_snapshot
             # If nothing more is committed, a snapshot is useless, and its transfer would prevent an election.
@@ -232,7 +234,7 @@ class StorageLimits:
         else:
             backlog.fits, backlog.fits_disk = self._has_room(backlog.storage, 0), not self.quota.disk.is_full
 
-    def _growth(self, name: str, backlog: _Backlog) -> int:
+    def _catch_up_growth(self, name: str, backlog: _Backlog) -> int:
         """Return by how many bytes the local replica would grow if it caught up. The result can be negative."""
         host = self._jetstream.host_of(name)
         return 0 if host is None else backlog.size - host.replica.stream.store.bytes

@@ -46,13 +46,13 @@ class Access(NamedTuple):
 @lru_cache(32)
 def access_of(url: str) -> Access:
     """Parse ``url`` and load the files that it names. Raise ``TargetError`` if the URL or a file is invalid."""
-    parts, hosts = _split(url)
-    options = _options(url, parts)
-    login, sign = _login(parts), None
+    parts, hosts = _split_target(url)
+    options = _parse_options(url, parts)
+    login, sign = _parse_credentials(parts), None
     if files := [options[name] for name in ("creds", "nkey") if name in options]:
         if login or len(files) > 1:
             raise TargetError("Use only one login: a password, a token, an nkey or a credentials file.")
-        login, sign = _key_login(files[0], needs_jwt="creds" in options)
+        login, sign = _read_key_credentials(files[0], needs_jwt="creds" in options)
     tls = _tls_context(options) if _uses_tls(parts, options) else None
     return Access(tuple(_address(url, host) for host in hosts), login, sign, tls, "tls_first" in options)
 
@@ -64,41 +64,41 @@ def parse_url(url: str) -> Address:
 
 def with_access(url: str, login: tuple[str, ...], options: Mapping[str, str]) -> str:
     """Return ``url`` with more query ``options`` and with ``login``, which is a token, or a user and a password."""
-    parts, hosts = _split(url)
+    parts, hosts = _split_target(url)
     userinfo = ":".join(quote(each, safe="") for each in login) or parts.netloc.rpartition("@")[0]
-    return _joined(parts.scheme, userinfo, ",".join(hosts), urlencode({**_options(url, parts), **options}))
+    return _join_url(parts.scheme, userinfo, ",".join(hosts), urlencode({**_parse_options(url, parts), **options}))
 
 
 def at_any_port(url: str) -> str:
     """Return the URL for another started server that has the same login and TLS settings as the server at ``url``."""
     if not url:
         return ""
-    parts, hosts = _split(url)
+    parts, hosts = _split_target(url)
     host = hosts[0].rpartition(":")[0] if ":" in hosts[0].rpartition("]")[2] else hosts[0]
-    if not _uses_tls(parts, _options(url, parts)):  # With TLS, the certificate must match the host name.
+    if not _uses_tls(parts, _parse_options(url, parts)):  # With TLS, the certificate must match the host name.
         host = LOOPBACK
-    return _joined(parts.scheme, parts.netloc.rpartition("@")[0], f"{host}:{ANY_PORT}", parts.query)
+    return _join_url(parts.scheme, parts.netloc.rpartition("@")[0], f"{host}:{ANY_PORT}", parts.query)
 
 
-def _joined(scheme: str, userinfo: str, hosts: str, query: str) -> str:
+def _join_url(scheme: str, userinfo: str, hosts: str, query: str) -> str:
     return f"{scheme}://{userinfo}{'@' * bool(userinfo)}{hosts}{'?' * bool(query)}{query}"
 
 
-def _invalid(url: str) -> TargetError:
+def _invalid_url_error(url: str) -> TargetError:
     problem = f"{public_url(url)} is not a valid address: expected nats://host:port or tls://host:port"
     if ANY_PORT in url:
         problem += f" ({ANY_PORT} works only with --start)"
     return TargetError(problem + (", with any special characters in the login percent-encoded." if "@" in url else "."))
 
 
-def _split(url: str) -> tuple[SplitResult, list[str]]:
+def _split_target(url: str) -> tuple[SplitResult, list[str]]:
     """Return the parts of a target and its ``host:port`` texts. Each part is taken from the first URL that has it."""
     try:
         urls = [urlsplit(each if "://" in each else f"nats://{each}") for each in split_urls(url)]
     except ValueError:
-        raise _invalid(url) from None  # The original error may quote part of the password.
+        raise _invalid_url_error(url) from None  # The original error may quote part of the password.
     if any(each.scheme not in {"nats", "tls"} or "@" in f"{each.path}{each.query}{each.fragment}" for each in urls):
-        raise _invalid(url)
+        raise _invalid_url_error(url)
     merged = urls[0]._replace(
         scheme="tls" if any(each.scheme == "tls" for each in urls) else "nats",
         netloc=next((each.netloc for each in urls if "@" in each.netloc), urls[0].netloc),
@@ -112,13 +112,13 @@ def _address(url: str, text: str) -> Address:
         parts = urlsplit(f"//{text}")
         host, port = parts.hostname, parts.port
     except ValueError:
-        raise _invalid(url) from None
+        raise _invalid_url_error(url) from None
     if not host or port == 0:
-        raise _invalid(url)
+        raise _invalid_url_error(url)
     return host, port or _DEFAULT_PORT
 
 
-def _options(url: str, parts: SplitResult) -> dict[str, str]:
+def _parse_options(url: str, parts: SplitResult) -> dict[str, str]:
     options = dict(parse_qsl(parts.query, keep_blank_values=True))
     if not options.keys() <= set(_OPTIONS):
         raise TargetError(f"{public_url(url)} has an unknown option after `?`. Use only {', '.join(_OPTIONS)}.")
@@ -127,7 +127,7 @@ def _options(url: str, parts: SplitResult) -> dict[str, str]:
     return options
 
 
-def _login(parts: SplitResult) -> Mapping[str, str]:
+def _parse_credentials(parts: SplitResult) -> Mapping[str, str]:
     """Return the credentials before the ``@``. A user name without a password is a token."""
     user, colon, password = parts.netloc.rpartition("@")[0].partition(":")
     if colon:
@@ -135,7 +135,7 @@ def _login(parts: SplitResult) -> Mapping[str, str]:
     return {"auth_token": unquote(user)} if user else {}
 
 
-def _key_login(path: str, *, needs_jwt: bool) -> tuple[Mapping[str, str], Callable[[bytes], str]]:
+def _read_key_credentials(path: str, *, needs_jwt: bool) -> tuple[Mapping[str, str], Callable[[bytes], str]]:
     """Return the login in a seed file or a credentials file, and the function that signs with its seed."""
     try:
         from nacl.signing import SigningKey  # noqa: PLC0415 (only nkeys need this library)
@@ -169,7 +169,7 @@ def _tls_context(options: Mapping[str, str]) -> ssl.SSLContext:
     try:
         context = ssl.create_default_context(cafile=options.get("ca"))
     except (OSError, ValueError) as error:
-        raise TargetError(f"{options.get('ca')}: {_file_problem(error, 'a PEM certificate')}.") from error
+        raise TargetError(f"{options.get('ca')}: {_describe_file_error(error, 'a PEM certificate')}.") from error
     # Official clients accept certificates that lack the extensions which Python 3.13 demands.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     if "cert" in options:
@@ -177,10 +177,10 @@ def _tls_context(options: Mapping[str, str]) -> ssl.SSLContext:
             context.load_cert_chain(options["cert"], options.get("key"), password="")
         except (OSError, ValueError) as error:
             wanted = "a PEM certificate with a matching, unencrypted key"
-            raise TargetError(f"{options['cert']} or its key: {_file_problem(error, wanted)}.") from error
+            raise TargetError(f"{options['cert']} or its key: {_describe_file_error(error, wanted)}.") from error
     return context
 
 
-def _file_problem(error: Exception, wanted: str) -> str:
+def _describe_file_error(error: Exception, wanted: str) -> str:
     unreadable = isinstance(error, OSError) and not isinstance(error, ssl.SSLError)
     return f"cannot be read: {getattr(error, 'strerror', '')}" if unreadable else f"expected {wanted}"

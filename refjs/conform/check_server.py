@@ -92,7 +92,7 @@ def check_server(  # noqa: PLR0913 (many independent options)
     each vector finishes, and may be called from any thread.
     """
     salt = secrets.token_hex(8)
-    judge_by = None if release is None else _release(release)
+    judge_by = None if release is None else _parse_release(release)
     with reached(url, start) as (connect, pool):
         return run(
             name or public_target(url, start),
@@ -116,7 +116,7 @@ def survey_server(
     baseline: Mapping[str, str] | None = None,
 ) -> Survey:
     """Find out which levels the server has. ``wanted`` holds the levels that it must have."""
-    judge_by = None if release is None else _release(release)
+    judge_by = None if release is None else _parse_release(release)
     with reached(url, start) as (connect, pool):
         return survey(connect, pool=pool, release=judge_by, wanted=wanted, baseline=baseline)
 
@@ -132,7 +132,7 @@ def reached(url: str | None, start: str | None) -> Iterator[tuple[LinkFactory, S
         yield link_factory(pool.url), pool
 
 
-def _release(text: str) -> str:
+def _parse_release(text: str) -> str:
     try:
         return named(text)
     except ValueError as error:

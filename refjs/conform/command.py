@@ -118,31 +118,35 @@ class _Parser(argparse.ArgumentParser):
 
 def add_parser(subparsers: SubParsers) -> None:
     """Add the ``conform`` command and its subcommands to the argument parser."""
-    conform = _parser(subparsers, "conform", "test a NATS server for conformance", "")
+    conform = _add_subparser(subparsers, "conform", "test a NATS server for conformance", "")
     # ``add_parser`` has no option for the parser class, so the class is replaced here. The subcommand parsers inherit
     # the new class.
     conform.__class__ = _Parser
     commands = conform.add_subparsers(dest="conform_command", required=True, metavar="COMMAND")
-    running = _parser(commands, "run", "run the test vectors against a server", _RUN_EXAMPLES)
+    running = _add_subparser(commands, "run", "run the test vectors against a server", _RUN_EXAMPLES)
     running.add_argument("url", nargs="?", metavar="URL", help=_URL_HELP)
-    _add_choice(running)
+    _add_selection_options(running)
     running.add_argument("--start", metavar="COMMAND", help=_START_HELP)
     add_report_flags(running)
     add_shared_flags(running)
     running.add_argument("--list", action="store_true", help="list the selected vectors without running them")
-    compare = _parser(commands, "compare", "run the vectors against several servers and compare", _COMPARE_EXAMPLES)
+    compare = _add_subparser(
+        commands, "compare", "run the vectors against several servers and compare", _COMPARE_EXAMPLES
+    )
     compare.add_argument("urls", nargs="+", metavar="[NAME=]URL", help="a server, with an optional name for its column")
-    _add_choice(compare)
-    export = _parser(commands, "export", "write all vectors to files, including the generated ones", _EXPORT_EXAMPLES)
+    _add_selection_options(compare)
+    export = _add_subparser(
+        commands, "export", "write all vectors to files, including the generated ones", _EXPORT_EXAMPLES
+    )
     export.add_argument("folder", type=Path, metavar="DIR", help="the output directory; each area gets a subdirectory")
     export.add_argument("--as", dest="release", metavar="RELEASE", help="expect the responses of this release")
-    validate = _parser(commands, "validate", "check vector files against the schema and the size limits", "")
+    validate = _add_subparser(commands, "validate", "check vector files against the schema and the size limits", "")
     validate.add_argument("files", nargs="+", type=Path, metavar="FILE", help="a vector file")
     trace_command.add_parser(commands)
     hunting_command.add_parser(commands)
 
 
-def _parser(subparsers: SubParsers, name: str, text: str, examples: str) -> argparse.ArgumentParser:
+def _add_subparser(subparsers: SubParsers, name: str, text: str, examples: str) -> argparse.ArgumentParser:
     return subparsers.add_parser(
         name,
         help=text,
@@ -152,7 +156,7 @@ def _parser(subparsers: SubParsers, name: str, text: str, examples: str) -> argp
     )
 
 
-def _add_choice(parser: argparse.ArgumentParser) -> None:
+def _add_selection_options(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("--as", dest="release", metavar="RELEASE", help=_AS_HELP)
     add("--vector", action="append", default=[], metavar="GLOB", help="select vectors by ID or path (repeatable)")
@@ -165,10 +169,10 @@ def _add_choice(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     """Run a parsed ``refjs conform`` command and return the exit code."""
     commands: Mapping[str, Callable[[argparse.Namespace, Console], int]] = {
-        "run": _run,
+        "run": _run_vectors,
         "compare": _compare,
-        "export": _export,
-        "validate": _validate,
+        "export": _export_vectors,
+        "validate": _validate_files,
         "trace": trace_command.run,
         "hunt": hunting_command.run,
     }
@@ -210,20 +214,20 @@ def _print_error(text: str, code: int) -> int:
     return code
 
 
-def _run(args: argparse.Namespace, console: Console) -> int:
+def _run_vectors(args: argparse.Namespace, console: Console) -> int:
     if args.list:
-        return _list(args, console)
+        return _list_vectors(args, console)
     written = corpus.choose(corpus.read(args.file), args.vector, args.requirement)
     args.url = target_of(args)
     if args.url is None and args.start is None:
         raise UsageError("Pass the server's URL, such as nats://127.0.0.1:4222, or a command with --start.")
     excused = baseline.read(args.baseline)
     with Progress("Detecting levels") as progress:
-        survey = _survey(args, excused)
+        survey = _survey_server(args, excused)
         profile = profile_of_release(survey.profile.checked_as)
         written, decided = survey.split(written)
         cases = _cases(args, profile, survey.selection)
-        _check_chosen(args, [*decided, *written, *cases], " that applies to this server" * survey.selection.is_empty)
+        _check_selection(args, [*decided, *written, *cases], " that applies to this server" * survey.selection.is_empty)
         progress.update(description="Running vectors", total=len(written) + len(cases))
         with generated.writing(cases, profile) as (entries, by_id):
             verdicts = check_server(
@@ -248,21 +252,21 @@ def _run(args: argparse.Namespace, console: Console) -> int:
     return code
 
 
-def _list(args: argparse.Namespace, console: Console) -> int:
+def _list_vectors(args: argparse.Namespace, console: Console) -> int:
     with Progress("Listing vectors"):
         written = corpus.choose(corpus.read(args.file), args.vector, args.requirement)
         written = [each for each in written if not args.level or level_of_vector(each.vector) in args.level]
         cases = _cases(args, DEFAULT, Selection(wanted=frozenset(args.level)))
         lines = [f"{each.vector.id:18} {each.path:40} {each.vector.title}" for each in written]
         lines += [f"{id_of(case):18} {case.name:40} {case.title}" for case in cases]
-    _check_chosen(args, lines)
+    _check_selection(args, lines)
     console.print("\n".join(map(printable, lines)), soft_wrap=True)
     return MET
 
 
-def _survey(args: argparse.Namespace, excused: Mapping[str, str]) -> Survey:
+def _survey_server(args: argparse.Namespace, excused: Mapping[str, str]) -> Survey:
     """Detect the server's release and levels. Vectors that the user has selected run regardless of the levels."""
-    release = None if args.release is None else _named_release(args.release).release
+    release = None if args.release is None else _parse_release(args.release).release
     if not (args.file or args.vector or args.requirement):
         return survey_server(args.url, args.start, release, args.level, excused)
     if release is not None:
@@ -271,7 +275,7 @@ def _survey(args: argparse.Namespace, excused: Mapping[str, str]) -> Survey:
         return Survey(probe(connect, release), frozenset(args.level))
 
 
-def _named_release(text: str) -> Profile:
+def _parse_release(text: str) -> Profile:
     try:
         return profile_of_release(named(text))
     except ValueError as error:
@@ -289,15 +293,15 @@ def _cases(args: argparse.Namespace, profile: Profile, selection: Selection) -> 
     return [case for case in generated.choose(args.vector, args.requirement, profile) if selection.includes(case.trace)]
 
 
-def _check_chosen(args: argparse.Namespace, chosen: Sequence[object], which: str = "") -> None:
+def _check_selection(args: argparse.Namespace, chosen: Sequence[object], which: str = "") -> None:
     if not chosen:
         raise UsageError(
             f"No vector{which} matches {' '.join([*args.vector, *args.requirement, *getattr(args, 'level', ())])}."
         )
 
 
-def _export(args: argparse.Namespace, console: Console) -> int:
-    release = DEFAULT if args.release is None else _named_release(args.release)
+def _export_vectors(args: argparse.Namespace, console: Console) -> int:
+    release = DEFAULT if args.release is None else _parse_release(args.release)
     try:
         with Progress("Writing vectors") as progress:
             count = generated.export(args.folder, release, progress)
@@ -309,8 +313,8 @@ def _export(args: argparse.Namespace, console: Console) -> int:
 
 
 def _compare(args: argparse.Namespace, console: Console) -> int:
-    entries = _chosen(args)
-    targets = [_named(argument) for argument in args.urls]
+    entries = _select_vectors(args)
+    targets = [_split_name_and_url(argument) for argument in args.urls]
 
     def run_on(target: tuple[str, str]) -> Report:
         name, url = target
@@ -326,7 +330,7 @@ def _compare(args: argparse.Namespace, console: Console) -> int:
     return _exit_code(reports)
 
 
-def _validate(args: argparse.Namespace, console: Console) -> int:
+def _validate_files(args: argparse.Namespace, console: Console) -> int:
     errors = []
     with Progress("Validating files", len(args.files)) as progress:
         for path in args.files:
@@ -341,13 +345,13 @@ def _validate(args: argparse.Namespace, console: Console) -> int:
     return WRONG_USAGE if errors else MET
 
 
-def _chosen(args: argparse.Namespace) -> list[corpus.Entry]:
+def _select_vectors(args: argparse.Namespace) -> list[corpus.Entry]:
     entries = corpus.choose(corpus.read(args.file), args.vector, args.requirement)
-    _check_chosen(args, entries)
+    _check_selection(args, entries)
     return entries
 
 
-def _named(argument: str) -> tuple[str, str]:
+def _split_name_and_url(argument: str) -> tuple[str, str]:
     """Split ``[NAME=]URL`` into the name and the URL. An ``=`` inside a password or token is not a separator."""
     name, equals, url = argument.partition("=")
     in_login = "://" not in url and "@" in url and (":" in name or url.lstrip("=").startswith("@"))

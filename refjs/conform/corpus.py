@@ -64,11 +64,11 @@ def read(files: Iterable[Path] | None = None, *, trusted: bool = False) -> list[
     ours = trusted or files is None
     paths = sorted(VECTORS.glob("*/*.json")) if files is None else list(files)
     entries = [Entry(path.resolve().parent.name, path.stem, load(path, trusted=ours)) for path in paths]
-    _check_unique(entries)
+    _check_unique_ids(entries)
     return entries
 
 
-def _check_unique(entries: list[Entry]) -> None:
+def _check_unique_ids(entries: list[Entry]) -> None:
     seen: dict[str, str] = {}
     for entry in entries:
         if entry.vector.id in seen:

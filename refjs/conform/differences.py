@@ -49,27 +49,27 @@ def of_message(asked: Object, parts: Object, scope: Scope) -> list[FieldDifferen
     if match(asked.get("status"), status, scope) is not None:
         payload = parts.get("text", parts.get("json"))
         actual = payload if status is None else f"NATS/1.0 {status} {parts['description']}".strip()
-        return [FieldDifference("", _summary(asked), actual)]
+        return [FieldDifference("", _summarize_pattern(asked), actual)]
     # A delivery or a direct get carries a client's payload, in which every byte matters.
     from_server = not parts.get("headers") and not parts.get("reply")
     found: list[FieldDifference] = []
     for name, pattern in asked.items():
         actual = parts.get(name, ABSENT)
         if name == "text" and from_server and pattern != actual:
-            found += _of_text(pattern, actual, scope)
+            found += _compare_payloads(pattern, actual, scope)
         elif name == "json" and isinstance(actual, dict):
-            found += _of_response(pattern, actual, scope)
+            found += _compare_responses(pattern, actual, scope)
         else:
             found += of_value(pattern, actual, name, scope)
     return found
 
 
-def _of_text(pattern: Json, actual: Json, scope: Scope) -> Iterable[FieldDifference]:
+def _compare_payloads(pattern: Json, actual: Json, scope: Scope) -> Iterable[FieldDifference]:
     """Compare two payloads. If both are API responses, they are compared field by field."""
     expected, came = imitation.api_response(pattern), imitation.api_response(actual)
     if expected is None or came is None:
         return of_value(pattern, actual, "text", scope)
-    fields = list(_of_response(exactly(expected), came, scope))
+    fields = list(_compare_responses(exactly(expected), came, scope))
     return fields or [FieldDifference("text", pattern, actual, Imitation.JSON_LAYOUT)]
 
 
@@ -80,7 +80,7 @@ def exactly(value: Json) -> Json:
     return [exactly(each) for each in value] if isinstance(value, list) else value
 
 
-def _of_response(pattern: Json, actual: Object, scope: Scope) -> Iterator[FieldDifference]:
+def _compare_responses(pattern: Json, actual: Object, scope: Scope) -> Iterator[FieldDifference]:
     """Compare two JSON responses. If their errors differ in more than wording, only the errors are reported."""
     asked = members_of(pattern)
     wanted, came = asked.get("error", ABSENT), actual.get("error", ABSENT)
@@ -102,9 +102,9 @@ def of_value(pattern: Json, actual: object, location: str, scope: Scope) -> Iter
         return
     found: list[FieldDifference] = []
     if isinstance(pattern, dict) and isinstance(actual, dict):
-        found = list(_of_object(pattern, actual, location, scope))
+        found = list(_compare_objects(pattern, actual, location, scope))
     elif isinstance(actual, list):
-        found = list(_of_list(pattern, actual, location, scope))
+        found = list(_compare_lists(pattern, actual, location, scope))
     if not found:
         expected, came = example(pattern), None if isinstance(actual, Absent) else actual
         if isinstance(pattern, dict) and "$base64" in pattern:
@@ -113,7 +113,7 @@ def of_value(pattern: Json, actual: object, location: str, scope: Scope) -> Iter
     yield from found
 
 
-def _of_object(pattern: Object, actual: Object, location: str, scope: Scope) -> Iterator[FieldDifference]:
+def _compare_objects(pattern: Object, actual: Object, location: str, scope: Scope) -> Iterator[FieldDifference]:
     if is_matcher(pattern):
         others = {name: each for name, each in pattern.items() if name not in _OBJECTS}
         if match(others, actual, scope) is not None:
@@ -127,18 +127,20 @@ def _of_object(pattern: Object, actual: Object, location: str, scope: Scope) -> 
                     location, {name: expected}, {}, imitation.of_missing_field(location, name, expected)
                 )
         elif isinstance(each, dict) and "$absent" in each:
-            yield _extra(location, name, actual[name])
+            yield _extra_field_difference(location, name, actual[name])
         else:
             yield from of_value(each, actual[name], f"{location}.{name}", scope)
     if "$exact" in pattern:
-        yield from (_extra(location, name, value) for name, value in actual.items() if name not in asked)
+        yield from (
+            _extra_field_difference(location, name, value) for name, value in actual.items() if name not in asked
+        )
 
 
-def _extra(location: str, name: str, value: Json) -> FieldDifference:
+def _extra_field_difference(location: str, name: str, value: Json) -> FieldDifference:
     return FieldDifference(location, {}, {name: value}, imitation.of_extra_field(location, name, value))
 
 
-def _of_list(pattern: Json, actual: list[Json], location: str, scope: Scope) -> Iterator[FieldDifference]:
+def _compare_lists(pattern: Json, actual: list[Json], location: str, scope: Scope) -> Iterator[FieldDifference]:
     """Compare the objects in two lists of equal length. Yield nothing if the lists can only be compared as a whole."""
     unordered = isinstance(pattern, dict) and pattern.keys() == {"$unordered"}
     wanted = pattern["$unordered"] if isinstance(pattern, dict) and unordered else pattern
@@ -183,10 +185,10 @@ def example(pattern: Json) -> Json:
     tokens = pattern.get("$tokens")
     if isinstance(tokens, list):
         return ".".join(str(example(token)) for token in tokens)
-    return example(pattern["$unordered"]) if "$unordered" in pattern else _in_words(pattern)
+    return example(pattern["$unordered"]) if "$unordered" in pattern else _describe_pattern(pattern)
 
 
-def _in_words(pattern: Object) -> str:
+def _describe_pattern(pattern: Object) -> str:
     match pattern:
         case {"$range": [low, None]}:
             return f"at least {low}"
@@ -209,10 +211,10 @@ def _in_words(pattern: Object) -> str:
 
 def expected_summary(wanted: Message) -> Json:
     """Return a readable example of the status or the payload that a message pattern expects."""
-    return _summary({name: pattern for name in FACETS if (pattern := getattr(wanted, name)) is not ABSENT})
+    return _summarize_pattern({name: pattern for name in FACETS if (pattern := getattr(wanted, name)) is not ABSENT})
 
 
-def _summary(asked: Object) -> Json:
+def _summarize_pattern(asked: Object) -> Json:
     status, description = asked.get("status"), asked.get("description")
     if isinstance(status, int):
         return f"NATS/1.0 {status} {description if isinstance(description, str) else ''}".strip()

@@ -81,7 +81,7 @@ class Driver(Generic[B, C]):
 
     def leave(self, conn: ConnId) -> None:
         """Close a connection from the client's side, unless it is already closed."""
-        for event in self._drop(conn):
+        for event in self._drop_connection(conn):
             self.turn(event)
 
     def advance_to(self, time: Nanos) -> None:
@@ -107,7 +107,7 @@ class Driver(Generic[B, C]):
         for each in events:  # The list grows while effects cause further events.
             for effect in self._step(each):
                 if not isinstance(effect, Send):
-                    events += self._perform(effect)
+                    events += self._perform_effect(effect)
                 elif effect.conn in self.clients:
                     self._deliver(self.clients[effect.conn], effect.data)
 
@@ -120,18 +120,18 @@ class Driver(Generic[B, C]):
     def _disconnect(self, client: C, reason: str) -> None:
         raise NotImplementedError
 
-    def _drop(self, conn: ConnId) -> list[Event]:
+    def _drop_connection(self, conn: ConnId) -> list[Event]:
         if conn not in self.clients:
             return []
         del self.clients[conn], self._parsers[conn]
         return [ConnectionClosed(conn)]
 
-    def _perform(self, effect: CloseConnection | SyncDisk | LogLine | Reload | CheckPassword) -> list[Event]:
+    def _perform_effect(self, effect: CloseConnection | SyncDisk | LogLine | Reload | CheckPassword) -> list[Event]:
         match effect:
             case CloseConnection():
                 if effect.conn in self.clients:
                     self._disconnect(self.clients[effect.conn], effect.reason)
-                return self._drop(effect.conn)
+                return self._drop_connection(effect.conn)
             case SyncDisk():
                 return [DiskSynced(effect.ticket)]
             case LogLine():

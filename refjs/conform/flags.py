@@ -30,7 +30,7 @@ def add_shared_flags(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument_group("levels and the scorecard").add_argument
     names = ", ".join(Level)
     level = f"test only these comma-separated levels, and fail if the server lacks one (repeatable): {names}"
-    add("--level", type=_levels, action="extend", default=[], metavar="LEVELS", help=level)
+    add("--level", type=_parse_levels, action="extend", default=[], metavar="LEVELS", help=level)
     add("--markdown", type=Path, metavar="FILE", help="write the scorecard as Markdown")
     add("--badge", type=Path, metavar="FILE", help="write the score as an SVG badge")
     add = parser.add_argument_group("logins and TLS").add_argument
@@ -42,7 +42,7 @@ def add_shared_flags(parser: argparse.ArgumentParser) -> None:
     add("--tlsfirst", action="store_true", help="use TLS, and start the handshake before the server sends INFO")
 
 
-def _levels(text: str) -> list[Level]:
+def _parse_levels(text: str) -> list[Level]:
     try:
         return [Level(name.strip()) for name in text.split(",")]
     except ValueError:

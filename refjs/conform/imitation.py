@@ -115,7 +115,7 @@ def of_value(location: str, expected: Json, actual: Json) -> Imitation | None:
     if location.endswith(".error.description"):
         return Imitation.ERROR_DESCRIPTION
     if location == "description":
-        return _of_status(str(expected), actual)
+        return _classify_status_text(str(expected), actual)
     is_identity = location == "info.server_id" and bool(actual)
     is_build = location in {f"info.{name}" for name in _BUILD_FIELDS}
     if is_identity or is_build or location.partition(".metadata.")[2].startswith(_SERVER_METADATA):
@@ -149,7 +149,7 @@ def is_api_response(value: Json) -> bool:
     return str(value.get("type")).startswith("io.nats.") or "error" in value or {"stream", "seq"} <= value.keys()
 
 
-def _of_status(expected: str, actual: str) -> Imitation | None:
+def _classify_status_text(expected: str, actual: str) -> Imitation | None:
     if any((phrase in expected.lower()) != (phrase in actual.lower()) for phrase in _READ_STATUSES):
         return None
     if any(expected.startswith(word) != actual.startswith(word) for word in _CASE_SENSITIVE):

@@ -45,7 +45,7 @@ class _Gone(Steps):
         return None
 
 
-def _gone(_now: Nanos) -> Steps:
+def _stopped_broker(_now: Nanos) -> Steps:
     return _Gone()
 
 
@@ -89,7 +89,7 @@ class BrokerLink(Link):
     def operate(self, operation: Operation) -> None:
         """Stop or restart the broker. Data that the broker has written survives, even after a kill."""
         assert self._start is not None, "the broker cannot be restarted"
-        self.restart(_gone if isinstance(operation, Stop) else self._start, _RESTART)
+        self.restart(_stopped_broker if isinstance(operation, Stop) else self._start, _RESTART)
 
     def open(self, conn: str, server: str = "") -> None:
         assert not server, "an in-process link has only one server"

@@ -184,19 +184,19 @@ class VectorRun:
         self._first = vector.servers[0] if vector.servers else ""
         self._logs_in = AUTH_REQUIRED not in vector.features
         try:
-            self._do_all(vector.steps, "steps")
+            self._run_steps(vector.steps, "steps")
         except PatternError:  # An earlier failed step may have left a variable unset.
             if all(each.is_imitation for each in self.failures):
                 raise
         found = list(self.failures)
-        self._do_all(vector.cleanup, "cleanup")
+        self._run_steps(vector.cleanup, "cleanup")
         self.failures = found
         return min(found, key=lambda each: each.is_imitation, default=None)
 
     def ask_info(self) -> dict[str, object]:
         """Connect and return the INFO object. Raise ``TargetError`` if the target is not a NATS server."""
         try:
-            session = self._open(Open(on="probe"), raw=True)
+            session = self._open_session(Open(on="probe"), raw=True)
         except _StepFailedError as failed:
             raise TargetError(
                 f"The target is not a NATS server: expected INFO, got {failed.difference.actual}."
@@ -225,64 +225,70 @@ class VectorRun:
         with suppress(TargetError, ProtocolError):
             for conn in connected:
                 self._send(conn, client.PING)
-            self._until(lambda: pongs() > before or all(each.closed for each in self._sessions.values()), self.timeout)
+            self._wait_until(
+                lambda: pongs() > before or all(each.closed for each in self._sessions.values()), self.timeout
+            )
         return pongs() > before
 
-    def _do_all(self, steps: list[Step], location: str) -> bool:
+    def _run_steps(self, steps: list[Step], location: str) -> bool:
         """Run ``steps`` and return whether the vector can continue."""
-        return all(self._continues(step, f"{location}[{number}]") for number, step in enumerate(steps))
+        return all(self._run_and_record(step, f"{location}[{number}]") for number, step in enumerate(steps))
 
-    def _continues(self, step: Step, location: str) -> bool:
+    def _run_and_record(self, step: Step, location: str) -> bool:
         if isinstance(step, Repeat):
-            return self._repeat(step, location)
-        failure = self._do(step, location)
+            return self._run_repeat(step, location)
+        failure = self._try_step(step, location)
         tolerated, self._tolerated = self._tolerated, []
         if tolerated and sum(each.is_imitation for each in self.failures) < _FAILURES:
-            self.failures += [self._failure(each, step, location) for each in tolerated[:_FAILURES]]
+            self.failures += [self._build_failure(each, step, location) for each in tolerated[:_FAILURES]]
         if failure is None:
             return True
         self.failures.append(failure)
         return failure.lets_go_on and sum(not each.is_imitation for each in self.failures) < _FAILURES
 
-    def _do(self, step: Single, location: str) -> Failure | None:
+    def _try_step(self, step: Single, location: str) -> Failure | None:
         try:
-            self._step(step)
+            self._dispatch_step(step)
         except _StepFailedError as failed:
-            return self._failure(failed, step, location)
+            return self._build_failure(failed, step, location)
         except (TargetError, ProtocolError) as error:
-            return Failure(location, _summary(step), "valid NATS protocol", self._secrets.redact(str(error)), step)
+            return Failure(
+                location, _summarize_step(step), "valid NATS protocol", self._secrets.redact(str(error)), step
+            )
         return None
 
-    def _failure(self, failed: _StepFailedError, step: Single, location: str) -> Failure:
+    def _build_failure(self, failed: _StepFailedError, step: Single, location: str) -> Failure:
         different = failed.difference
         at = f" at {different.location}" if different.location else ""
         described, actual = f"{different.expected}{at}", different.actual
         actual = actual if actual in {NOTHING_RECEIVED, CLOSED} else self._secrets.redact(actual)
-        return Failure(location, _summary(step), described, actual, step, failed.wanted, failed.actual, failed.fields)
+        return Failure(
+            location, _summarize_step(step), described, actual, step, failed.wanted, failed.actual, failed.fields
+        )
 
-    def _fail(self, failed: _StepFailedError) -> None:
+    def _fail_unless_tolerated(self, failed: _StepFailedError) -> None:
         """End the current step with ``failed``, unless no client acts on any of its differences."""
         if not failed.fields or not all(each.imitation for each in failed.fields):
             raise failed
         self._tolerated.append(failed)
 
-    def _repeat(self, step: Repeat, location: str) -> bool:
+    def _run_repeat(self, step: Repeat, location: str) -> bool:
         for number in range(1, step.times + 1):
             self.scope[step.counter] = number
-            if not self._do_all(step.steps, f"{location} #{number}"):
+            if not self._run_steps(step.steps, f"{location} #{number}"):
                 return False
         return True
 
-    def _step(self, step: Single) -> None:  # noqa: C901, PLR0912 (one case per step type)
+    def _dispatch_step(self, step: Single) -> None:  # noqa: C901, PLR0912 (one case per step type)
         match step:
             case Request():
-                self._request(step)
+                self._run_request(step)
             case Pub():
-                self._send(step.on, self._publication(step, fill_text(step.reply, self.scope)))
+                self._send(step.on, self._encode_publish(step, fill_text(step.reply, self.scope)))
             case Expect():
-                self._expect(step)
+                self._expect_messages(step)
             case Silent():
-                self._silent(step)
+                self._expect_silence(step)
             case Sub():
                 self._subscribe(step)
             case Unsub():
@@ -290,15 +296,15 @@ class VectorRun:
             case Connect():
                 self._connect(step)
             case Open():
-                self._open(step, raw=True)
+                self._open_session(step, raw=True)
             case Close():
-                self._close(step.on)
+                self._close_session(step.on)
             case Send():
-                self._send_raw(step.on, self._bytes(step))
+                self._send_raw(step.on, self._payload_bytes(step))
             case Recv():
                 self._recv(step)
             case Closed():
-                self._closed(step)
+                self._expect_closed(step)
             case Flush():
                 self._flush(step.on)
                 if step.peer:
@@ -306,74 +312,74 @@ class VectorRun:
             case Wait():
                 self._wait(duration(step.time))
             case Restart() | Stop() | Start() | Reload():
-                self._operate(step)
+                self._operate_server(step)
             case _:
                 assert_never(step)
 
     # ------------------------------------------------------------------------------------------- connections
 
-    def _open(self, step: Open | Connect, *, raw: bool) -> Session:
+    def _open_session(self, step: Open | Connect, *, raw: bool) -> Session:
         server = fill_text(step.server, self.scope) or self._first
         if step.on in self._sessions:
-            self._close(step.on)
+            self._close_session(step.on)
         self.link.open(step.on, server)
         session = self._sessions[step.on] = Session(raw=raw, server=server)
-        self._until(lambda: bool(session.greeting) or session.closed, self.timeout)
+        self._wait_until(lambda: bool(session.greeting) or session.closed, self.timeout)
         if not session.greeting.startswith("INFO {") or not _is_json(session.info):
             raise _StepFailedError(
-                Difference("", "INFO", show(session.greeting) if session.greeting else _ended(session))
+                Difference("", "INFO", show(session.greeting) if session.greeting else _describe_no_data(session))
             )
         if step.info is not ABSENT:
             self._check_info(fill(step.info, self.scope), json.loads(session.info))
         return session
 
     def _connect(self, step: Connect) -> None:
-        info = json.loads(self._open(step, raw=False).info)
+        info = json.loads(self._open_session(step, raw=False).info)
         # Like an official client, ask for headers only if the server offers them.
         standard = STANDARD_OPTIONS | ({} if info.get("headers") else {"headers": False, "no_responders": False})
         options = standard if step.options is None else fill(step.options, self.scope)
         assert isinstance(options, dict), "the schema requires an object"
         credentials = self.link.credentials(step.on)
         hidden = dict.fromkeys(credentials, REDACTED)
-        self._note(f"{step.on} < ", client.connect(_json_bytes({**options, **hidden})))
+        self._add_to_transcript(f"{step.on} < ", client.connect(_json_bytes({**options, **hidden})))
         self.link.send(step.on, client.connect(_json_bytes({**options, **credentials})))
         self._flush(step.on)
 
-    def _operate(self, step: Operation) -> None:
+    def _operate_server(self, step: Operation) -> None:
         """Start, stop, restart or reload a server. A stop or restart closes all connections to that server."""
         server = fill_text(step.server, self.scope) or self._first
-        self.transcript.append(f"({_summary(step)})")
+        self.transcript.append(f"({_summarize_step(step)})")
         operation = replace(step, server=server)
         if isinstance(operation, Restart | Reload) and operation.config is not None:
-            operation = replace(operation, config=self._settings(operation.config))
+            operation = replace(operation, config=self._fill_settings(operation.config))
         try:
             self.link.operate(operation)
         except TargetError as error:
             raise _StepFailedError(Difference("", "the operation to succeed", str(error))) from error
         if isinstance(step, Restart | Stop):
             for conn in [name for name, session in self._sessions.items() if session.server == server]:
-                self._close(conn)
+                self._close_session(conn)
 
-    def _settings(self, config: Mapping[str, object]) -> dict[str, object]:
+    def _fill_settings(self, config: Mapping[str, object]) -> dict[str, object]:
         return {fill_text(name, self.scope): fill(value, self.scope) for name, value in config.items()}
 
-    def _close(self, conn: str) -> None:
-        self._session(conn)
+    def _close_session(self, conn: str) -> None:
+        self._get_session(conn)
         self.link.close(conn)
         del self._sessions[conn]
         self._subscriptions = {name: each for name, each in self._subscriptions.items() if each.conn != conn}
 
     def _flush(self, conn: str) -> None:
-        session = self._session(conn)
+        session = self._get_session(conn)
         if session.raw:
             raise _StepFailedError(Difference("", "a connection opened with `connect`", f"{conn} is a raw connection"))
         wanted = session.pongs + 1
         self._send(conn, client.PING)
-        self._until(lambda: session.pongs >= wanted or session.closed, self.timeout)
+        self._wait_until(lambda: session.pongs >= wanted or session.closed, self.timeout)
         if session.errors:
             raise _StepFailedError(Difference("", "no error from the server", session.errors[0]))
         if session.pongs < wanted:
-            raise _StepFailedError(Difference("", "PONG", _ended(session)))
+            raise _StepFailedError(Difference("", "PONG", _describe_no_data(session)))
 
     def _await_route(self, conn: str, peer: str) -> None:
         """Publish on ``peer`` until a new subscription on ``conn`` receives a message."""
@@ -384,12 +390,12 @@ class VectorRun:
         while not subscription.waiting:
             if self.link.now() >= deadline:
                 raise _StepFailedError(Difference("", f"a message from the connection {peer}", NOTHING_RECEIVED))
-            self._until(lambda: bool(subscription.waiting), _ASK_AGAIN)
+            self._wait_until(lambda: bool(subscription.waiting), _ASK_AGAIN)
             self.link.send(peer, client.pub(inbox, b""))
         self._send(conn, client.unsub(subscription.sid))
 
     def _recv(self, step: Recv) -> None:
-        session = self._session(step.on)
+        session = self._get_session(step.on)
         if step.line is not ABSENT:
             self._recv_line(session, fill(step.line, self.scope), step.within)
             return
@@ -397,25 +403,29 @@ class VectorRun:
         if _ERROR_LINE.fullmatch(wanted):  # An error with different wording has a different length.
             self._recv_line(session, text_of(wanted.removesuffix(b"\r\n")), step.within)
             return
-        self._until(lambda: len(session.received) >= len(wanted) or session.closed, duration(step.within))
+        self._wait_until(lambda: len(session.received) >= len(wanted) or session.closed, duration(step.within))
         got = session.received[: len(wanted)]
         if got != wanted:
-            raise _StepFailedError(Difference("", show(text_of(wanted)), _seen(session, got)))
+            raise _StepFailedError(Difference("", show(text_of(wanted)), _describe_received(session, got)))
         session.received = session.received[len(wanted) :]
 
     def _recv_line(self, session: Session, pattern: object, within: str) -> None:
-        self._until(lambda: b"\r\n" in session.received or session.closed, duration(within))
+        self._wait_until(lambda: b"\r\n" in session.received or session.closed, duration(within))
         line, found, rest = session.received.partition(b"\r\n")
         if not found:
-            raise _StepFailedError(Difference("", show(pattern), _seen(session, line)))
+            raise _StepFailedError(Difference("", show(pattern), _describe_received(session, line)))
         difference = match(pattern, text_of(line), self.scope)
         if difference is not None:
-            self._fail(_StepFailedError(difference._replace(location=""), fields=_reworded(pattern, text_of(line))))
+            self._fail_unless_tolerated(
+                _StepFailedError(
+                    difference._replace(location=""), fields=_error_wording_difference(pattern, text_of(line))
+                )
+            )
         session.received = rest
 
-    def _closed(self, step: Closed) -> None:
-        session = self._session(step.on)
-        self._until(lambda: session.closed, duration(step.within))
+    def _expect_closed(self, step: Closed) -> None:
+        session = self._get_session(step.on)
+        self._wait_until(lambda: session.closed, duration(step.within))
         if session.received:
             raise _StepFailedError(Difference("", "no more data", show(text_of(session.received))))
         if not session.closed:
@@ -425,35 +435,37 @@ class VectorRun:
 
     def _subscribe(self, step: Sub) -> None:
         subscription = self._new_subscription(step.on, step.sub)
-        self._send(step.on, client.sub(self._filled(step.subject), subscription.sid, self._filled(step.queue)))
+        self._send(
+            step.on, client.sub(self._fill_to_bytes(step.subject), subscription.sid, self._fill_to_bytes(step.queue))
+        )
         self._flush(step.on)
 
     def _new_subscription(self, conn: str, name: str) -> Subscription:
         self._sids += 1
         subscription = Subscription(conn, b"%d" % self._sids)
-        self._session(conn).by_sid[subscription.sid] = subscription
+        self._get_session(conn).by_sid[subscription.sid] = subscription
         self._subscriptions[name] = subscription
         return subscription
 
     def _unsubscribe(self, step: Unsub) -> None:
-        subscription = self._subscription(step.sub)
+        subscription = self._get_subscription(step.sub)
         self._send(subscription.conn, client.unsub(subscription.sid, step.max))
         self._flush(subscription.conn)
 
-    def _publication(self, step: Pub | Request, reply: str) -> bytes:
-        subject, block, payload = self._filled(step.subject), self._header_block(step), self._bytes(step)
+    def _encode_publish(self, step: Pub | Request, reply: str) -> bytes:
+        subject, block, payload = self._fill_to_bytes(step.subject), self._header_block(step), self._payload_bytes(step)
         if block:
             return client.hpub(subject, block, payload, bytes_of(reply))
         return client.pub(subject, payload, bytes_of(reply))
 
-    def _request(self, step: Request) -> None:
+    def _run_request(self, step: Request) -> None:
         if step.eventually is None:
-            self._ask(step)
+            self._request_once(step)
             return
         deadline = self.link.now() + duration(step.eventually)
         while True:
             try:
-                self._ask(step)
+                self._request_once(step)
             except _StepFailedError:
                 if self.link.now() >= deadline:
                     raise
@@ -461,29 +473,29 @@ class VectorRun:
             else:
                 return
 
-    def _ask(self, step: Request) -> None:
+    def _request_once(self, step: Request) -> None:
         inbox = f"_INBOX.{self.scope['u']}.{self._sids + 1}"
-        session, subscription = self._session(step.on), self._new_subscription(step.on, "")
-        question = client.sub(bytes_of(inbox), subscription.sid) + self._publication(step, inbox)
+        session, subscription = self._get_session(step.on), self._new_subscription(step.on, "")
+        question = client.sub(bytes_of(inbox), subscription.sid) + self._encode_publish(step, inbox)
         self._send(step.on, question)
-        self._until(lambda: bool(subscription.waiting or session.errors), self.timeout)
+        self._wait_until(lambda: bool(subscription.waiting or session.errors), self.timeout)
         self._send(step.on, client.unsub(subscription.sid))
         if session.errors:
             raise _StepFailedError(Difference("", "no error from the server", session.errors[0]))
         if not subscription.waiting:
-            raise _StepFailedError(Difference("", "a response", _ended(session)))
+            raise _StepFailedError(Difference("", "a response", _describe_no_data(session)))
         self._check_message(step.expect, subscription.waiting.popleft()[1])
         if subscription.waiting:
             raise _StepFailedError(Difference("", "one response", f"a second one: {brief(subscription.waiting[0][1])}"))
 
-    def _expect(self, step: Expect) -> None:
-        subscriptions = self._named(step.sub)
+    def _expect_messages(self, step: Expect) -> None:
+        subscriptions = self._get_subscriptions(step.sub)
         wanted = len(step.messages)
         within = duration(step.within) if self.timeout == TIMEOUT else min(duration(step.within), 2 * self.timeout)
-        self._until(lambda: sum(len(each.waiting) for each in subscriptions) >= wanted, within)
-        taken = _take(subscriptions, wanted)
+        self._wait_until(lambda: sum(len(each.waiting) for each in subscriptions) >= wanted, within)
+        taken = _take_messages(subscriptions, wanted)
         if step.order == "any" and len(taken) == wanted:
-            self._expect_any(step.messages, taken)
+            self._expect_in_any_order(step.messages, taken)
             return
         for number, (pattern, message) in enumerate(zip(step.messages, taken, strict=False)):
             self._check_message(pattern, message, f"messages[{number}].")
@@ -491,12 +503,12 @@ class VectorRun:
             got = ", ".join(brief(message) for message in taken)
             raise _StepFailedError(Difference("", f"{wanted} messages", f"{len(taken)}: {got}" if got else "none"))
 
-    def _expect_any(self, patterns: list[Message], taken: list[MsgReceived]) -> None:
+    def _expect_in_any_order(self, patterns: list[Message], taken: list[MsgReceived]) -> None:
         def fits(pattern: int, message: int) -> bool:
-            return self._difference(patterns[pattern], taken[message], dict(self.scope)) is None
+            return self._find_difference(patterns[pattern], taken[message], dict(self.scope)) is None
 
         def nearly_fits(pattern: int, message: int) -> bool:
-            fields = differences(patterns[pattern], self._received(taken[message]), dict(self.scope))
+            fields = differences(patterns[pattern], self._to_received(taken[message]), dict(self.scope))
             return fits(pattern, message) or (bool(fields) and all(each.imitation for each in fields))
 
         chosen = assign(len(patterns), len(taken), fits) or assign(len(patterns), len(taken), nearly_fits)
@@ -506,74 +518,76 @@ class VectorRun:
         for pattern, message in enumerate(chosen):
             self._check_message(patterns[pattern], taken[message])
 
-    def _silent(self, step: Silent) -> None:
+    def _expect_silence(self, step: Silent) -> None:
         if step.wait is not None:
             self._wait(duration(step.wait))
         if step.sub is None:
-            self._silent_connection(step.on)
+            self._expect_silent_connection(step.on)
             return
-        subscriptions = self._named(step.sub)
+        subscriptions = self._get_subscriptions(step.sub)
         for conn in dict.fromkeys(each.conn for each in subscriptions):
             self._flush(conn)
-        left = _take(subscriptions, 1)
+        left = _take_messages(subscriptions, 1)
         if left:
             raise _StepFailedError(Difference("", "no message", brief(left[0])))
 
-    def _silent_connection(self, conn: str) -> None:
-        session = self._session(conn)
+    def _expect_silent_connection(self, conn: str) -> None:
+        session = self._get_session(conn)
         if not session.raw:
             self._flush(conn)
             return
         self._send(conn, client.PING)
-        self._until(lambda: session.received.endswith(b"PONG\r\n") or session.closed, self.timeout)
+        self._wait_until(lambda: session.received.endswith(b"PONG\r\n") or session.closed, self.timeout)
         if session.received != b"PONG\r\n":
-            raise _StepFailedError(Difference("", "only PONG", _seen(session, session.received)))
+            raise _StepFailedError(Difference("", "only PONG", _describe_received(session, session.received)))
         session.received = b""
 
     # ------------------------------------------------------------------------------------------------- helpers
 
     def _check_message(self, pattern: Message, message: MsgReceived, location: str = "") -> None:
-        difference = self._difference(pattern, message, self.scope, location)
+        difference = self._find_difference(pattern, message, self.scope, location)
         if difference is not None:
             described = difference._replace(actual=f"{difference.actual}, in {brief(message)}")
-            fields = differences(pattern, self._received(message), self.scope)
-            self._fail(_StepFailedError(described, pattern, message, fields))
+            fields = differences(pattern, self._to_received(message), self.scope)
+            self._fail_unless_tolerated(_StepFailedError(described, pattern, message, fields))
 
-    def _difference(
+    def _find_difference(
         self, pattern: Message, message: MsgReceived, scope: Scope, location: str = ""
     ) -> Difference | None:
-        return match_message(pattern, self._received(message), scope, location)
+        return match_message(pattern, self._to_received(message), scope, location)
 
-    def _received(self, message: MsgReceived) -> Received:
-        return Received(message, self._name_of(message.sid))
+    def _to_received(self, message: MsgReceived) -> Received:
+        return Received(message, self._subscription_name(message.sid))
 
     def _check_info(self, pattern: object, info: object) -> None:
         difference = match(pattern, info, self.scope)
         if difference is not None:
-            self._fail(_StepFailedError(difference, fields=list(of_value(pattern, info, "info", self.scope))))
+            self._fail_unless_tolerated(
+                _StepFailedError(difference, fields=list(of_value(pattern, info, "info", self.scope)))
+            )
 
-    def _session(self, conn: str) -> Session:
+    def _get_session(self, conn: str) -> Session:
         session = self._sessions.get(conn)
         if session is None:
             raise _StepFailedError(Difference("", f"a connection named {conn}", "no such connection"))
         return session
 
-    def _subscription(self, name: str) -> Subscription:
+    def _get_subscription(self, name: str) -> Subscription:
         subscription = self._subscriptions.get(name)
         if subscription is None:
             raise _StepFailedError(Difference("", f"a subscription named {name}", "no such subscription"))
         return subscription
 
-    def _named(self, names: str | list[str]) -> list[Subscription]:
-        return [self._subscription(name) for name in ([names] if isinstance(names, str) else names)]
+    def _get_subscriptions(self, names: str | list[str]) -> list[Subscription]:
+        return [self._get_subscription(name) for name in ([names] if isinstance(names, str) else names)]
 
-    def _name_of(self, sid: bytes) -> str:
+    def _subscription_name(self, sid: bytes) -> str:
         return next((name for name, each in self._subscriptions.items() if each.sid == sid), "")
 
-    def _filled(self, text: str) -> bytes:
+    def _fill_to_bytes(self, text: str) -> bytes:
         return bytes_of(fill_text(text, self.scope))
 
-    def _bytes(self, step: Send | Pub | Request) -> bytes:
+    def _payload_bytes(self, step: Send | Pub | Request) -> bytes:
         is_json = step.json is not ABSENT
         data = _json_bytes(fill(step.json, self.scope)) if is_json else self._raw_bytes(step.text, step.base64)
         # Check the payload size again, because substituting variables can increase it.
@@ -583,50 +597,52 @@ class VectorRun:
     def _raw_bytes(self, text: str | None, encoded: str | None) -> bytes:
         if encoded is not None:
             return base64.b64decode(encoded)
-        return b"" if text is None else self._filled(text)
+        return b"" if text is None else self._fill_to_bytes(text)
 
     def _header_block(self, step: Pub | Request) -> bytes:
         if step.header_block is not None:
-            return self._filled(step.header_block)
+            return self._fill_to_bytes(step.header_block)
         if not step.headers:
             return b""
         filled = {fill_text(name, self.scope): fill(value, self.scope) for name, value in step.headers.items()}
-        return header_block_of({name: _values(value) for name, value in filled.items()})
+        return header_block_of({name: _to_string_list(value) for name, value in filled.items()})
 
     def _send(self, conn: str, data: bytes) -> None:
-        self._session(conn)
-        self._note(f"{conn} < ", data)
+        self._get_session(conn)
+        self._add_to_transcript(f"{conn} < ", data)
         self.link.send(conn, data)
 
     def _send_raw(self, conn: str, data: bytes) -> None:
-        session = self._session(conn)
+        session = self._get_session(conn)
         credentials = self.link.credentials(conn) if self._logs_in else {}
-        self._note(f"{conn} < ", with_credentials(session.unfinished, data, dict.fromkeys(credentials, REDACTED)))
+        self._add_to_transcript(
+            f"{conn} < ", with_credentials(session.unfinished, data, dict.fromkeys(credentials, REDACTED))
+        )
         self.link.send(conn, with_credentials(session.unfinished, data, credentials))
         session.unfinished = (session.unfinished + data).rpartition(b"\n")[2][:_TRANSCRIPT_LINE]
 
     def _wait(self, time: Nanos) -> None:
-        self._until(lambda: False, time)
+        self._wait_until(lambda: False, time)
 
-    def _until(self, done: Callable[[], bool], timeout: Nanos) -> None:
+    def _wait_until(self, done: Callable[[], bool], timeout: Nanos) -> None:
         """Process incoming data until ``done`` returns True or the timeout expires."""
         deadline = self.link.now() + timeout
         while not done():
             arrivals = self.link.arrivals(deadline)
             for conn, data in arrivals:
-                self._arrived(conn, data)
+                self._on_data(conn, data)
             if not arrivals and self.link.now() >= deadline:
                 return
 
-    def _arrived(self, conn: str, data: bytes | None) -> None:
+    def _on_data(self, conn: str, data: bytes | None) -> None:
         session = self._sessions.get(conn)
         if session is None:
             return
         if data is None:
             session.closed = True
-            self._note(f"{conn} > ", b"(closed)")
+            self._add_to_transcript(f"{conn} > ", b"(closed)")
             return
-        self._note(f"{conn} > ", data)
+        self._add_to_transcript(f"{conn} > ", data)
         session.size += len(data)
         most = _MOST if session.greeting else _LONGEST_INFO
         if session.size > most:
@@ -636,7 +652,7 @@ class VectorRun:
         if answer:
             self._send(conn, answer)
 
-    def _note(self, prefix: str, data: bytes) -> None:
+    def _add_to_transcript(self, prefix: str, data: bytes) -> None:
         # Redact secrets before truncating the text, because truncation could cut a secret in half and hide it from
         # redaction.
         text = self._secrets.redact(text_of(data[: 4 * _TRANSCRIPT_LINE]))
@@ -644,7 +660,7 @@ class VectorRun:
         self.transcript.append(prefix + shown + ("..." if len(text) > _TRANSCRIPT_LINE else ""))
 
 
-def _reworded(pattern: object, line: str) -> list[FieldDifference]:
+def _error_wording_difference(pattern: object, line: str) -> list[FieldDifference]:
     """Return the difference between two ``-ERR`` lines if no client acts on it, or else an empty list."""
     match pattern:
         case str() if of_error_line(pattern, line):
@@ -655,22 +671,22 @@ def _reworded(pattern: object, line: str) -> list[FieldDifference]:
             return []
 
 
-def _take(subscriptions: list[Subscription], count: int) -> list[MsgReceived]:
+def _take_messages(subscriptions: list[Subscription], count: int) -> list[MsgReceived]:
     """Remove and return up to ``count`` messages from several subscriptions, in order of arrival."""
     taken: list[MsgReceived] = []
     while len(taken) < count:
         filled = [each.waiting for each in subscriptions if each.waiting]
         if not filled:
             break
-        taken.append(_earliest(filled).popleft()[1])
+        taken.append(_earliest_queue(filled).popleft()[1])
     return taken
 
 
-def _earliest(queues: list[deque[tuple[int, MsgReceived]]]) -> deque[tuple[int, MsgReceived]]:
+def _earliest_queue(queues: list[deque[tuple[int, MsgReceived]]]) -> deque[tuple[int, MsgReceived]]:
     return min(queues, key=lambda queue: queue[0][0])
 
 
-def _values(value: object) -> list[str]:
+def _to_string_list(value: object) -> list[str]:
     return [str(each) for each in value] if isinstance(value, list) else [str(value)]
 
 
@@ -685,15 +701,15 @@ def _json_bytes(value: object) -> bytes:
     return json.dumps(value, ensure_ascii=False, separators=(",", ":")).encode(errors="backslashreplace")
 
 
-def _ended(session: Session) -> str:
+def _describe_no_data(session: Session) -> str:
     return CLOSED if session.closed else NOTHING_RECEIVED
 
 
-def _seen(session: Session, data: bytes) -> str:
-    return show(text_of(data)) if data else _ended(session)
+def _describe_received(session: Session, data: bytes) -> str:
+    return show(text_of(data)) if data else _describe_no_data(session)
 
 
-def _summary(step: Step) -> str:
+def _summarize_step(step: Step) -> str:
     """Return a short description of a step for a report."""
     words = [type(step).__name__.lower()]
     for name in ("subject", "sub", "server"):

@@ -37,10 +37,10 @@ def decode(data: bytes, *, unique_keys: bool = True) -> Any:  # noqa: ANN401 (th
     try:
         value = json.loads(
             data.decode(),
-            parse_int=_integer,
-            parse_float=_finite,
-            parse_constant=_finite,
-            object_pairs_hook=_without_duplicates if unique_keys else dict,
+            parse_int=_parse_integer,
+            parse_float=_parse_finite_float,
+            parse_constant=_parse_finite_float,
+            object_pairs_hook=_reject_duplicate_keys if unique_keys else dict,
         )
     except json.JSONDecodeError as error:
         raise JsonFileError(f"invalid JSON: {error.msg} in line {error.lineno}, column {error.colno}") from error
@@ -51,19 +51,19 @@ def decode(data: bytes, *, unique_keys: bool = True) -> Any:  # noqa: ANN401 (th
     return value
 
 
-def _integer(text: str) -> int:
+def _parse_integer(text: str) -> int:
     if len(text) > _MAX_DIGITS:
         raise JsonFileError(f"a number has more than {_MAX_DIGITS} digits")
     return int(text)
 
 
-def _finite(text: str) -> float:
+def _parse_finite_float(text: str) -> float:
     if not math.isfinite(number := float(text)):
         raise JsonFileError(f"invalid JSON: {text[:_MAX_DIGITS]} is not a finite number")
     return number
 
 
-def _without_duplicates(pairs: list[tuple[str, Json]]) -> dict[str, Json]:
+def _reject_duplicate_keys(pairs: list[tuple[str, Json]]) -> dict[str, Json]:
     fields: dict[str, Json] = {}
     for name, value in pairs:
         if name in fields:

@@ -20,17 +20,17 @@ def sweep(connect: Callable[[], Link], tokens: Collection[str]) -> list[str] | N
 
     All tokens have the same length. Returns None if the server does not list its streams.
     """
-    names = _listed(connect, tokens)
+    names = _list_leftover_streams(connect, tokens)
     if names:
-        _ask(connect, [Request(subject=f"{_API}DELETE.{name}") for name in names])
-        return _listed(connect, tokens)
+        _send_requests(connect, [Request(subject=f"{_API}DELETE.{name}") for name in names])
+        return _list_leftover_streams(connect, tokens)
     return names
 
 
-def _listed(connect: Callable[[], Link], tokens: Collection[str]) -> list[str] | None:
+def _list_leftover_streams(connect: Callable[[], Link], tokens: Collection[str]) -> list[str] | None:
     names: dict[str, None] = {}
     for _ in range(_MOST_PAGES):
-        asked = _ask(connect, [Request(subject=f"{_API}NAMES", json={"offset": len(names)}, expect=_NAMES)])
+        asked = _send_requests(connect, [Request(subject=f"{_API}NAMES", json={"offset": len(names)}, expect=_NAMES)])
         if asked.failures:
             return None
         page, known = asked.scope.get("names"), len(names)
@@ -42,7 +42,7 @@ def _listed(connect: Callable[[], Link], tokens: Collection[str]) -> list[str] |
     return [name for name in ours if name.isprintable() and not {*name} & {*" {}"}]
 
 
-def _ask(connect: Callable[[], Link], requests: Sequence[Request]) -> VectorRun:
+def _send_requests(connect: Callable[[], Link], requests: Sequence[Request]) -> VectorRun:
     link = connect()
     asking = VectorRun(link, {"u": f"sweep{link.now()}"})
     try:

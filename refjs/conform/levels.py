@@ -66,7 +66,7 @@ _NAMESPACES: Final = (trace.MARK, "{{u}}")
 
 def needed_by_vector(vector: Vector) -> frozenset[Level]:
     """Return the levels that a server must have for ``vector`` to apply."""
-    levels = {*_of_requests(_requests(vector)), *_by_prefix(_BY_RULE, vector.id)}
+    levels = {*_levels_of_requests(_list_requests(vector)), *_levels_by_prefix(_BY_RULE, vector.id)}
     levels |= {_BY_FEATURE[name] for name in vector.features}
     if vector.servers:
         levels.add(Level.CLUSTERING)
@@ -80,7 +80,7 @@ def needed_by_vector(vector: Vector) -> frozenset[Level]:
 def needed_by_trace(played: Trace) -> frozenset[Level]:
     """Return the levels that a server must have for a trace to apply."""
     accounts = {Level.AUTHENTICATION for setup in trace.setups_of(played) if setup.accounts}
-    return frozenset({Level.CORE, *accounts, *_of_requests(_requests(played))})
+    return frozenset({Level.CORE, *accounts, *_levels_of_requests(_list_requests(played))})
 
 
 def level_of_vector(vector: Vector) -> Level:
@@ -96,16 +96,18 @@ def level_of(deviation: Deviation) -> Level:
         return highest(needed_by_trace(deviation.trace))
     if deviation.fatal and not deviation.vector:  # One of the traces of a hunt, which all use streams, was the cause.
         return Level.STREAMS
-    entry = _built_in().get(deviation.vector)
+    entry = _built_in_vectors().get(deviation.vector)
     if entry is not None:
         return level_of_vector(entry.vector)
-    by_rule = [level for rule in deviation.rules[:1] for level in _by_prefix(_BY_RULE, rule)]
-    return highest([*by_rule, *_of_requests([each for each in deviation.earlier if isinstance(each, trace.Request)])])
+    by_rule = [level for rule in deviation.rules[:1] for level in _levels_by_prefix(_BY_RULE, rule)]
+    return highest(
+        [*by_rule, *_levels_of_requests([each for each in deviation.earlier if isinstance(each, trace.Request)])]
+    )
 
 
 def rank(deviation: Deviation) -> tuple[int, bool]:
     """Return a sort key that orders deviations by level, and puts those that block other vectors first in a level."""
-    entry = _built_in().get(deviation.vector)
+    entry = _built_in_vectors().get(deviation.vector)
     return _ORDER[level_of(deviation)], entry is None or entry.area != BASICS
 
 
@@ -125,24 +127,24 @@ def is_exclusive(test: Vector | Trace) -> bool:
 
     A faulty server may accept that stream, which then captures the messages of all other tests.
     """
-    for request in _requests(test):
+    for request in _list_requests(test):
         if request.subject.startswith(_CONFIGURES_STREAM) and isinstance(request.json, dict):
             subjects = request.json.get("subjects")
-            if isinstance(subjects, list) and any(_is_shared(each) for each in subjects):
+            if isinstance(subjects, list) and any(_is_shared_subject(each) for each in subjects):
                 return True
     return False
 
 
-def _is_shared(subject: object) -> bool:
+def _is_shared_subject(subject: object) -> bool:
     return isinstance(subject, str) and bool(subject) and not any(mark in subject for mark in _NAMESPACES)
 
 
 @cache
-def _built_in() -> Mapping[str, corpus.Entry]:
+def _built_in_vectors() -> Mapping[str, corpus.Entry]:
     return {entry.vector.id: entry for entry in corpus.read()}
 
 
-def _requests(test: Vector | Trace) -> list[trace.Request]:
+def _list_requests(test: Vector | Trace) -> list[trace.Request]:
     """Return the messages that a vector or a trace publishes."""
     if isinstance(test, Trace):
         return [step for step in test.steps if isinstance(step, trace.Request)]
@@ -158,11 +160,11 @@ def _requests(test: Vector | Trace) -> list[trace.Request]:
     ]
 
 
-def _of_requests(requests: Sequence[trace.Request]) -> Iterator[Level]:
+def _levels_of_requests(requests: Sequence[trace.Request]) -> Iterator[Level]:
     if needed_level(Trace(steps=requests, end=0)):
         yield Level.EXTENSIONS
     for request in requests:
-        yield from _by_prefix(_BY_SUBJECT, request.subject)
+        yield from _levels_by_prefix(_BY_SUBJECT, request.subject)
         body = request.json if isinstance(request.json, dict) else {}
         if request.headers:
             yield Level.HEADERS
@@ -174,5 +176,5 @@ def _of_requests(requests: Sequence[trace.Request]) -> Iterator[Level]:
             yield Level.MIRRORS
 
 
-def _by_prefix(table: Mapping[str, Level], text: str) -> Iterator[Level]:
+def _levels_by_prefix(table: Mapping[str, Level], text: str) -> Iterator[Level]:
     return (level for prefix, level in table.items() if text.startswith(prefix))

@@ -131,14 +131,14 @@ class SocketLink(Link):
     def open_at(self, conn: str, address: Address) -> None:
         """Open a connection to the server at ``address`` instead of the server in the link's URL."""
         try:
-            sock = self._set_up(conn, socket.create_connection(address, _CONNECT_SECONDS), address[0])
+            sock = self._set_up_tls_and_auth(conn, socket.create_connection(address, _CONNECT_SECONDS), address[0])
         except (OSError, UnicodeError) as error:
             host, port = address
-            raise TargetError(f"{CANNOT_CONNECT} {host}:{port}: {_reason(error)}.") from error
+            raise TargetError(f"{CANNOT_CONNECT} {host}:{port}: {_describe_error(error)}.") from error
         self._sockets[conn] = sock
         self._selector.register(sock, selectors.EVENT_READ, conn)
 
-    def _set_up(self, conn: str, sock: socket.socket, host: str) -> socket.socket:
+    def _set_up_tls_and_auth(self, conn: str, sock: socket.socket, host: str) -> socket.socket:
         """Start TLS and sign the server's nonce, if the target needs that. Both depend on the server's INFO."""
         tls, sign = self._access.tls, self._access.sign
         try:
@@ -158,7 +158,7 @@ class SocketLink(Link):
             raise
         self._greetings[conn] = greeting
         if sign is not None:
-            self._signatures[conn] = sign(_nonce_in(greeting))
+            self._signatures[conn] = sign(_parse_nonce(greeting))
         return sock
 
     def send(self, conn: str, data: bytes) -> None:
@@ -194,7 +194,7 @@ class SocketLink(Link):
 
     def _read(self, conn: str) -> Arrival | None:
         try:
-            data = _receive(self._sockets[conn])
+            data = _read_socket(self._sockets[conn])
         except OSError:
             data = b""
         if data is None:
@@ -213,7 +213,7 @@ class SocketLink(Link):
         self._selector.close()
 
 
-def _nonce_in(greeting: bytes) -> bytes:
+def _parse_nonce(greeting: bytes) -> bytes:
     try:
         return str(json.loads(greeting.partition(b"\r\n")[0].removeprefix(b"INFO"))["nonce"]).encode()
     except (ValueError, LookupError, TypeError, RecursionError):
@@ -231,7 +231,7 @@ def _read_greeting(sock: socket.socket) -> bytes:
     return data
 
 
-def _receive(sock: socket.socket) -> bytes | None:
+def _read_socket(sock: socket.socket) -> bytes | None:
     """Read from a socket that is ready. Return None if only TLS bookkeeping or part of a TLS record has arrived."""
     if not isinstance(sock, ssl.SSLSocket):
         return sock.recv(_READ_SIZE)
@@ -244,7 +244,7 @@ def _receive(sock: socket.socket) -> bytes | None:
         sock.settimeout(_SEND_SECONDS)
 
 
-def _reason(error: OSError | UnicodeError) -> str:
+def _describe_error(error: OSError | UnicodeError) -> str:
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"its certificate was rejected ({error.verify_message.rstrip('.')}); name its authority with --tlsca"
     if isinstance(error, ssl.SSLError):

@@ -78,15 +78,15 @@ def fill(value: Json, scope: Mapping[str, Json]) -> Json:
 
 def fill_text(text: str, scope: Mapping[str, Json]) -> str:
     """Substitute every ``{{name}}`` in ``text``. Raise ``PatternError`` if a variable is not set."""
-    return _VARIABLE.sub(lambda found: str(_value_of(found[1], scope)), text)
+    return _VARIABLE.sub(lambda found: str(_look_up_variable(found[1], scope)), text)
 
 
 def _fill_string(text: str, scope: Mapping[str, Json]) -> Json:
     whole = _VARIABLE.fullmatch(text)
-    return fill_text(text, scope) if whole is None else _value_of(whole[1], scope)
+    return fill_text(text, scope) if whole is None else _look_up_variable(whole[1], scope)
 
 
-def _value_of(name: str, scope: Mapping[str, Json]) -> Json:
+def _look_up_variable(name: str, scope: Mapping[str, Json]) -> Json:
     if name not in scope:
         raise PatternError(f"no earlier step saves the variable `{name}`")
     return scope[name]
@@ -103,7 +103,7 @@ def match(pattern: Json, actual: object, scope: Scope, location: str = "$") -> D
         return _match_members(pattern, actual, scope, location)
     if isinstance(pattern, list):
         return _match_items(pattern, actual, scope, location)
-    return None if _equal(pattern, actual) else Difference(location, show(pattern), show(actual))
+    return None if _is_equal(pattern, actual) else Difference(location, show(pattern), show(actual))
 
 
 def is_matcher(pattern: Mapping[str, Json]) -> bool:
@@ -111,7 +111,7 @@ def is_matcher(pattern: Mapping[str, Json]) -> bool:
     return bool(pattern) and all(key.startswith("$") for key in pattern)
 
 
-def _equal(pattern: Json, actual: object) -> bool:
+def _is_equal(pattern: Json, actual: object) -> bool:
     """Compare two JSON scalars by type and value, so that ``true`` does not equal 1."""
     return type(pattern) is type(actual) and pattern == actual
 
@@ -154,11 +154,11 @@ def _match_operators(pattern: Mapping[str, Json], actual: object, scope: Scope, 
 # ------------------------------------------------------------------------------------------------- the operators
 
 
-def _any(_argument: Json, _actual: object, _scope: Scope, _location: str) -> Difference | None:
+def _match_any(_argument: Json, _actual: object, _scope: Scope, _location: str) -> Difference | None:
     return None
 
 
-def _absent(_argument: Json, actual: object, _scope: Scope, location: str) -> Difference | None:
+def _match_absent(_argument: Json, actual: object, _scope: Scope, location: str) -> Difference | None:
     return None if isinstance(actual, Absent) else Difference(location, "nothing", show(actual))
 
 
@@ -185,18 +185,18 @@ TYPES: Final[Mapping[str, Callable[[object], bool]]] = {
 }
 
 
-def _type(argument: Json, actual: object, _scope: Scope, location: str) -> Difference | None:
+def _match_type(argument: Json, actual: object, _scope: Scope, location: str) -> Difference | None:
     return None if TYPES[str(argument)](actual) else Difference(location, f"type {argument}", show(actual))
 
 
-def _regex(argument: Json, actual: object, _scope: Scope, location: str) -> Difference | None:
+def _match_regex(argument: Json, actual: object, _scope: Scope, location: str) -> Difference | None:
     _check_regex(argument, location)  # Validate the regex again, because substituting variables can make it invalid.
     if isinstance(actual, str) and re.fullmatch(str(argument), actual, re.DOTALL) is not None:
         return None
     return Difference(location, f"text matching {argument}", show(actual))
 
 
-def _range(argument: Json, actual: object, _scope: Scope, location: str) -> Difference | None:
+def _match_range(argument: Json, actual: object, _scope: Scope, location: str) -> Difference | None:
     assert isinstance(argument, list)
     low, high = argument
     _check_numbers([bound for bound in argument if bound is not None], "$range", location)
@@ -214,14 +214,14 @@ def _check_numbers(values: list[Json], name: str, location: str) -> None:
         raise PatternError(f"at {location}: `{name}` takes numbers between -{_HUGE} and {_HUGE}, not {show(values)}")
 
 
-def _approx(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
+def _match_approx(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
     assert isinstance(argument, list)
     _check_numbers(argument, "$approx", location)
     value, tolerance = argument
-    return _range([value - tolerance, value + tolerance], actual, scope, location)
+    return _match_range([value - tolerance, value + tolerance], actual, scope, location)
 
 
-def _exact(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
+def _match_exact(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
     assert isinstance(argument, dict)
     difference = _match_members(argument, actual, scope, location)
     if difference is not None:
@@ -233,12 +233,12 @@ def _exact(argument: Json, actual: object, scope: Scope, location: str) -> Diffe
     return None
 
 
-def _object(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
+def _match_object(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
     assert isinstance(argument, dict)
     return _match_members(argument, actual, scope, location)
 
 
-def _unordered(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
+def _match_unordered(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
     assert isinstance(argument, list)
     if not isinstance(actual, list) or len(actual) != len(argument):
         return Difference(location, f"an array of {len(argument)} elements", show(actual))
@@ -250,7 +250,7 @@ def _unordered(argument: Json, actual: object, scope: Scope, location: str) -> D
     return None
 
 
-def _contains(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
+def _match_contains(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
     assert isinstance(argument, list)
     for wanted in argument:
         if not isinstance(actual, list) or all(match(wanted, item, scope) is not None for item in actual):
@@ -264,7 +264,7 @@ def _size(argument: Json, actual: object, scope: Scope, location: str) -> Differ
     return match(argument, len(actual), scope, f"{location}.length")
 
 
-def _tokens(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
+def _match_tokens(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
     if not isinstance(actual, str):
         return Difference(location, "a subject", show(actual))
     tokens: list[object] = [int(token) if _is_decimal(token) else token for token in actual.split(".")]
@@ -275,7 +275,7 @@ def _is_decimal(token: str) -> bool:
     return _DECIMAL.fullmatch(token) is not None
 
 
-def _base64(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
+def _match_base64(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
     try:
         decoded = base64.b64decode(str(actual), validate=True).decode("utf-8", "surrogateescape")
     except (binascii.Error, ValueError):
@@ -283,7 +283,7 @@ def _base64(argument: Json, actual: object, scope: Scope, location: str) -> Diff
     return match(argument, decoded, scope, location)
 
 
-def _one_of(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
+def _match_one_of(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
     assert isinstance(argument, list)
     if any(match(pattern, actual, scope) is None for pattern in argument):
         return None
@@ -293,20 +293,20 @@ def _one_of(argument: Json, actual: object, scope: Scope, location: str) -> Diff
 Operator: TypeAlias = Callable[[Json, object, Scope, str], "Difference | None"]
 
 OPERATORS: Final[Mapping[str, Operator]] = {
-    "$any": _any,
-    "$absent": _absent,
-    "$type": _type,
-    "$regex": _regex,
-    "$range": _range,
-    "$approx": _approx,
-    "$exact": _exact,
-    "$object": _object,
-    "$unordered": _unordered,
-    "$contains": _contains,
+    "$any": _match_any,
+    "$absent": _match_absent,
+    "$type": _match_type,
+    "$regex": _match_regex,
+    "$range": _match_range,
+    "$approx": _match_approx,
+    "$exact": _match_exact,
+    "$object": _match_object,
+    "$unordered": _match_unordered,
+    "$contains": _match_contains,
     "$size": _size,
-    "$tokens": _tokens,
-    "$base64": _base64,
-    "$one_of": _one_of,
+    "$tokens": _match_tokens,
+    "$base64": _match_base64,
+    "$one_of": _match_one_of,
 }
 
 
@@ -317,12 +317,12 @@ def assign(patterns: int, values: int, fits: Callable[[int, int], bool]) -> list
     """
     table = [[value for value in range(values) if fits(pattern, value)] for pattern in range(patterns)]
     owners: dict[int, int] = {}
-    if not all(_augment(pattern, table, owners) for pattern in range(patterns)):
+    if not all(_augment_matching(pattern, table, owners) for pattern in range(patterns)):
         return None
     return sorted(owners, key=owners.__getitem__)
 
 
-def _augment(pattern: int, table: list[list[int]], owners: dict[int, int]) -> bool:
+def _augment_matching(pattern: int, table: list[list[int]], owners: dict[int, int]) -> bool:
     """Assign a value to ``pattern``, and reassign other patterns if necessary (bipartite matching).
 
     ``owners`` maps each assigned value to its pattern. Returns whether an assignment was found.

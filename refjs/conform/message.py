@@ -35,7 +35,7 @@ def match_message(pattern: Message, received: Received, scope: Scope, location: 
 
 def part_of(received: Received, name: str, pattern: Json) -> Json:
     """Return the part of a message that the pattern field ``name`` checks, in the form that ``pattern`` expects."""
-    return _headers(received, pattern) if name == "headers" else FACETS[name](received)
+    return _read_headers(received, pattern) if name == "headers" else FACETS[name](received)
 
 
 def brief(message: MsgReceived) -> str:
@@ -44,17 +44,17 @@ def brief(message: MsgReceived) -> str:
     return f"{text_of(message.subject)}{block} {show(text_of(message.payload))}"
 
 
-def _status(received: Received) -> Json:
+def _status_code(received: Received) -> Json:
     status = status_of(received.message.headers)
     return None if status is None else status[0]
 
 
-def _description(received: Received) -> Json:
+def _status_description(received: Received) -> Json:
     status = status_of(received.message.headers)
     return ABSENT if status is None else status[1]
 
 
-def _headers(received: Received, pattern: Json) -> Json:
+def _read_headers(received: Received, pattern: Json) -> Json:
     """Return a message's headers, or None if the message has no header block.
 
     If ``pattern`` expects a list for a header, the result holds all values of that header. For any other header, the
@@ -67,7 +67,7 @@ def _headers(received: Received, pattern: Json) -> Json:
     return {name: values if isinstance(wanted.get(name), list) else values[0] for name, values in headers.items()}
 
 
-def _json(received: Received) -> Json:
+def _parse_payload(received: Received) -> Json:
     try:
         value = json.loads(received.message.payload)
     except (ValueError, RecursionError):
@@ -77,14 +77,14 @@ def _json(received: Received) -> Json:
 
 FACETS: Final[Mapping[str, Callable[[Received], Json]]] = {
     "sub": lambda received: received.sub,
-    "status": _status,
-    "description": _description,
+    "status": _status_code,
+    "description": _status_description,
     "subject": lambda received: text_of(received.message.subject),
     "reply": lambda received: text_of(received.message.reply) or None,
-    "headers": lambda received: _headers(received, {}),
+    "headers": lambda received: _read_headers(received, {}),
     "header_block": lambda received: text_of(received.message.headers),
     "size": lambda received: len(received.message.payload),
     "text": lambda received: text_of(received.message.payload),
     "base64": lambda received: base64.b64encode(received.message.payload).decode(),
-    "json": _json,
+    "json": _parse_payload,
 }

@@ -81,7 +81,7 @@ class Secrets:
     """A set of known passwords and tokens to redact from a server's output."""
 
     def __init__(self, values: Iterable[str] = ()) -> None:
-        spellings = {spelling for value in values if len(value) >= _SHORTEST for spelling in _spellings(value)}
+        spellings = {spelling for value in values if len(value) >= _SHORTEST for spelling in _escaped_forms(value)}
         patterns = [
             re.escape(each) if len(each) >= _DISTINCTIVE else rf"(?<![\w.-]){re.escape(each)}(?![\w-]|\.\w)"
             for each in sorted(spellings, key=len, reverse=True)
@@ -108,7 +108,7 @@ class Secrets:
         return self.redact(value) if isinstance(value, str) else value
 
 
-def _spellings(value: str) -> set[str]:
+def _escaped_forms(value: str) -> set[str]:
     """Return ``value`` in three forms, namely unescaped, JSON-escaped once and JSON-escaped twice."""
     once = {json.dumps(value, ensure_ascii=only_ascii)[1:-1] for only_ascii in (False, True)}
     return {value, *once, *(json.dumps(each, ensure_ascii=False)[1:-1] for each in once)}

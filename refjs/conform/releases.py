@@ -24,9 +24,9 @@ def named(text: str) -> str:
 
     Raises ``ValueError`` with a one-sentence message if the release is unknown.
     """
-    found = text if text in RELEASES else _newest_of(text)
+    found = text if text in RELEASES else _newest_patch_release(text)
     if found is None:
-        lines = ", ".join(dict.fromkeys(_line_of(release) for release in RELEASES))
+        lines = ", ".join(dict.fromkeys(_minor_version(release) for release in RELEASES))
         raise ValueError(
             f"Unknown release {text}: use one from {RELEASES[0]} to {RELEASES[-1]}, or a release line ({lines})"
         )
@@ -43,7 +43,7 @@ def meant_by(version: str) -> str:
     if version in RELEASES:
         return version
     parts = _RELEASE.fullmatch(version)
-    newest = None if parts is None else _newest_of(parts[1])
+    newest = None if parts is None else _newest_patch_release(parts[1])
     if parts is None or newest is None or int(parts[2]) < int(newest.rpartition(".")[2]):
         return DEFAULT.release
     return newest
@@ -80,9 +80,9 @@ def _record() -> dict[str, tuple[str, ...]]:
     return {vector: tuple(described["by"]) for vector, described in failed.items()}
 
 
-def _line_of(release: str) -> str:
+def _minor_version(release: str) -> str:
     return release.rpartition(".")[0]
 
 
-def _newest_of(line: str) -> str | None:
-    return next((release for release in reversed(RELEASES) if _line_of(release) == line), None)
+def _newest_patch_release(line: str) -> str | None:
+    return next((release for release in reversed(RELEASES) if _minor_version(release) == line), None)

@@ -116,13 +116,13 @@ def area_table(report: Report) -> Table:
         table.add_column(verdict.value, justify="right", style=_STYLES[verdict])
     rows = {area: [each for each in report.outcomes if each.entry.area == area] for area in areas_of(report)}
     for area, outcomes in rows.items():
-        table.add_row(printable(area), *_counts(outcomes))
+        table.add_row(printable(area), *_format_verdict_counts(outcomes))
     table.add_section()
-    table.add_row("all", *_counts(report.outcomes))
+    table.add_row("all", *_format_verdict_counts(report.outcomes))
     return table
 
 
-def _counts(outcomes: list[Outcome]) -> list[str]:
+def _format_verdict_counts(outcomes: list[Outcome]) -> list[str]:
     numbers = [sum(each.verdict is verdict for each in outcomes) for verdict in Verdict]
     return [str(number) if number else "." for number in numbers]
 
@@ -142,13 +142,13 @@ def comparison_table(reports: list[Report]) -> Table:
         )
     areas = dict.fromkeys(area for report in reports for area in areas_of(report))
     for area in areas:
-        table.add_row(printable(area), *(_met(report, area) for report in reports))
+        table.add_row(printable(area), *(_format_pass_count(report, area) for report in reports))
     table.add_section()
-    table.add_row("all", *(_met(report, None) for report in reports))
+    table.add_row("all", *(_format_pass_count(report, None) for report in reports))
     return table
 
 
-def _met(report: Report, area: str | None) -> Text:
+def _format_pass_count(report: Report, area: str | None) -> Text:
     outcomes = [each for each in report.outcomes if area in (None, each.entry.area)]
     applicable = sum(each.verdict is not Verdict.SKIPPED for each in outcomes)
     passed = sum(each.verdict is Verdict.PASSED for each in outcomes)

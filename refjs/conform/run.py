@@ -136,7 +136,7 @@ def probe(connect: LinkFactory, release: str | None = None) -> Profile:
             raise TargetError("The server requires a login. Pass --user and --password, --token, --nkey or --creds.")
         return profile_of(info, release, clustered=link.clustered)
     finally:
-        _close(link)
+        _close_link(link)
 
 
 def run(  # noqa: PLR0913 (many independent options)
@@ -167,12 +167,12 @@ def run(  # noqa: PLR0913 (many independent options)
     """
     runner = _Runner(connect, probe(connect, release), salt, baseline or {}, pool, on_done)
     exclusive: list[Entry] = []
-    ordinary = list(_without_exclusive(entries, exclusive))
-    more = _without_exclusive(_until_error(more, runner.errors), exclusive)
+    ordinary = list(_split_off_exclusive(entries, exclusive))
+    more = _split_off_exclusive(_yield_until_error(more, runner.errors), exclusive)
     if jobs == 1 and pool is None:
         checked = [runner.check(entry) for entry in chain(ordinary, more)]
     else:
-        checked = runner.confirmed(_side_by_side(runner.check, ordinary, more, jobs, pool))
+        checked = runner.confirmed(_run_concurrently(runner.check, ordinary, more, jobs, pool))
     checked += map(runner.check_alone, exclusive)
     positions = {id(entry): number for number, entry in enumerate(entries)}
     return runner.report(target, sorted(checked, key=lambda each: positions.get(id(each.entry), len(entries))))
@@ -256,17 +256,17 @@ class _Runner:
             return Report(target, self.profile, outcomes, self._liveness.lost, self.errors)
         leftovers = sweep(self.connect, self._tokens) if self._tokens else []
         if leftovers is None:
-            leftovers = [] if self._captured_by is None else _streams_of(self._captured_by)
+            leftovers = [] if self._captured_by is None else _cleanup_stream_names(self._captured_by)
         return Report(target, self.profile, outcomes, "", self.errors, leftovers, self._captured_by is not None)
 
 
-def _streams_of(outcome: Outcome) -> list[str]:
+def _cleanup_stream_names(outcome: Outcome) -> list[str]:
     """Return the names of the streams that a vector deletes in its cleanup steps."""
     subjects = (step.subject for step in outcome.entry.vector.cleanup if isinstance(step, Request))
     return [fill_text(each.rpartition(".")[2], outcome.names) for each in subjects if ".STREAM.DELETE." in each]
 
 
-def _without_exclusive(entries: Iterable[Entry], exclusive: list[Entry]) -> Iterator[Entry]:
+def _split_off_exclusive(entries: Iterable[Entry], exclusive: list[Entry]) -> Iterator[Entry]:
     """Yield the vectors that can share a server with other vectors, and append the rest to ``exclusive``."""
     for entry in entries:
         if entry.vector.need is None and is_exclusive(entry.vector):
@@ -275,12 +275,12 @@ def _without_exclusive(entries: Iterable[Entry], exclusive: list[Entry]) -> Iter
             yield entry
 
 
-def _until_error(entries: Iterable[Entry], errors: list[InternalError]) -> Iterator[Entry]:
+def _yield_until_error(entries: Iterable[Entry], errors: list[InternalError]) -> Iterator[Entry]:
     with recorded(errors, "generating vectors"):
         yield from entries
 
 
-def _side_by_side(
+def _run_concurrently(
     run_one: Callable[[Entry], Outcome], entries: list[Entry], more: Iterable[Entry], jobs: int, pool: ServerPool | None
 ) -> list[Outcome]:
     if pool is None:
@@ -325,10 +325,10 @@ def _check_server(
     try:
         reason = link.admit(entry.vector) or _login_conflict(entry.vector, profile, link)
     except TargetError:
-        _close(link)
+        _close_link(link)
         raise
     if reason:
-        _close(link)
+        _close_link(link)
         return Outcome(entry, Verdict.SKIPPED, reason)
     vector_run = VectorRun(link, {"u": token_of(salt)}, timeouts.timeout)
     start = link.now()
@@ -338,13 +338,13 @@ def _check_server(
     except PatternError as error:
         raise VectorError(f"{entry.path}.json: {error}.") from error
     finally:
-        _close(link)
+        _close_link(link)
     if foreseen is None:
         timeouts.note(entry.vector, None if failure is None or failure.is_imitation else failure)
     elif failure is None or failure.lets_go_on:
         vector_run.failures.append(foreseen)
         failure = foreseen if failure is None or failure.is_imitation else failure
-    verdict, reason = _verdict(entry.vector, failure, expected)
+    verdict, reason = _decide_verdict(entry.vector, failure, expected)
     return Outcome(
         entry, verdict, reason, failure, vector_run.transcript, elapsed, vector_run.failures, vector_run.scope
     )
@@ -359,13 +359,13 @@ def _login_conflict(vector: Vector, profile: Profile, link: Link) -> str:
     return NO_LOGIN if AUTH_REQUIRED in profile.features and omits_connect(vector) else ""
 
 
-def _close(link: Link) -> None:
+def _close_link(link: Link) -> None:
     # Ignore errors while closing, because a server failure has already made the vector fail.
     with suppress(TargetError):
         link.close_all()
 
 
-def _verdict(vector: Vector, failure: Failure | None, expected: Mapping[str, str]) -> tuple[Verdict, str]:
+def _decide_verdict(vector: Vector, failure: Failure | None, expected: Mapping[str, str]) -> tuple[Verdict, str]:
     if failure is None:
         return Verdict.PASSED, ""
     if failure.is_imitation and vector.level == "MUST":

@@ -93,10 +93,10 @@ class Scorecard(NamedTuple):
         """The score in one sentence."""
         passed = sum(row.passed for row in self.rows)
         applicable = passed + sum(row.failed + row.blocked for row in self.rows)
-        return f"Passed {self._levels} and {passed:,} of {applicable:,} applicable vectors ({self.percent} %)."
+        return f"Passed {self._levels_summary} and {passed:,} of {applicable:,} applicable vectors ({self.percent} %)."
 
     @property
-    def _levels(self) -> str:
+    def _levels_summary(self) -> str:
         return f"{sum(row.result is Result.PASS for row in self.rows)} of {len(self.rows)} levels"
 
     def as_table(self) -> Table:
@@ -110,14 +110,14 @@ class Scorecard(NamedTuple):
 
     def as_markdown(self) -> str:
         """Return the scorecard as a Markdown section."""
-        server = _escaped(self.server)
+        server = _escape_markdown(self.server)
         lines = [
             [name.capitalize() for name in _COLUMNS],
             ["---"] * 2 + ["---:"] * 4,
             *(row.cells for row in self.rows),
         ]
         table = "".join(f"| {' | '.join(cells)} |\n" for cells in lines)
-        notes = "".join(f"\n{_escaped(note)}\n" for note in self.notes)
+        notes = "".join(f"\n{_escape_markdown(note)}\n" for note in self.notes)
         return f"## {_LABEL}\n\nServer: {server}\n\n{table}\n{self.summary}\n{notes}"
 
     def as_json(self) -> dict[str, Json]:
@@ -126,19 +126,19 @@ class Scorecard(NamedTuple):
 
     def as_badge(self) -> str:
         """Return a self-contained SVG badge with the number of passed levels and the score."""
-        texts = (_LABEL, f"{self._levels}, {self.percent}%")
+        texts = (_LABEL, f"{self._levels_summary}, {self.percent}%")
         widths = [round(sum(_WIDTHS.get(each, _CHARACTER) for each in text)) + 2 * _PADDING for text in texts]
         size = {"width": str(sum(widths)), "height": "20", "role": "img", "aria-label": ": ".join(texts)}
         svg = ET.Element("svg", {"xmlns": "http://www.w3.org/2000/svg", **size})
         ET.SubElement(svg, "title").text = self.summary
         font = {"fill": "#fff", "font-family": "Verdana,DejaVu Sans,sans-serif", "font-size": "11", "y": "14"}
-        for text, left, width, colour in zip(texts, (0, widths[0]), widths, ("#555", self._colour), strict=True):
+        for text, left, width, colour in zip(texts, (0, widths[0]), widths, ("#555", self._badge_colour), strict=True):
             ET.SubElement(svg, "rect", x=str(left), width=str(width), height="20", fill=colour)
             ET.SubElement(svg, "text", font, x=str(left + _PADDING), textLength=str(width - 2 * _PADDING)).text = text
         return ET.tostring(svg, encoding="unicode") + "\n"
 
     @property
-    def _colour(self) -> str:
+    def _badge_colour(self) -> str:
         results = {row.result for row in self.rows} - {Result.UNSUPPORTED, Result.UNTESTED}
         if results == {Result.PASS}:
             return "#2e7d32"
@@ -152,16 +152,16 @@ def scorecard_of(report: Report, findings: Iterable[Deviation], wanted: Collecti
     for outcome in report.outcomes:
         outcomes[level_of_vector(outcome.entry.vector)].append(outcome)
     rows = [
-        _row(level, each, found[level], is_wanted=level in wanted)
+        _build_row(level, each, found[level], is_wanted=level in wanted)
         for level, each in outcomes.items()
         if each or found[level]
     ]
     version, checked_as = report.profile.version, report.profile.checked_as
     checked = "" if version == checked_as else f", checked as nats-server {checked_as}"
-    return Scorecard(f"{report.target}, version {version}{checked}", rows, list(_notes(report)))
+    return Scorecard(f"{report.target}, version {version}{checked}", rows, list(_cluster_notes(report)))
 
 
-def _notes(report: Report) -> Iterator[str]:
+def _cluster_notes(report: Report) -> Iterator[str]:
     """Describe the cluster that the suite configured, if that cluster did not form."""
     for outcome in report.outcomes:
         vector, failure = outcome.entry.vector, outcome.failure
@@ -174,11 +174,11 @@ def _notes(report: Report) -> Iterator[str]:
             )
 
 
-def _escaped(text: str) -> str:
+def _escape_markdown(text: str) -> str:
     return _MARKUP.sub(r"\\\g<0>", printable(text))
 
 
-def _row(level: Level, outcomes: Sequence[Outcome], findings: int, *, is_wanted: bool) -> Row:
+def _build_row(level: Level, outcomes: Sequence[Outcome], findings: int, *, is_wanted: bool) -> Row:
     counts = Counter(each.verdict for each in outcomes)
     passed = counts[Verdict.PASSED] + counts[Verdict.DEVIATES]
     failed = counts[Verdict.FAILED] + counts[Verdict.EXPECTED]

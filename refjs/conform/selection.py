@@ -80,7 +80,7 @@ class Selection(NamedTuple):
         unwanted = set(Level) - self.wanted - _NOT_GENERATED - {Level.STREAMS} if self.wanted else set()
         banned = self.unusable | unwanted
         for case in cases:
-            steps = [kept for step in case.trace.steps if (kept := _without(step, banned)) is not None]
+            steps = [kept for step in case.trace.steps if (kept := _strip_banned_features(step, banned)) is not None]
             trace = case.trace if steps == case.trace.steps else Trace(steps=steps, end=case.trace.end)
             if self._is_avoided(trace):
                 trace = Trace(steps=[step for step in steps if not isinstance(step, Subscribe)], end=trace.end)
@@ -90,7 +90,7 @@ class Selection(NamedTuple):
         return any(SUBSCRIPTIONS[kind](trace) for kind in self.avoided)
 
 
-def _without(step: Step, banned: frozenset[Level]) -> Step | None:
+def _strip_banned_features(step: Step, banned: frozenset[Level]) -> Step | None:
     """Return ``step`` without the headers and fields that need a banned level, or None if the step itself needs one."""
     if not isinstance(step, Request) or not banned or _is_allowed(step, banned):
         return step
@@ -115,10 +115,10 @@ def _is_allowed(step: Request, banned: frozenset[Level]) -> bool:
     return banned.isdisjoint(needed_by_trace(Trace(steps=[step], end=0)))
 
 
-def _hears_itself(test: Vector | Trace) -> bool:
+def _subscribes_to_itself(test: Vector | Trace) -> bool:
     """Return whether a connection of a test publishes on a subject to which that connection subscribes."""
     subscribed: defaultdict[str, list[str]] = defaultdict(list)
-    for conn, is_subscription, subject in _traffic(test):
+    for conn, is_subscription, subject in _list_subs_and_pubs(test):
         if is_subscription:
             subscribed[conn].append(subject)
         elif any(matches(bytes_of(each), bytes_of(subject)) for each in subscribed[conn]):
@@ -127,29 +127,32 @@ def _hears_itself(test: Vector | Trace) -> bool:
 
 
 def _joins_a_queue(test: Vector | Trace) -> bool:
-    return any(isinstance(step, Sub | Subscribe) and step.queue for step in _steps(test))
+    return any(isinstance(step, Sub | Subscribe) and step.queue for step in _list_steps(test))
 
 
 def _subscribes_to_wildcards(test: Vector | Trace) -> bool:
-    return any(is_subscription and has_wildcards(bytes_of(subject)) for _, is_subscription, subject in _traffic(test))
+    return any(
+        is_subscription and has_wildcards(bytes_of(subject))
+        for _, is_subscription, subject in _list_subs_and_pubs(test)
+    )
 
 
 SUBSCRIPTIONS: Final[Mapping[str, Callable[[Vector | Trace], bool]]] = {
-    "echo": _hears_itself,
+    "echo": _subscribes_to_itself,
     "queue_group": _joins_a_queue,
     "wildcards": _subscribes_to_wildcards,
 }
 """For the basic vector of each kind of subscription, a function that returns whether a test uses that kind."""
 
 
-def _steps(test: Vector | Trace) -> Sequence[object]:
+def _list_steps(test: Vector | Trace) -> Sequence[object]:
     return test.steps if isinstance(test, Trace) else test.flat_steps
 
 
-def _traffic(test: Vector | Trace) -> Iterator[tuple[str, bool, str]]:
+def _list_subs_and_pubs(test: Vector | Trace) -> Iterator[tuple[str, bool, str]]:
     """Yield each subscription and publish as its connection, whether it is a subscription, and its subject."""
     raw: defaultdict[str, str] = defaultdict(str)
-    for step in _steps(test):
+    for step in _list_steps(test):
         if isinstance(step, Sub | Subscribe | Pub | Request | VectorRequest):
             yield getattr(step, "on", ""), isinstance(step, Sub | Subscribe), step.subject
         elif isinstance(step, Send):

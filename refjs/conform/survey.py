@@ -27,17 +27,19 @@ _RAW_DELIVERY: Final = re.compile(r"^H?MSG ", re.MULTILINE)
 _RAW_REPLY: Final = re.compile(r"^(?:MSG(?: \S+){4}|HMSG(?: \S+){5})\r$", re.MULTILINE)
 
 
-def _receives(vector: Vector, raw: re.Pattern[str]) -> bool:
+def _expects_raw_text(vector: Vector, raw: re.Pattern[str]) -> bool:
     return any(isinstance(step, Recv) and raw.search(step.text or "") for step in vector.flat_steps)
 
 
 def _uses_delivery(vector: Vector) -> bool:
-    return any(isinstance(step, Request | Expect) for step in vector.flat_steps) or _receives(vector, _RAW_DELIVERY)
+    return any(isinstance(step, Request | Expect) for step in vector.flat_steps) or _expects_raw_text(
+        vector, _RAW_DELIVERY
+    )
 
 
 def _uses_replies(vector: Vector) -> bool:
     replies = (isinstance(step, Request) or (isinstance(step, Pub) and step.reply) for step in vector.flat_steps)
-    return any(replies) or _receives(vector, _RAW_REPLY)
+    return any(replies) or _expects_raw_text(vector, _RAW_REPLY)
 
 
 class _Basic(NamedTuple):
@@ -102,7 +104,7 @@ class Survey:
         for entry in entries:
             if self.wanted and level_of_vector(entry.vector) not in self.wanted and entry not in self.broken:
                 continue
-            outcome = self._outcomes.get(entry.vector.id) or self._skipped(entry)
+            outcome = self._outcomes.get(entry.vector.id) or self._skip_outcome(entry)
             if outcome is None:
                 left.append(entry)
             else:
@@ -111,14 +113,14 @@ class Survey:
 
     def runnable(self, entries: Iterable[Entry]) -> Iterator[Entry]:
         """Yield the generated vectors that rely on no broken operation."""
-        return (entry for entry in entries if not self.broken or self._skipped(entry) is None)
+        return (entry for entry in entries if not self.broken or self._skip_outcome(entry) is None)
 
     def may_need(self, basic: Entry) -> bool:
         """Return whether a basic vector can run, and whether its result can matter for the wanted levels."""
         is_relevant = not (self.wanted and basic.vector.need) or level_of_vector(basic.vector) in self.wanted
-        return is_relevant and self._skipped(basic) is None
+        return is_relevant and self._skip_outcome(basic) is None
 
-    def _skipped(self, entry: Entry) -> Outcome | None:
+    def _skip_outcome(self, entry: Entry) -> Outcome | None:
         needed = needed_by_vector(entry.vector)
         if lacking := needed & self.absent:
             return Outcome(entry, Verdict.SKIPPED, f"{NO_LEVEL}{highest(lacking)}")

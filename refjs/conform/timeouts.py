@@ -34,10 +34,12 @@ class TimeoutTracker:
 
     def note(self, vector: Vector, failure: Failure | None) -> None:
         """Record the endpoint on which a vector timed out. If the vector passed, mark its endpoints as supported."""
-        silent = "" if failure is None or failure.actual != NOTHING_RECEIVED else _endpoint(failure.asked) or _GREETING
+        silent = (
+            "" if failure is None or failure.actual != NOTHING_RECEIVED else _api_endpoint(failure.asked) or _GREETING
+        )
         if silent:
             self._silent[silent] += 1
-        asked = {endpoint: None for endpoint, _, _ in _requests(vector.steps, "steps")}
+        asked = {endpoint: None for endpoint, _, _ in _find_api_requests(vector.steps, "steps")}
         if failure is None:
             self._answered |= asked
 
@@ -46,7 +48,7 @@ class TimeoutTracker:
 
         Returns None if the vector calls no endpoint that is known to be unsupported.
         """
-        for endpoint, location, step in _requests(vector.steps, "steps"):
+        for endpoint, location, step in _find_api_requests(vector.steps, "steps"):
             if self._silent[endpoint] >= _ENOUGH and endpoint not in self._answered:
                 return Failure(location, f"request {step.subject}", "a response", NOTHING_RECEIVED, step)
         return None
@@ -59,15 +61,15 @@ def without(vector: Vector, failure: Failure) -> Vector:
     return replace(vector, steps=vector.steps[:index])
 
 
-def _endpoint(step: Step | None) -> str:
+def _api_endpoint(step: Step | None) -> str:
     """Return the API endpoint that a step calls, or an empty string if the step is not an API request."""
     asked = endpoint_of(step.subject) if isinstance(step, Request) else PUBLISH
     return "" if asked == PUBLISH else asked
 
 
-def _requests(steps: Sequence[Step], location: str) -> Iterator[tuple[str, str, Request]]:
+def _find_api_requests(steps: Sequence[Step], location: str) -> Iterator[tuple[str, str, Request]]:
     for number, step in enumerate(steps):
         if isinstance(step, Repeat):
-            yield from _requests(step.steps, f"{location}[{number}] #1")
-        elif isinstance(step, Request) and _endpoint(step):
-            yield _endpoint(step), f"{location}[{number}]", step
+            yield from _find_api_requests(step.steps, f"{location}[{number}] #1")
+        elif isinstance(step, Request) and _api_endpoint(step):
+            yield _api_endpoint(step), f"{location}[{number}]", step

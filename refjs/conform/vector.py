@@ -365,18 +365,18 @@ class Vector:
     @property
     def flat_steps(self) -> list[Single]:
         """The steps, with each ``repeat`` replaced by one copy of its steps."""
-        return list(_flattened(self.steps))
+        return list(_flatten_steps(self.steps))
 
     @property
     def operations(self) -> list[Operation]:
         """The steps that require control over the server process."""
-        return [step for step in _flattened(self.steps) if isinstance(step, Operation)]
+        return [step for step in _flatten_steps(self.steps) if isinstance(step, Operation)]
 
 
-def _flattened(steps: list[Step]) -> Iterator[Single]:
+def _flatten_steps(steps: list[Step]) -> Iterator[Single]:
     for step in steps:
         if isinstance(step, Repeat):
-            yield from _flattened(step.steps)
+            yield from _flatten_steps(step.steps)
         else:
             yield step
 
@@ -411,13 +411,13 @@ def parse(data: bytes) -> Vector:
     value = json_file.decode(data)
     misfit = best_match(_VALIDATOR.iter_errors(value))
     if misfit is not None:
-        raise PatternError(_sentence(misfit))
+        raise PatternError(_describe_schema_error(misfit))
     try:
         bytes_of(json.dumps(value, ensure_ascii=False))
     except UnicodeEncodeError as error:
         raise PatternError(f"a string contains the unpaired surrogate {error.object[error.start]!a}") from error
     vector = build(value)
-    _check_totals(_cost([*vector.steps, *vector.cleanup]))
+    _check_totals(_cost_of_steps([*vector.steps, *vector.cleanup]))
     return vector
 
 
@@ -429,14 +429,14 @@ class _Cost(NamedTuple):
     time: Nanos
 
 
-def _cost(steps: list[Step]) -> _Cost:
+def _cost_of_steps(steps: list[Step]) -> _Cost:
     costs = [_cost_of_step(step) for step in steps]
     return _Cost(*map(sum, zip(*costs, strict=True)))
 
 
 def _cost_of_step(step: Step) -> _Cost:
     if isinstance(step, Repeat):
-        return _Cost(*(step.times * each for each in _cost(step.steps)))
+        return _Cost(*(step.times * each for each in _cost_of_steps(step.steps)))
     if isinstance(step, Request) and duration(step.eventually or "0s") > limits.MAX_RETRY_TIME:
         raise PatternError(f"`eventually` is {step.eventually}, but the limit is {limits.MAX_RETRY_TIME // HOUR}h")
     size = 0
@@ -467,12 +467,12 @@ def build(value: _Object) -> Vector:
     """Build a vector from schema-valid JSON. Raise ``PatternError`` for errors that the schema cannot detect."""
     if value["id"].split("/")[0] not in value["requirements"]:
         raise PatternError("at $.requirements: the list must include the requirement that the ID starts with")
-    steps, cleanup = _steps(value["steps"], "$.steps"), _steps(value.get("cleanup", []), "$.cleanup")
+    steps, cleanup = _parse_steps(value["steps"], "$.steps"), _parse_steps(value.get("cleanup", []), "$.cleanup")
     plain = {name: given for name, given in value.items() if name not in {"$schema", "steps", "cleanup"}}
     return Vector(**plain, steps=steps, cleanup=cleanup)
 
 
-def _sentence(misfit: ValidationError) -> str:
+def _describe_schema_error(misfit: ValidationError) -> str:
     """Return a one-line description of a schema violation and its location."""
     if misfit.validator == "pattern":
         return f"at {misfit.json_path}: {show(misfit.instance)} does not match the pattern {misfit.validator_value}"
@@ -481,22 +481,22 @@ def _sentence(misfit: ValidationError) -> str:
     return f"at {misfit.json_path}: {misfit.message[:_SHOWN]}"
 
 
-def _steps(values: list[_Object], location: str) -> list[Step]:
-    return [_step(value, f"{location}[{number}]") for number, value in enumerate(values)]
+def _parse_steps(values: list[_Object], location: str) -> list[Step]:
+    return [_parse_step(value, f"{location}[{number}]") for number, value in enumerate(values)]
 
 
-def _step(value: _Object, location: str) -> Step:
+def _parse_step(value: _Object, location: str) -> Step:
     """Build a step from schema-valid JSON. Raise ``PatternError`` for errors that the schema cannot detect."""
     members = {name: given for name, given in value.items() if name != "op"}
     for name in ("info", "line"):
         check_pattern(members.get(name, ABSENT), f"{location}.{name}")
-    _check_spellings(members, location, needed=value["op"] == "recv")
+    _check_payload_fields(members, location, needed=value["op"] == "recv")
     try:
         b64decode(members.get("base64", ""))
     except ValueError as error:
         raise PatternError(f"at {location}.base64: the value is not valid base64") from error
     if "steps" in members:
-        members["steps"] = _steps(members["steps"], f"{location}.steps")
+        members["steps"] = _parse_steps(members["steps"], f"{location}.steps")
     if "expect" in members:
         members["expect"] = _message(members["expect"], f"{location}.expect")
     if "messages" in members:
@@ -508,11 +508,11 @@ def _step(value: _Object, location: str) -> Step:
 def _message(value: _Object, location: str) -> Message:
     for name, pattern in value.items():
         check_pattern(pattern, f"{location}.{name}")
-    _check_spellings(value, location, needed=False)
+    _check_payload_fields(value, location, needed=False)
     return Message(**value)
 
 
-def _check_spellings(members: _Object, location: str, *, needed: bool) -> None:
+def _check_payload_fields(members: _Object, location: str, *, needed: bool) -> None:
     given = [name for name in ("text", "base64", "json", "line") if name in members]
     if len(given) > 1 or (needed and not given):
         problem = f"use only one of {' and '.join(given)}" if given else "one of text, base64 and line is required"

@@ -88,7 +88,7 @@ def with_defaults(
     _fill_numbers(filled)
     is_durable = _is_durable(config, None if profile.threshold_from_request else known)
     _fill_inactive_threshold(filled, stream, is_durable=is_durable)
-    _fill_acknowledgement(filled, stream)
+    _fill_ack_defaults(filled, stream)
     fill_priority(filled)
     if filled.ack_policy is AckPolicy.FLOW_CONTROL and not pedantic:
         filled.flow_control = True
@@ -167,10 +167,10 @@ def _check_overlap(config: ConsumerConfig, others: list[list[str]], *, needs_fil
 
 def is_same(one: ConsumerConfig, other: ConsumerConfig) -> bool:
     """Return whether two configurations are equal, ignoring the metadata that the server adds (CON-API-009)."""
-    return replace(one, metadata=_of_client(one)) == replace(other, metadata=_of_client(other))
+    return replace(one, metadata=_client_metadata(one)) == replace(other, metadata=_client_metadata(other))
 
 
-def _of_client(config: ConsumerConfig) -> dict[str, str]:
+def _client_metadata(config: ConsumerConfig) -> dict[str, str]:
     return {key: value for key, value in config.metadata.items() if key not in SERVER_METADATA}
 
 
@@ -275,7 +275,7 @@ def _fill_inactive_threshold(config: ConsumerConfig, stream: StreamConfig, *, is
         config.inactive_threshold = INACTIVE_THRESHOLD_DEFAULT_NS
 
 
-def _fill_acknowledgement(config: ConsumerConfig, stream: StreamConfig) -> None:
+def _fill_ack_defaults(config: ConsumerConfig, stream: StreamConfig) -> None:
     """Fill in the defaults of ``ack_wait`` and ``max_ack_pending`` (CON-CFG-007, CON-CFG-016)."""
     if config.backoff:
         config.ack_wait = config.backoff[0]
@@ -292,7 +292,7 @@ def stored_metadata(config: ConsumerConfig, profile: Profile) -> dict[str, str]:
     """Return the client's metadata plus the API level that the configuration requires (CON-CFG-026)."""
     if not profile.versioned_assets:
         return config.metadata
-    return {**_of_client(config), "_nats.req.level": _required_level(config)}
+    return {**_client_metadata(config), "_nats.req.level": _required_level(config)}
 
 
 def _required_level(config: ConsumerConfig) -> str:

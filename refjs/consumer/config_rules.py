@@ -136,7 +136,7 @@ def check_filters(config: ConsumerConfig) -> ApiError | None:
 
 def check_start(config: ConsumerConfig) -> ApiError | None:
     """Check that the start sequence and the start time are consistent with the deliver policy (CON-CFG-005)."""
-    reason = _start_contradiction(config)
+    reason = _find_start_conflict(config)
     return CONSUMER_INVALID_POLICY.filled(f"consumer delivery policy is deliver {reason}") if reason else None
 
 
@@ -189,7 +189,7 @@ def _check_pull(config: ConsumerConfig, stream: StreamConfig) -> ApiError | None
     return CONSUMER_MAX_REQUEST_EXPIRES_TOO_SMALL if 0 < config.max_expires < MILLISECOND else None
 
 
-def _start_contradiction(config: ConsumerConfig) -> str:
+def _find_start_conflict(config: ConsumerConfig) -> str:
     """Return a description of the setting that conflicts with the deliver policy, or an empty string."""
     by_seq, by_time = config.opt_start_seq > 0, config.opt_start_time is not None
     match config.deliver_policy:

@@ -186,7 +186,7 @@ class Consumer:
             case Deliver():
                 self._deliver(entry, applied)
             case Acknowledge() | Terminate():
-                self._acknowledge(entry, applied)
+                self._apply_ack(entry, applied)
             case Nak() | Requeue():
                 self._put_off(entry)
             case InProgress():
@@ -194,7 +194,7 @@ class Consumer:
             case AdvanceTime():
                 self._pass_time(entry, applied)
             case ExhaustDeliveries():
-                self._give_up(entry.seq, entry.timestamp, applied)
+                self._abandon_delivery(entry.seq, entry.timestamp, applied)
             case Skip():
                 self._skip(entry)
             case Reset():
@@ -220,7 +220,7 @@ class Consumer:
                 continue
             self.delivered.consumer_seq += 1
             self.delivered.last_active = entry.timestamp
-            self._track(seq, count, entry.timestamp, applied)
+            self._track_delivery(seq, count, entry.timestamp, applied)
             applied.deliveries.append(Delivery(seq, self.delivered.consumer_seq, count, self.num_pending))
 
     def _move_past(self, seq: Seq) -> None:
@@ -231,7 +231,7 @@ class Consumer:
         self.delivered.stream_seq = seq
         self.num_pending -= 1
 
-    def _track(self, seq: Seq, count: int, timestamp: Nanos, applied: Applied) -> None:
+    def _track_delivery(self, seq: Seq, count: int, timestamp: Nanos, applied: Applied) -> None:
         if self.config.ack_policy is AckPolicy.NONE:
             self.ack_floor.consumer_seq = self.delivered.consumer_seq
             self.ack_floor.stream_seq = self.delivered.stream_seq
@@ -245,7 +245,7 @@ class Consumer:
         """Return the ack wait for delivery number ``count`` of a message (CON-ACK-011)."""
         return ack_wait_of(self.config, count)
 
-    def _acknowledge(self, entry: Acknowledge | Terminate, applied: Applied) -> None:
+    def _apply_ack(self, entry: Acknowledge | Terminate, applied: Applied) -> None:
         if self.config.ack_policy is not AckPolicy.EXPLICIT:
             self._ack_through(entry.seq, entry.consumer_seq, entry.timestamp, applied)
         else:
@@ -260,7 +260,7 @@ class Consumer:
         if acked and self.ack_floor.consumer_seq < consumer_seq <= self.delivered.consumer_seq:
             acknowledged = self.pending.get(seq)
             for pending_seq in acked:
-                self._forget(pending_seq)
+                self._forget_delivery(pending_seq)
             applied.removed += acked
             # Move the ack floor only to the first delivery of the acknowledged message. Messages with higher stream
             # sequences may have been delivered before the redelivery, and may still be unacknowledged.
@@ -287,7 +287,7 @@ class Consumer:
             # The message was already acknowledged, or was delivered before the consumer was reset (CON-RST-003).
             applied.removed.append(seq)
 
-    def _forget(self, seq: Seq) -> None:
+    def _forget_delivery(self, seq: Seq) -> None:
         self.pending.remove(seq)
         if self.deliveries:
             self.deliveries.pop(seq, None)
@@ -331,13 +331,13 @@ class Consumer:
             # A message that was redelivered exactly up to ``max_deliver`` is requeued here. The leader's profile
             # decides when it proposes ``ExhaustDeliveries``, so that all replicas apply this entry alike (CON-ACK-013).
             if limit == 1 or 0 < limit < self.deliveries.get(seq, 1):
-                self._give_up(seq, entry.timestamp, applied)
+                self._abandon_delivery(seq, entry.timestamp, applied)
             else:
                 self.pending.queue(seq)
                 if self.is_exhausted(seq):
                     at_limit.append(seq)
 
-    def _give_up(self, seq: Seq, timestamp: Nanos, applied: Applied) -> None:
+    def _abandon_delivery(self, seq: Seq, timestamp: Nanos, applied: Applied) -> None:
         """Stop waiting for the ack of a message that has reached ``max_deliver`` (CON-ACK-012).
 
         Giving up on a message does not advance the consumer's ack floor.

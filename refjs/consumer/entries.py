@@ -207,26 +207,26 @@ def write_consumer_entry(writer: Writer, entry: ConsumerEntry) -> None:
             writer.i64(entry.timestamp)
             writer.u64(entry.revision)
         case Acknowledge():
-            _write(writer, _ACKNOWLEDGE, entry.seq, entry.timestamp)
+            _write_common_fields(writer, _ACKNOWLEDGE, entry.seq, entry.timestamp)
             writer.u64(entry.consumer_seq)
         case AcknowledgeEach():
             writer.u64(_ACKNOWLEDGE_EACH)
             writer.u64s(entry.seqs)
             writer.i64(entry.timestamp)
         case Nak():
-            _write(writer, _REFUSE, entry.seq, entry.timestamp)
+            _write_common_fields(writer, _REFUSE, entry.seq, entry.timestamp)
             writer.i64(entry.delay)
         case Reset() if entry.to_latest:
-            _write(writer, _RESET_TO_LATEST, entry.seq, entry.timestamp)
+            _write_common_fields(writer, _RESET_TO_LATEST, entry.seq, entry.timestamp)
         case InProgress() | ExhaustDeliveries() | Requeue() | Reset():
-            _write(writer, _KIND_OF_BRIEF[type(entry)], entry.seq, entry.timestamp)
+            _write_common_fields(writer, _KIND_OF_BRIEF[type(entry)], entry.seq, entry.timestamp)
         case Terminate():
-            _write(writer, _TERMINATE, entry.seq, entry.timestamp)
+            _write_common_fields(writer, _TERMINATE, entry.seq, entry.timestamp)
             writer.u64(entry.consumer_seq)
         case AdvanceTime():
-            _write(writer, _PASS_TIME, 0, entry.timestamp)
+            _write_common_fields(writer, _PASS_TIME, 0, entry.timestamp)
         case Skip():
-            _write(writer, _SKIP, entry.seq, entry.timestamp)
+            _write_common_fields(writer, _SKIP, entry.seq, entry.timestamp)
             writer.u64(entry.revision)
         case Reconfigure():
             writer.u64(_RECONFIGURE)
@@ -235,7 +235,7 @@ def write_consumer_entry(writer: Writer, entry: ConsumerEntry) -> None:
             assert_never(entry)
 
 
-def _write(writer: Writer, kind: int, seq: Seq, timestamp: Nanos) -> None:
+def _write_common_fields(writer: Writer, kind: int, seq: Seq, timestamp: Nanos) -> None:
     writer.u64(kind)
     writer.u64(seq)
     writer.i64(timestamp)

@@ -121,7 +121,7 @@ class PendingSet:
         """Free the records of removed messages and of stale deadlines."""
         self._row = [pending for pending in self._row if not pending.is_removed]
         self._lowest_at = self._next_at = 0
-        self._timers = sorted({timer: None for timer in self._timers if self._armed(timer)})
+        self._timers = sorted({timer: None for timer in self._timers if self._is_timer_current(timer)})
 
     def queue(self, seq: Seq) -> None:
         """Append the message at ``seq`` to the redelivery queue, unless it is already queued."""
@@ -154,27 +154,27 @@ class PendingSet:
     def expired(self, now: Nanos) -> list[Seq]:
         """Return the sorted sequences whose ack deadline has passed and that are not queued for redelivery yet."""
         found: dict[Seq, None] = {}
-        waiting = self._next_waiting()
+        waiting = self._first_awaiting_ack()
         while waiting is not None and waiting.deadline <= now:
             found[waiting.seq] = None
             self._next_at += 1
-            waiting = self._next_waiting()
+            waiting = self._first_awaiting_ack()
         while self._timers and self._timers[0][0] <= now:
             timer = heappop(self._timers)
-            if self._armed(timer):
+            if self._is_timer_current(timer):
                 found[timer[1]] = None
         return sorted(found)
 
     def next_deadline(self) -> Nanos | None:
         """Return the earliest ack deadline among the messages that are not queued for redelivery."""
-        waiting = self._next_waiting()
-        while self._timers and not self._armed(self._timers[0]):
+        waiting = self._first_awaiting_ack()
+        while self._timers and not self._is_timer_current(self._timers[0]):
             heappop(self._timers)
         if not self._timers:
             return None if waiting is None else waiting.deadline
         return self._timers[0][0] if waiting is None else min(waiting.deadline, self._timers[0][0])
 
-    def _next_waiting(self) -> Pending | None:
+    def _first_awaiting_ack(self) -> Pending | None:
         """Return the first message in delivery order whose original ack timer is still running."""
         row, at = self._row, self._next_at
         while at < len(row):
@@ -193,7 +193,7 @@ class PendingSet:
         """
         return max((pending.deadline for seq, pending in self._pending.items() if seq not in self._due), default=0)
 
-    def _armed(self, timer: tuple[Nanos, Seq]) -> bool:
+    def _is_timer_current(self, timer: tuple[Nanos, Seq]) -> bool:
         deadline, seq = timer
         pending = self._pending.get(seq)
         return pending is not None and seq not in self._due and pending.deadline == deadline

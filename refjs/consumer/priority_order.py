@@ -94,20 +94,20 @@ class _Lines(RequestOrder):
         """A lower bound on the positions of all waiting pull requests in the serving order."""
 
     @abstractmethod
-    def _line_of(self, request: PullRequest) -> Line:
+    def _queue_for_request(self, request: PullRequest) -> Line:
         """Return the queue that a pull request belongs in, based on the request's priority options."""
 
     @abstractmethod
-    def _all_lines(self) -> list[Line]:
+    def _all_queues(self) -> list[Line]:
         """Return all pull request queues of this priority policy."""
 
     def add(self, request: PullRequest) -> None:
         self._turn += 1
-        self._line_of(request).add(self._turn, request)
+        self._queue_for_request(request).add(self._turn, request)
 
     def add_first(self, request: PullRequest) -> None:
         self._first -= 1
-        self._line_of(request).add_first(self._first, request)
+        self._queue_for_request(request).add_first(self._first, request)
 
     def _serve_head(self, line: Line, *, done: bool) -> None:
         """Remove the pull request that was just served if it is complete, and otherwise move it to the back.
@@ -118,7 +118,7 @@ class _Lines(RequestOrder):
         turn, request = line.take()
         passed = turn - self._first
         if passed:
-            for each in self._all_lines():
+            for each in self._all_queues():
                 each.put_back(turn, self._turn - self._first + 1)
             self._turn += passed
             self._first = turn
@@ -134,20 +134,20 @@ class _Lines(RequestOrder):
         *others, last = self.all()
         _, request = line.take()
         if request is last and others:
-            first = self._line_of(others[0])
+            first = self._queue_for_request(others[0])
             first.head()  # Discard the requests at the front that are no longer waiting.
             first.take()
             self.add(others[0])
 
     def all(self) -> list[PullRequest]:
-        items = [item for line in self._all_lines() for item in line.items()]
+        items = [item for line in self._all_queues() for item in line.items()]
         return [request for _, request in sorted(items, key=_by_turn)]
 
     def slots(self) -> int:
-        return sum([len(line) for line in self._all_lines()])
+        return sum([len(line) for line in self._all_queues()])
 
     def compact(self) -> None:
-        for line in self._all_lines():
+        for line in self._all_queues():
             line.compact()
 
 
@@ -167,11 +167,11 @@ class Overflow(_Lines):
         """The number of messages that are waiting for delivery, including the message that is about to be delivered."""
         self.ack_pending = 0
 
-    def _line_of(self, request: PullRequest) -> Line:
+    def _queue_for_request(self, request: PullRequest) -> Line:
         priority_options = request.priority_options
         return self._lines.setdefault((priority_options.min_pending, priority_options.min_ack_pending), Line())
 
-    def _all_lines(self) -> list[Line]:
+    def _all_queues(self) -> list[Line]:
         return list(self._lines.values())
 
     def head(self) -> PullRequest | None:
@@ -181,11 +181,11 @@ class Overflow(_Lines):
             head = line.head()
             if head is None:
                 del self._lines[priority_options]
-            elif self._admits(*priority_options) and (found is None or head[0] < found[0]):
+            elif self._meets_threshold(*priority_options) and (found is None or head[0] < found[0]):
                 found, self._next = head, line
         return None if found is None else found[1]
 
-    def _admits(self, min_pending: int, min_ack_pending: int) -> bool:
+    def _meets_threshold(self, min_pending: int, min_ack_pending: int) -> bool:
         if min_pending <= 0 and min_ack_pending <= 0:
             return True
         return 0 < min_pending <= self.pending or 0 < min_ack_pending <= self.ack_pending
@@ -225,10 +225,10 @@ class Prioritized(_Lines):
             highest = max(highest, request.priority_options.priority)
             self._lines[highest].add(self._turn, request)
 
-    def _line_of(self, request: PullRequest) -> Line:
+    def _queue_for_request(self, request: PullRequest) -> Line:
         return self._lines[request.priority_options.priority]
 
-    def _all_lines(self) -> list[Line]:
+    def _all_queues(self) -> list[Line]:
         return self._lines
 
     def head(self) -> PullRequest | None:
@@ -271,13 +271,13 @@ class Pinned(_Lines):
         """The pull requests that reached the front of the queue with an outdated pin ID, which the caller must reject.
         """
 
-    def _line_of(self, request: PullRequest) -> Line:
+    def _queue_for_request(self, request: PullRequest) -> Line:
         name = request.priority_options.pin
         if not name:
             return self._nameless
         return self._named if name == self.pin else self._former
 
-    def _all_lines(self) -> list[Line]:
+    def _all_queues(self) -> list[Line]:
         return [self._nameless, self._named, self._former]
 
     def head(self) -> PullRequest | None:

@@ -229,7 +229,7 @@ class WaitQueue:
         if self._turns.slots() + len(self._deadlines) > 3 * self._count + _LEFT_MAX:
             self._compact()
 
-    def _leave(self, request: PullRequest) -> None:
+    def _unregister_request(self, request: PullRequest) -> None:
         request.waiting = False
         self._count -= 1
         self._no_wait -= request.no_wait
@@ -268,14 +268,14 @@ class WaitQueue:
             request.bytes_left -= size
         if request.batch <= 0:
             self._turns.served(done=True)
-            self._leave(request)
+            self._unregister_request(request)
         elif self._count > 1:
             self._turns.served(done=False)
 
     def refuse(self, request: PullRequest) -> None:
         """Remove ``request``, which must be next in the queue, because a message exceeds its byte limit."""
         self._turns.refused()
-        self._leave(request)
+        self._unregister_request(request)
 
     def give_back(self, request: PullRequest, size: int) -> None:
         """Restore a pull request's message and byte allowance after a planned message was not sent.
@@ -297,7 +297,7 @@ class WaitQueue:
     def drop(self, request: PullRequest) -> None:
         """Remove ``request`` from the queue."""
         assert request.waiting, "only a waiting request can be dropped"
-        self._leave(request)
+        self._unregister_request(request)
 
     def all(self) -> list[PullRequest]:
         """Return all waiting requests in the order in which they will be served."""
@@ -311,7 +311,7 @@ class WaitQueue:
         """Remove and return every waiting request."""
         requests = self.all()
         for request in requests:
-            self._leave(request)
+            self._unregister_request(request)
         self._turns.compact()
         return requests
 

@@ -57,13 +57,13 @@ class _Advance:
         if not timers and (not to_end or sandbox.now >= end):
             return False
         if time.monotonic() >= self._give_up:
-            raise ControlError(self._too_slow(), 408)
+            raise ControlError(self._describe_timeout(), 408)
         of_cluster = sandbox.cluster_deadline()
         moment = min([each.at for each in timers] + [end] + ([] if of_cluster is None else [of_cluster]))
-        due = [(each, self._evidence(each)) for each in timers if each.at == moment]
+        due = [(each, self._state_changed_by(each)) for each in timers if each.at == moment]
         sandbox.jump_to(moment)
         for timer, before in due:
-            if before is None or before != self._evidence(timer):
+            if before is None or before != self._state_changed_by(timer):
                 first, count = self.fired.get(timer._replace(at=0), (moment, 0))
                 self.fired[timer._replace(at=0)] = first, count + 1
         return True
@@ -77,7 +77,7 @@ class _Advance:
             self._busy_steps += not await sandbox.reactions.settle(self._wait, end, self._silent, self._give_up)
             self._settled = sandbox.reactions.messages
 
-    def _evidence(self, timer: DataTimer) -> object:
+    def _state_changed_by(self, timer: DataTimer) -> object:
         """Return the state that a timer changes if it has an effect, or None if the timer always has an effect."""
         if timer.kind not in ("expiry", "inactivity"):
             return None
@@ -87,12 +87,12 @@ class _Advance:
                 return timer.consumer in host.consumers if timer.consumer else (len(store), store.last_seq)
         return ()
 
-    def _too_slow(self) -> str:
+    def _describe_timeout(self) -> str:
         moved = format_duration(self._sandbox.now - self.start)
         busiest = max(self.fired, key=lambda timer: self.fired[timer][1], default=None)
         cause = "clients kept sending messages" if self._busy_steps else "the server waited for clients"
         if busiest is not None and self.fired[busiest][1] > self._busy_steps:
-            cause = _describe(busiest, self.fired[busiest][1])
+            cause = _describe_timer(busiest, self.fired[busiest][1])
         limit = format_duration(self._timeout)
         return f"the clock moved only {moved} in {limit} of real time ({cause}); advance less or raise the timeout"
 
@@ -101,7 +101,7 @@ class _Advance:
         moved = format_duration(self._sandbox.now - self.start)
         text = [f"Advanced {moved} to {format_time(self._sandbox.now)}."]
         for timer, (first, count) in self.fired.items():
-            text.append(f"  +{format_duration(first - self.start)}: {_describe(timer, count)}")
+            text.append(f"  +{format_duration(first - self.start)}: {_describe_timer(timer, count)}")
         for each, count in self._silent.items():
             missed = f"{count} {'delivery' if count == 1 else 'deliveries'} of {each.stream} > {each.consumer}"
             text.append(f"  Client {each.client} did not react to {missed if each.consumer else 'a ping'}.")
@@ -110,18 +110,18 @@ class _Advance:
         return {
             "advanced": moved,
             "quiet": not self._busy_steps,
-            "fired": [_to_json(timer._replace(at=at)) | {"count": n} for timer, (at, n) in self.fired.items()],
+            "fired": [_timer_json(timer._replace(at=at)) | {"count": n} for timer, (at, n) in self.fired.items()],
             "silent": [each._asdict() | {"count": count} for each, count in self._silent.items()],
             "text": text,
         }
 
 
-def _describe(timer: DataTimer, count: int = 1) -> str:
+def _describe_timer(timer: DataTimer, count: int = 1) -> str:
     owner = " > ".join(filter(None, (timer.stream, timer.consumer)))
     return _MEANINGS[timer.kind] + (f" on {owner}" if owner else "") + (f", {count} times" if count > 1 else "")
 
 
-def _to_json(timer: DataTimer) -> Json:
+def _timer_json(timer: DataTimer) -> Json:
     return {"kind": timer.kind, "stream": timer.stream, "consumer": timer.consumer, "at": format_time(timer.at)}
 
 
@@ -173,5 +173,5 @@ def unfreeze(sandbox: Sandbox) -> Json:
 def timers(sandbox: Sandbox) -> Json:
     """Handle the operation ``timers``."""
     found = sorted(sandbox.timers())[:_LISTED_MAX]
-    text = [f"+{format_duration(max(0, each.at - sandbox.now))}: {_describe(each)}" for each in found]
-    return {"timers": [_to_json(each) for each in found], "text": text or ["No timer is set."]}
+    text = [f"+{format_duration(max(0, each.at - sandbox.now))}: {_describe_timer(each)}" for each in found]
+    return {"timers": [_timer_json(each) for each in found], "text": text or ["No timer is set."]}

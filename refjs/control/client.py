@@ -32,7 +32,7 @@ def _to_json(value: object) -> object:
     return base64.b64encode(value).decode() if isinstance(value, bytes) else value
 
 
-def _checked(reply: Json) -> Json:
+def _raise_on_error(reply: Json) -> Json:
     if "error" in reply:
         raise ControlError(reply["error"]["description"], reply["error"]["code"])
     return reply
@@ -68,7 +68,7 @@ class _Client:
 
     def __init__(self, transport: Transport, status: Json) -> None:
         self._transport = transport
-        self._status = _checked(status)
+        self._status = _raise_on_error(status)
         self.id: str = status["server"]
         self.url: str = status["url"]
         """The URL for NATS clients. ``urls`` has the URL of each server in a cluster."""
@@ -78,7 +78,7 @@ class _Client:
     def __repr__(self) -> str:
         return f"<test server {self.id} at {self.url}>"
 
-    def _send(self, name: str, fields: Json) -> Future[Json]:
+    def _send_request(self, name: str, fields: Json) -> Future[Json]:
         return self._transport.send(name, {"server": self.id} | {key: _to_json(each) for key, each in fields.items()})
 
 
@@ -112,7 +112,7 @@ class Control(_Client):
         if operation in ("advance", "next") and _is_in_event_loop():
             how = f"use the fixture refjs_async, or write await server.aio.{operation}(...)"
             raise ControlError(f"a blocking {operation} would stop the event loop that the NATS clients need; {how}")
-        return _checked(self._send(operation, fields).result())
+        return _raise_on_error(self._send_request(operation, fields).result())
 
     def create(self, **fields: object) -> Control:
         """Start a new test server or cluster, and return its client."""
@@ -148,7 +148,7 @@ class AsyncControl(_Client):
 
     async def call(self, operation: str, /, **fields: object) -> Json:
         """Perform an operation and return its reply."""
-        return _checked(await asyncio.wrap_future(self._send(operation, fields)))
+        return _raise_on_error(await asyncio.wrap_future(self._send_request(operation, fields)))
 
     async def create(self, **fields: object) -> AsyncControl:
         """Start a new test server or cluster, and return its client."""
@@ -173,12 +173,12 @@ def connect(url: str, token: str | None = None) -> Control:
     ``token`` defaults to the environment variable ``REFJS_TESTING_TOKEN``.
     """
     remote = Remote(url, os.environ.get(TOKEN_VARIABLE, "") if token is None else token)
-    status = _checked(remote.request("status", {}))
+    status = _raise_on_error(remote.request("status", {}))
     # The HTTP port stays open while a fault keeps the server down.
     return Control(remote.over_http(status), status)
 
 
-def _method(operation: Operation) -> Callable[..., Any]:
+def _make_method(operation: Operation) -> Callable[..., Any]:
     """Return the method for an operation. The method is awaitable if its class's ``call`` is."""
     parameter = inspect.Parameter
     parameters = [parameter("self", parameter.POSITIONAL_ONLY)] + [
@@ -206,4 +206,4 @@ def _method(operation: Operation) -> Callable[..., Any]:
 for _operation in OPERATIONS.values():
     for _client in (Control, AsyncControl):
         if _operation.name not in vars(_client):
-            setattr(_client, _operation.name, _method(_operation))
+            setattr(_client, _operation.name, _make_method(_operation))

@@ -68,7 +68,7 @@ def _add_field(parser: argparse.ArgumentParser, field: Field) -> None:
         parser.add_argument(f"--{field.name.replace('_', '-')}", required=field.required, **settings)
 
 
-def _value(field: Field, word: Any) -> object:  # noqa: ANN401 - argparse returns a string, a list or a flag
+def _parse_argument(field: Field, word: Any) -> object:  # noqa: ANN401 - argparse returns a string, a list or a flag
     """Convert an argument to its JSON value. An invalid number is left for the server to explain."""
     if field.kind is BYTES:
         return base64.b64encode(read_file(word)).decode()
@@ -79,10 +79,10 @@ def _value(field: Field, word: Any) -> object:  # noqa: ANN401 - argparse return
         return word
 
 
-def _perform(arguments: argparse.Namespace) -> Json:
+def _run_operation(arguments: argparse.Namespace) -> Json:
     given, operation = vars(arguments), OPERATIONS[arguments.ctl_command]
     fields = [each for each in (*operation.fields, SERVER) if given.get(each.name) not in (None, [])]
-    request = {each.name: _value(each, given[each.name]) for each in fields}
+    request = {each.name: _parse_argument(each, given[each.name]) for each in fields}
     remote = Remote(given.get("url") or os.environ.get("NATS_URL") or _DEFAULT_URL, os.environ.get(TOKEN_VARIABLE, ""))
     if any(each.kind is BYTES for each in fields):  # A file can exceed the maximum payload of a NATS message.
         status = remote.request("status", {})
@@ -94,7 +94,7 @@ def _perform(arguments: argparse.Namespace) -> Json:
 def run(arguments: argparse.Namespace) -> int:
     """Send one request and print the reply. Return 1 if the request was refused, and 3 if no server answered."""
     try:
-        reply = _perform(arguments)
+        reply = _run_operation(arguments)
     except ControlError as error:
         reply = error.reply()
     failure = reply.get("error")

@@ -130,12 +130,12 @@ class Conversation:
     def ping(self) -> None:
         """Send a PING. The PONG proves that the server has everything that the client wrote before."""
         self.pings += 1
-        self._write(PING)
+        self._write_to_client(PING)
 
-    def _write(self, data: bytes) -> None:
+    def _write_to_client(self, data: bytes) -> None:
         self.member.emit(Send(self.conn, data))
 
-    def _rule_for(self, seen: Traffic, block: bytes) -> Rule | None:
+    def _match_rule(self, seen: Traffic, block: bytes) -> Rule | None:
         """Return the rule that applies to a message with the headers ``block``, and record the hit for ``explain``."""
         sandbox, connection, subject = self._sandbox, self.connection, seen.subject.decode(errors="replace")
         if connection is None or connection.barred:
@@ -186,22 +186,24 @@ class Conversation:
                 continue
             is_control = operation.subject.startswith(_CONTROL)
             if is_control or rules:
-                self._pass(passed)  # The earlier operations may include CONNECT, or the subscription for the reply.
+                self._pass_to_core(
+                    passed
+                )  # The earlier operations may include CONNECT, or the subscription for the reply.
                 passed = []
-            if is_control and self._take_request(operation):
+            if is_control and self._start_control_request(operation):
                 continue
             seen = traffic.from_client(operation.subject)
             reactions.received(seen, operation)
             if rules and seen.kind == "publish":
                 seen = seen._replace(stream=self._stream_for(seen.subject))
-            rule = self._rule_for(seen, operation.headers()) if rules else None
+            rule = self._match_rule(seen, operation.headers()) if rules else None
             if rule is None:
                 passed.append(operation)
             else:
                 self._apply_to_received(rule, operation, seen.stream)
-        self._pass(passed)
+        self._pass_to_core(passed)
 
-    def _pass(self, operations: list[Operation]) -> None:
+    def _pass_to_core(self, operations: list[Operation]) -> None:
         if operations and not self.is_closed:
             self.member.turn(Received(self.conn, operations))
 
@@ -210,13 +212,15 @@ class Conversation:
             case Action.DROP:
                 pass
             case Action.DELAY:
-                self._sandbox.after(rule.duration, partial(self._pass, [message]))
+                self._sandbox.after(rule.duration, partial(self._pass_to_core, [message]))
             case Action.DUPLICATE:
-                self._pass([message, Message(message.subject, message.reply, message.header_size, message.body)])
+                self._pass_to_core(
+                    [message, Message(message.subject, message.reply, message.header_size, message.body)]
+                )
             case Action.REFUSE:
                 sid = self._sid_for(message.reply)
                 if sid:
-                    self._write(encode.message(message.reply, sid, b"", *rule.refusal()))
+                    self._write_to_client(encode.message(message.reply, sid, b"", *rule.refusal()))
             case Action.DISCONNECT:
                 self.close(_INJECTED)
             case Action.LOSE_REPLY:
@@ -234,7 +238,7 @@ class Conversation:
             self._lost_replies[message.reply] = None
             if len(self._lost_replies) > _LOST_REPLIES_MAX:
                 del self._lost_replies[next(iter(self._lost_replies))]
-        self._pass([message])
+        self._pass_to_core([message])
 
     def _sid_for(self, reply: Subject) -> bytes:
         """Return the ID of this client's subscription to ``reply``, or empty bytes if it has none."""
@@ -244,7 +248,7 @@ class Conversation:
 
     # -- control requests -----------------------------------------------------------------------------------------
 
-    def _take_request(self, message: Message) -> bool:
+    def _start_control_request(self, message: Message) -> bool:
         """Start a control request. Return False if the client may not publish it, which the core then reports."""
         connection = self.connection
         if connection is None or connection.barred or connection.closing:
@@ -252,10 +256,10 @@ class Conversation:
         if connection.rights is not None and not connection.rights.may_publish(message.subject):
             return False
         self._requests += 1
-        self._sandbox.api.spawn(self._serve(message, self._sid_for(message.reply)))
+        self._sandbox.api.spawn(self._serve_control_request(message, self._sid_for(message.reply)))
         return True
 
-    async def _serve(self, message: Message, sid: bytes) -> None:
+    async def _serve_control_request(self, message: Message, sid: bytes) -> None:
         api, reply = self._sandbox.api, Json()
         try:
             if self._is_websocket and not api.has_token:
@@ -266,7 +270,7 @@ class Conversation:
         name = message.subject.removeprefix(_CONTROL).decode(errors="replace")
         reply = reply or await api.answer(self._sandbox.id, name, message.payload())
         if sid:
-            self._write(encode.msg(message.reply, sid, b"", json.dumps(reply).encode()))
+            self._write_to_client(encode.msg(message.reply, sid, b"", json.dumps(reply).encode()))
         self._requests -= 1
         if self._reason:
             self.close(self._reason)
@@ -279,29 +283,29 @@ class Conversation:
         if self.is_closed:
             return
         if not self._sandbox.rules and not self._lost_replies:
-            self._deliver(data)
+            self._deliver_to_client(data)
             return
-        for frame in _frames(data):
+        for frame in _split_frames(data):
             parsed = ClientParser().feed(frame)[0]
             if not isinstance(parsed, MsgReceived):
-                self._deliver(frame)
+                self._deliver_to_client(frame)
             elif parsed.subject in self._lost_replies:
                 del self._lost_replies[parsed.subject]
             else:
                 seen = traffic.to_client(parsed.subject, parsed.reply)
-                self._apply_to_sent(self._rule_for(seen, parsed.headers), frame)
+                self._apply_to_sent(self._match_rule(seen, parsed.headers), frame)
 
     def _apply_to_sent(self, rule: Rule | None, frame: bytes) -> None:
         if rule is None:
-            self._deliver(frame)
+            self._deliver_to_client(frame)
         elif rule.action is Action.DELAY:
-            self._sandbox.after(rule.duration, partial(self._deliver, frame))
+            self._sandbox.after(rule.duration, partial(self._deliver_to_client, frame))
         elif rule.action is Action.DUPLICATE:
-            self._deliver(frame * 2)
+            self._deliver_to_client(frame * 2)
         elif rule.action is Action.DISCONNECT:
             self.close(_INJECTED)
 
-    def _deliver(self, data: bytes) -> None:
+    def _deliver_to_client(self, data: bytes) -> None:
         if self.is_closed:
             return
         for event in self._parser.feed(data):
@@ -309,10 +313,10 @@ class Conversation:
                 self._sandbox.reactions.sent(self, traffic.to_client(event.subject, event.reply))
             elif isinstance(event, PingReceived):
                 self.pings += 1
-        self._write(data)
+        self._write_to_client(data)
 
 
-def _frames(data: bytes) -> list[bytes]:
+def _split_frames(data: bytes) -> list[bytes]:
     """Split the core's output, which consists of complete protocol operations."""
     frames, start = [], 0
     while start < len(data):

@@ -58,12 +58,12 @@ def data_timers(host: StreamHost) -> Iterator[DataTimer]:
         if timer.deadline is not None:
             yield DataTimer(timer.deadline, kind, host.name, "", host.account.name)
     for consumer in host.consumers.values():
-        for kind, at in _deadlines(consumer):
+        for kind, at in _consumer_deadlines(consumer):
             if at is not None:
                 yield DataTimer(at, kind, host.name, consumer.name, host.account.name)
 
 
-def _deadlines(host: ConsumerHost) -> Iterator[tuple[str, Nanos | None]]:
+def _consumer_deadlines(host: ConsumerHost) -> Iterator[tuple[str, Nanos | None]]:
     service = host.service
     yield "redelivery", host._next_passing()
     yield "pause", host._pause.deadline()
@@ -73,11 +73,11 @@ def _deadlines(host: ConsumerHost) -> Iterator[tuple[str, Nanos | None]]:
         yield "inactivity", host._idle.deadline()
     if isinstance(service, PushDelivery) and service._next_at > host.engine.now:
         yield "rate_limit", service._next_at
-    if isinstance(service, PullRequests) and service.pin.name and not _keeps_pin(service):
+    if isinstance(service, PullRequests) and service.pin.name and not _will_renew_pin(service):
         yield "pin", service.pin.until
 
 
-def _keeps_pin(service: PullRequests) -> bool:
+def _will_renew_pin(service: PullRequests) -> bool:
     """Return whether the pinned client is waiting for messages, and so will renew its pin in real time."""
     name = service.pin.name
     return bool(name) and any(request.priority_options.pin == name for request in service._queue.all())
@@ -115,7 +115,7 @@ def _shift_consumer(host: ConsumerHost, by: Nanos) -> None:
             request.watched += by if request.watched else 0
             request.next_heartbeat += by
         queue._deadlines = [(at + by, order, request) for at, order, request in queue._deadlines]
-        if _keeps_pin(service):
+        if _will_renew_pin(service):
             service.pin.until += by
     if by > 0 and service.active():
         # The client listens until the end of the jump, even if the inactivity check is not due before then.

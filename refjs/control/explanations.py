@@ -13,11 +13,11 @@ if TYPE_CHECKING:
     from refjs.control.sandbox import Sandbox
 
 
-def _lines(decisions: list[Decision], otherwise: str) -> list[str]:
+def _format_decisions(decisions: list[Decision], otherwise: str) -> list[str]:
     return [line for each in decisions for line in describe(each).split("\n")] or [otherwise]
 
 
-def _recorder(sandbox: Sandbox) -> Recorder:
+def _prepare_recorder(sandbox: Sandbox) -> Recorder:
     """Return the recorder, after telling it which servers a fault currently stops or isolates."""
     faults = sandbox.recorder.servers.faults = {}
     for identity, outage in sandbox.outages.items():
@@ -34,22 +34,28 @@ def explain(sandbox: Sandbox, **fields: Any) -> Json:  # noqa: ANN401 - the fiel
     """Handle the operation ``explain``."""
     question = Question(**{name: value for name, value in fields.items() if value is not None})
     try:
-        answer = explaining.explain(_recorder(sandbox), question)
+        answer = explaining.explain(_prepare_recorder(sandbox), question)
     except QuestionError as error:
         raise ControlError(str(error)) from None
-    return answer.to_json() | {"text": _lines(answer.reasons, "The record holds nothing about this.")}
+    return answer.to_json() | {"text": _format_decisions(answer.reasons, "The record holds nothing about this.")}
 
 
 def warnings(sandbox: Sandbox) -> Json:
     """Handle the operation ``warnings``."""
     found = sandbox.recorder.warnings()
-    return {"warnings": [each.to_json() for each in found], "text": _lines(found, "No client has made a mistake.")}
+    return {
+        "warnings": [each.to_json() for each in found],
+        "text": _format_decisions(found, "No client has made a mistake."),
+    }
 
 
 def problems(sandbox: Sandbox) -> Json:
     """Handle the operation ``problems``."""
-    found = explaining.suspicious(_recorder(sandbox))
-    return {"problems": [each.to_json() for each in found], "text": _lines(found, "Nothing looks suspicious.")}
+    found = explaining.suspicious(_prepare_recorder(sandbox))
+    return {
+        "problems": [each.to_json() for each in found],
+        "text": _format_decisions(found, "Nothing looks suspicious."),
+    }
 
 
 def overview(sandbox: Sandbox, *, stream: str | None, account: str | None, before: int) -> Json:

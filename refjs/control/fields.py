@@ -107,7 +107,7 @@ class Moment:
         return now + self.value if self.is_relative else self.value
 
 
-def _signed_duration(value: object) -> Nanos | None:
+def _parse_signed_duration(value: object) -> Nanos | None:
     """Parse a duration in Go's format, extended by a leading number of days."""
     if not isinstance(value, str) or len(value) > _SHOWN_MAX:
         return None
@@ -118,34 +118,34 @@ def _signed_duration(value: object) -> Nanos | None:
     return None if rest is None else (int(days[2]) * _DAY + rest) * (-1 if days[1] == "-" else 1)
 
 
-def _duration(value: object) -> Nanos | None:
-    parsed = _signed_duration(value)
+def _parse_duration(value: object) -> Nanos | None:
+    parsed = _parse_signed_duration(value)
     return None if parsed is None or parsed < 0 else parsed
 
 
-def _moment(value: object) -> Moment | None:
+def _parse_moment(value: object) -> Moment | None:
     if not isinstance(value, str) or len(value) > _SHOWN_MAX:
         return None
-    offset = _signed_duration(value)
+    offset = _parse_signed_duration(value)
     try:
         return Moment(parse_time(value), is_relative=False) if offset is None else Moment(offset, is_relative=True)
     except TimeTextError:
         return None
 
 
-def _text(value: object) -> str | None:
+def _parse_text(value: object) -> str | None:
     is_valid = isinstance(value, str) and 0 < len(value) <= _TEXT_MAX
     return value if is_valid and isinstance(value, str) and not re.search("[\ud800-\udfff]", value) else None
 
 
 def _subject(value: object) -> str | None:
-    text = _text(value)
+    text = _parse_text(value)
     return text if text is not None and is_valid_pattern(text.encode()) and not re.search(r"\s", text) else None
 
 
-def _texts(value: object) -> list[str] | None:
+def _parse_text_list(value: object) -> list[str] | None:
     values: list[Any] = value if isinstance(value, list) else [value]
-    return values if values and all(_text(each) is not None for each in values) else None
+    return values if values and all(_parse_text(each) is not None for each in values) else None
 
 
 def _bytes(value: object) -> bytes | None:
@@ -155,7 +155,7 @@ def _bytes(value: object) -> bytes | None:
         return None
 
 
-def _chance(value: object) -> float | None:
+def _parse_probability(value: object) -> float | None:
     return float(value) if isinstance(value, int | float) and not isinstance(value, bool) and 0 < value <= 1 else None
 
 
@@ -179,15 +179,19 @@ def choice(*words: str) -> Kind:
 
 
 _STRING: Final = {"type": "string", "minLength": 1, "maxLength": _TEXT_MAX}
-TEXT: Final = Kind(f"a text of 1 to {_TEXT_MAX} characters", _STRING, _text)
-TEXTS: Final = Kind("a list of names", {"type": ["array", "string"], "items": _STRING, "minItems": 1}, _texts)
+TEXT: Final = Kind(f"a text of 1 to {_TEXT_MAX} characters", _STRING, _parse_text)
+TEXTS: Final = Kind("a list of names", {"type": ["array", "string"], "items": _STRING, "minItems": 1}, _parse_text_list)
 SUBJECT: Final = Kind("a subject, which may contain the wildcards * and >", _STRING, _subject)
 FLAG: Final = Kind("true or false", {"type": "boolean"}, lambda value: value if isinstance(value, bool) else None)
-CHANCE: Final = Kind("a number above 0 and at most 1", {"type": "number", "exclusiveMinimum": 0, "maximum": 1}, _chance)
+CHANCE: Final = Kind(
+    "a number above 0 and at most 1", {"type": "number", "exclusiveMinimum": 0, "maximum": 1}, _parse_probability
+)
 BYTES: Final = Kind("base64 text", {"type": "string", "contentEncoding": "base64"}, _bytes)
 DURATION: Final = Kind(
     'a length of time that has a unit and is not negative, such as "30s", "1h30m" or "7d"',
     {"type": "string", "pattern": r"^\+?(0|([0-9]*\.?[0-9]*(ns|us|µs|μs|ms|s|m|h|d))+)$"},
-    _duration,
+    _parse_duration,
 )
-MOMENT: Final = Kind('a time such as "2030-01-01T00:00:00Z", or an offset such as "-1h"', {"type": "string"}, _moment)
+MOMENT: Final = Kind(
+    'a time such as "2030-01-01T00:00:00Z", or an offset such as "-1h"', {"type": "string"}, _parse_moment
+)

@@ -57,7 +57,7 @@ class HttpApi:
     def body_max(self, headers: Mapping[str, str]) -> int:
         """Return how many bytes of a request's body to read. The body of an unauthorized request is not kept."""
         try:
-            self._check_site(headers)
+            self._check_host_and_origin(headers)
             self._check_caller(headers)
         except ControlError:
             return 0
@@ -66,17 +66,17 @@ class HttpApi:
     async def answer(self, method: str, path: str, headers: Mapping[str, str], body: bytes | None) -> Reply:
         """Return the response to a request. ``body`` is None if it is larger than ``body_max``."""
         try:
-            self._check_site(headers)
+            self._check_host_and_origin(headers)
             if not path.startswith(API_PATH):
-                return _page(path.removeprefix(PAGE_PATH))
+                return _serve_page(path.removeprefix(PAGE_PATH))
             _require(method == "POST", "a control request must use the method POST", HTTPStatus.METHOD_NOT_ALLOWED)
             self._check_caller(headers)
             _require(body is not None, f"a request must be at most {_BODY_MAX} bytes", 413)
         except ControlError as error:
-            return _json(error.reply())
-        return _json(await self._api.answer(self._receiver, path.removeprefix(API_PATH), body or b""))
+            return _json_reply(error.reply())
+        return _json_reply(await self._api.answer(self._receiver, path.removeprefix(API_PATH), body or b""))
 
-    def _check_site(self, headers: Mapping[str, str]) -> None:
+    def _check_host_and_origin(self, headers: Mapping[str, str]) -> None:
         host = headers.get("host", "")
         is_local = self._api.has_token or is_loopback(split_address(host, 0)[0])
         _require(is_local, f"without {TOKEN_VARIABLE}, the URL must name localhost or 127.0.0.1", HTTPStatus.FORBIDDEN)
@@ -94,13 +94,13 @@ def _require(condition: bool, message: str, code: int) -> None:  # noqa: FBT001 
         raise ControlError(message, int(code))
 
 
-def _page(name: str) -> Reply:
+def _serve_page(name: str) -> Reply:
     file_name, kind = _PAGES.get(name, ("", ""))
     file = files("refjs.control") / "page" / file_name
     _require(file.is_file(), f"there is no such page; send control requests to {API_PATH}OPERATION", 404)
     return Reply(HTTPStatus.OK, kind, file.read_bytes(), shared=False, headers=_HEADERS)
 
 
-def _json(reply: Json) -> Reply:
+def _json_reply(reply: Json) -> Reply:
     status = reply["error"]["code"] if "error" in reply else HTTPStatus.OK
     return Reply(status, _JSON, json.dumps(reply).encode() + b"\n", shared=False, headers=_HEADERS)

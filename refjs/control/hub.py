@@ -112,7 +112,9 @@ class Hub:
             for member in sandbox.members:
                 member.server = Server(replace(options, name=member.name), self._silent_log, None, member)
                 await member.server.start()
-                member.server.failure.add_done_callback(lambda failure: self._report(sandbox.id, failure.exception()))
+                member.server.failure.add_done_callback(
+                    lambda failure: self._log_exception(sandbox.id, failure.exception())
+                )
         except (StartError, OSError) as error:
             await sandbox.close()
             raise ControlError(f"a test server cannot start, so delete unused ones: {error}", 503) from error
@@ -126,7 +128,7 @@ class Hub:
         self.sandboxes.pop(sandbox.id, None)
         await sandbox.close()
 
-    def _report(self, identity: str, error: BaseException | None) -> None:
+    def _log_exception(self, identity: str, error: BaseException | None) -> None:
         for line in "".join(traceback.format_exception(error)).splitlines():
             self.log.write(Level.ERROR, f"{identity}: {line}")
 
@@ -147,14 +149,14 @@ class Hub:
         if not isinstance(request, dict):
             return ControlError('the request must be a JSON object, such as {"duration": "30s"}').reply()
         try:
-            return await self._perform(receiver, name, request)
+            return await self._run_operation(receiver, name, request)
         except ControlError as error:
             return error.reply()
         except Exception as error:  # noqa: BLE001 - a bug in one request must not stop the other test servers
-            self._report(receiver, error)
+            self._log_exception(receiver, error)
             return ControlError(f"internal error {error!r}; the server's log has the details", 500).reply()
 
-    async def _perform(self, receiver: str, name: str, request: Json) -> Json:
+    async def _run_operation(self, receiver: str, name: str, request: Json) -> Json:
         """Perform an operation and return its reply. Raise ``ControlError`` if the request is invalid."""
         operation = OPERATIONS.get(name)
         if operation is None:

@@ -47,14 +47,14 @@ class LocalHub:
         self._thread = threading.Thread(target=self._loop.run_forever, name="refjs", daemon=True)
         self._thread.start()
         try:
-            self.submit(self._start()).result()
+            self.submit(self._start_hub()).result()
             return Control(self, self.send("status", {}).result())
         except BaseException:
             self.__exit__()
             raise
 
     def __exit__(self, *_exc: object) -> None:
-        self.submit(self._stop()).result()
+        self.submit(self._stop_hub()).result()
         self._loop.call_soon_threadsafe(self._loop.stop)
         self._thread.join()
         self._loop.close()
@@ -68,12 +68,12 @@ class LocalHub:
         """Start a control request, and return the future of its reply."""
         return self.submit(self.hub.answer(ROOT, name, json.dumps(request, default=repr).encode()))
 
-    async def _start(self) -> None:
+    async def _start_hub(self) -> None:
         self.hub = Hub(self._options, self._log)
         await self.hub.server.start()
         self.hub.started()
 
-    async def _stop(self) -> None:
+    async def _stop_hub(self) -> None:
         if hasattr(self, "hub"):
             await self.hub.close()
         others = asyncio.all_tasks() - {asyncio.current_task()}

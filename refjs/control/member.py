@@ -203,14 +203,14 @@ class Member:
         blocked = self.write_time * (self.disk.writes > writes) + self.sync_time * (self.disk.blocking_syncs - syncs)
         if blocked:
             self.pauses += 1
-            self.sandbox.after(blocked, partial(self._unblock, self.broker, effects))
+            self.sandbox.after(blocked, partial(self._finish_blocked_turn, self.broker, effects))
         else:
-            self._perform(effects)
+            self._perform_effects(effects)
 
-    def _unblock(self, broker: Broker, effects: Sequence[NodeEffect]) -> None:
+    def _finish_blocked_turn(self, broker: Broker, effects: Sequence[NodeEffect]) -> None:
         """Finish a turn in which the server waited for its slow disk."""
         if self.is_up and broker is self.broker:
-            self._perform(effects)
+            self._perform_effects(effects)
         self.resume()
 
     def resume(self) -> None:
@@ -222,21 +222,21 @@ class Member:
             else:
                 self.take(self._backlog.popleft())
 
-    def _perform(self, effects: Sequence[NodeEffect]) -> None:
+    def _perform_effects(self, effects: Sequence[NodeEffect]) -> None:
         for effect in effects:
             if isinstance(effect, Send) and effect.conn in self.conversations:
                 self.conversations[effect.conn].send(effect.data)
             elif isinstance(effect, SendPeer):
                 self.sandbox.route(self, effect)
             elif isinstance(effect, SyncDisk):
-                self.sandbox.after(self.sync_time, partial(self._synced, self.broker, effect.ticket))
+                self.sandbox.after(self.sync_time, partial(self._complete_sync, self.broker, effect.ticket))
             elif isinstance(effect, LogLine) and self.sandbox.shared_log is not None:
                 if effect.level in (Level.WARN, Level.ERROR):
                     self.sandbox.shared_log.write(effect.level, f"{self.sandbox.id}/{self.name}: {effect.text}")
             else:
                 self.emit(effect)
 
-    def _synced(self, broker: Broker, ticket: int) -> None:
+    def _complete_sync(self, broker: Broker, ticket: int) -> None:
         if self.is_up and broker is self.broker:
             self.disk.sync()
             self.take(DiskSynced(ticket))

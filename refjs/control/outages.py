@@ -22,7 +22,7 @@ from refjs.types.units import Nanos
 _RULES_MAX: Final = 1000
 
 
-def _begin(sandbox: Sandbox, outage: Outage, duration: Nanos | None) -> Json:
+def _begin_outage(sandbox: Sandbox, outage: Outage, duration: Nanos | None) -> Json:
     identity = sandbox.begin_outage(outage, duration)
     lasting = "until heal" if duration is None else f"for {format_duration(duration)}"
     return {"id": identity, "text": [f"Fault {identity}: {outage} {lasting}"]}
@@ -31,7 +31,7 @@ def _begin(sandbox: Sandbox, outage: Outage, duration: Nanos | None) -> Json:
 # -- selecting servers ------------------------------------------------------------------------------------------------
 
 
-def _group(sandbox: Sandbox, stream: str | None) -> tuple[str, list[Member]]:
+def _find_raft_group(sandbox: Sandbox, stream: str | None) -> tuple[str, list[Member]]:
     """Return the name and the servers of a stream's Raft group, or of the metadata group."""
     if stream is None:
         return META, sandbox.members
@@ -41,9 +41,9 @@ def _group(sandbox: Sandbox, stream: str | None) -> tuple[str, list[Member]]:
     return groups[stream]
 
 
-def _select(sandbox: Sandbox, names: list[str], stream: str | None) -> list[Member]:
+def _select_servers(sandbox: Sandbox, names: list[str], stream: str | None) -> list[Member]:
     """Return the servers that ``names`` refers to. Each ``follower`` selects a different server."""
-    group, members = _group(sandbox, stream)
+    group, members = _find_raft_group(sandbox, stream)
     by_name, leader = {each.name: each for each in sandbox.members}, leader_of(members, group)
     chosen: list[Member] = []
     for name in names:
@@ -61,7 +61,7 @@ def _select(sandbox: Sandbox, names: list[str], stream: str | None) -> list[Memb
     return list(dict.fromkeys(chosen))
 
 
-def _need_cluster(sandbox: Sandbox, fault: str) -> None:
+def _require_cluster(sandbox: Sandbox, fault: str) -> None:
     if len(sandbox.members) == 1:
         raise ControlError(f"{fault} needs a cluster; create one with the size 3", 409)
 
@@ -71,37 +71,37 @@ def _need_cluster(sandbox: Sandbox, fault: str) -> None:
 
 def kill(sandbox: Sandbox, *, target: str, stream: str | None, duration: Nanos | None) -> Json:
     """Handle the operation ``kill``."""
-    members = _select(sandbox, [target], stream)
+    members = _select_servers(sandbox, [target], stream)
     for member in members:
         member.kill()
-    return _begin(sandbox, Outage("kill", members, sandbox.restart), duration)
+    return _begin_outage(sandbox, Outage("kill", members, sandbox.restart), duration)
 
 
 def power_failure(sandbox: Sandbox, *, targets: list[str], stream: str | None, duration: Nanos | None) -> Json:
     """Handle the operation ``power_failure``."""
-    members = _select(sandbox, targets, stream)
+    members = _select_servers(sandbox, targets, stream)
     for member in members:
         member.kill()
         member.disk.lose_unsynced()
     sandbox.recorder.power_failed([each.name for each in members])
-    return _begin(sandbox, Outage("power_failure", members, sandbox.restart), duration)
+    return _begin_outage(sandbox, Outage("power_failure", members, sandbox.restart), duration)
 
 
 def pause(sandbox: Sandbox, *, target: str, stream: str | None, duration: Nanos | None) -> Json:
     """Handle the operation ``pause``."""
-    members = _select(sandbox, [target], stream)
+    members = _select_servers(sandbox, [target], stream)
     for member in members:
         member.pauses += 1
-    return _begin(sandbox, Outage("pause", members, lambda member: member.resume()), duration)
+    return _begin_outage(sandbox, Outage("pause", members, lambda member: member.resume()), duration)
 
 
 def partition(sandbox: Sandbox, *, isolated: list[str], stream: str | None, duration: Nanos | None) -> Json:
     """Handle the operation ``partition``."""
-    _need_cluster(sandbox, "a partition")
-    members = _select(sandbox, isolated, stream)
+    _require_cluster(sandbox, "a partition")
+    members = _select_servers(sandbox, isolated, stream)
     if len(members) == len(sandbox.members):
         raise ControlError("a partition needs a server on each side; isolate fewer servers")
-    return _begin(sandbox, Outage("partition", members, sandbox.reconnect), duration)
+    return _begin_outage(sandbox, Outage("partition", members, sandbox.reconnect), duration)
 
 
 def disk_full(
@@ -120,14 +120,14 @@ def disk_full(
             member.kill()  # A failed write disables JetStream until a restart.
             sandbox.restart(member)
 
-    members = _select(sandbox, [target], stream)
+    members = _select_servers(sandbox, [target], stream)
     for member in members:
         if capacity is None:
             member.disk.is_full = True
         else:
             member.disk.capacity = capacity
         member.broker.engine.logs.disk.measure()
-    return _begin(sandbox, Outage("disk_full", members, free), duration)
+    return _begin_outage(sandbox, Outage("disk_full", members, free), duration)
 
 
 def slow_disk(
@@ -139,18 +139,18 @@ def slow_disk(
         member.sync_time -= sync
         member.write_time -= write
 
-    members = _select(sandbox, [target], stream)
+    members = _select_servers(sandbox, [target], stream)
     for member in members:
         member.sync_time += sync
         member.write_time += write
-    return _begin(sandbox, Outage("slow_disk", members, speed_up), duration)
+    return _begin_outage(sandbox, Outage("slow_disk", members, speed_up), duration)
 
 
 def hand_over(sandbox: Sandbox, *, stream: str | None, to: str | None) -> Json:
     """Handle the operation ``hand_over``."""
-    _need_cluster(sandbox, "hand_over")
-    group, members = _group(sandbox, stream)
-    [leader] = _select(sandbox, ["leader"], stream)
+    _require_cluster(sandbox, "hand_over")
+    group, members = _find_raft_group(sandbox, stream)
+    [leader] = _select_servers(sandbox, ["leader"], stream)
     if to is not None and to not in [each.name for each in members]:
         raise unknown("replica", to, [each.name for each in members])
     if to != leader.name:

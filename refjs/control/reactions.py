@@ -124,7 +124,7 @@ class Reactions:
         """Wake the task that is waiting for clients."""
         self._changed.set()
 
-    def _of(self, key: _Key) -> _Expected:
+    def _get_expectation(self, key: _Key) -> _Expected:
         expected = self._expected.get(key)
         if expected is None:
             if len(self._expected) >= _TRACKED_MAX:
@@ -136,7 +136,7 @@ class Reactions:
         """Record a message to a client."""
         self.messages += 1
         if seen.consumer:
-            expected = self._of((seen.stream, seen.consumer))
+            expected = self._get_expectation((seen.stream, seen.consumer))
             expected.deliveries[seen.seq] = client
             expected.in_progress.discard(seen.seq)
             expected.slices, expected.expects_pull = 0, True
@@ -168,12 +168,12 @@ class Reactions:
         quiet = busy = 0
         while quiet < _QUIET_ROUNDS and busy < _BUSY_ROUNDS and time.monotonic() < give_up:
             messages = self.messages
-            await self._round_trip(silent)
-            awaited = self._awaited(end) if wait else []
+            await self._ping_clients(silent)
+            awaited = self._awaited_consumers(end) if wait else []
             if awaited:
                 quiet = 0
-                if not await self._until(lambda: not self._awaited(end), wait / _SLICES / SECOND):
-                    await self._round_trip(silent)
+                if not await self._until(lambda: not self._awaited_consumers(end), wait / _SLICES / SECOND):
+                    await self._ping_clients(silent)
                     self._count_slice(end, silent)
             elif messages == self.messages and not self._sandbox.is_busy:
                 quiet += 1
@@ -183,7 +183,7 @@ class Reactions:
 
     async def flush_clients(self) -> None:
         """Return after the server has everything that its clients have written so far."""
-        await self._round_trip(Counter())
+        await self._ping_clients(Counter())
         self._sandbox.check_alive()
 
     async def _until(self, is_done: Callable[[], bool], seconds: float) -> bool:
@@ -196,7 +196,7 @@ class Reactions:
                     self._sandbox.check_alive()
         return is_done()
 
-    async def _round_trip(self, silent: Counter[Silence]) -> None:
+    async def _ping_clients(self, silent: Counter[Silence]) -> None:
         """Ping every client that has finished its handshake, and wait for the answers."""
         self._sandbox.check_alive()
         asked: list[Client] = []
@@ -217,13 +217,13 @@ class Reactions:
                 each.is_silent = True
                 silent[Silence(each.name, "ping")] = 1
 
-    def _awaited(self, end: Nanos) -> list[tuple[_Key, _Expected]]:
+    def _awaited_consumers(self, end: Nanos) -> list[tuple[_Key, _Expected]]:
         """Return the consumers from whose clients a reaction is expected."""
         found = []
         for host in self._sandbox.leading_hosts():
             timers = [each for each in core_state.data_timers(host) if each.at <= end] if host.consumers else []
             for name, consumer in host.consumers.items():
-                expected = self._of((host.name, name))
+                expected = self._get_expectation((host.name, name))
                 _forget_settled(expected, consumer)
                 # A missing pull request matters only if the consumer has something to deliver or to lose.
                 matters = consumer.consumer.num_pending or consumer.consumer.pending.count_due()
@@ -234,7 +234,7 @@ class Reactions:
 
     def _count_slice(self, end: Nanos, silent: Counter[Silence]) -> None:
         """Count one slice of waiting, and stop waiting for the consumers whose time has run out."""
-        for key, expected in self._awaited(end):
+        for key, expected in self._awaited_consumers(end):
             expected.slices += 1
             if expected.slices >= (_SLICES if expected.timeouts < _HOPELESS else 1):
                 ignored = [each for seq, each in expected.deliveries.items() if seq not in expected.in_progress]

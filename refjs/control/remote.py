@@ -71,7 +71,7 @@ class Remote:
         try:
             with socket.create_connection((self._host, self._port), _CONNECT_SECONDS) as link:
                 link.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                ask = self._ask_http if self._url.scheme == "http" else self._ask_nats
+                ask = self._request_over_http if self._url.scheme == "http" else self._request_over_nats
                 reply = json.loads(ask(link, name, body, seconds))
         except (TimeoutError, ConnectionResetError, EOFError):
             why = "if a fault has stopped it, use its http:// URL"
@@ -85,7 +85,7 @@ class Remote:
             raise ControlError(f"the server at {self._name} {_NOT_TESTING}", 503)
         return reply
 
-    def _ask_http(self, link: socket.socket, name: str, body: bytes, seconds: float) -> bytes:
+    def _request_over_http(self, link: socket.socket, name: str, body: bytes, seconds: float) -> bytes:
         link.settimeout(seconds)
         connection = HTTPConnection(self._host, self._port)
         connection.sock = link
@@ -96,13 +96,13 @@ class Remote:
         with connection.getresponse() as response:
             return response.read()
 
-    def _ask_nats(self, link: socket.socket, name: str, body: bytes, seconds: float) -> bytes:
+    def _request_over_nats(self, link: socket.socket, name: str, body: bytes, seconds: float) -> bytes:
         parser, is_greeted = client.ClientParser(), False
         while data := link.recv(1 << 20):
             for event in parser.feed(data):
                 if isinstance(event, client.InfoReceived) and not is_greeted:
                     is_greeted = True
-                    link.sendall(self._greeting(json.loads(event.json)) + client.PING)
+                    link.sendall(self._build_connect(json.loads(event.json)) + client.PING)
                 elif isinstance(event, client.PongReceived):
                     block = headers.build(b"", [(b"Authorization", b"Bearer " + self._token.encode())])
                     subject = (SUBJECT_PREFIX + name).encode()
@@ -119,7 +119,7 @@ class Remote:
                     return event.payload
         raise EOFError
 
-    def _greeting(self, info: object) -> bytes:
+    def _build_connect(self, info: object) -> bytes:
         if isinstance(info, dict) and info.get("tls_required"):
             raise ControlError(f"the server at {self._name} requires TLS; use its http:// URL", 503)
         options: Json = {"name": "refjs ctl", "verbose": False, "headers": True, "no_responders": True}

@@ -71,7 +71,7 @@ class Rule:
 
     def meets(self, facts: dict[str, str]) -> bool:
         """Return whether a message meets the conditions. Count the match, or remember the nearest miss."""
-        missed = [name for name, wanted in self.conditions.items() if not _fits(name, wanted, facts[name])]
+        missed = [name for name, wanted in self.conditions.items() if not _field_matches(name, wanted, facts[name])]
         if not missed:
             self.matches += 1
         elif not self.matches:
@@ -98,7 +98,7 @@ class Rule:
         return 0, f'{{"error":{self.error.to_json()}}}'.encode()
 
 
-def _fits(name: str, wanted: str, actual: str) -> bool:
+def _field_matches(name: str, wanted: str, actual: str) -> bool:
     return matches(wanted.encode(), actual.encode()) if name == "subject" else wanted == actual
 
 

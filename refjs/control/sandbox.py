@@ -186,7 +186,7 @@ class Sandbox:
                 self.drain()
         for member in self.members:
             member.flush()
-        self._arm()
+        self._set_timer()
 
     def wake(self) -> None:
         """Call ``run`` from outside an event, in such a way that an internal error stops only this test server."""
@@ -198,7 +198,7 @@ class Sandbox:
         deadlines = map(Member.deadline, self.members)
         return bool(self._immediate) or any(due is not None and due <= self.now for due in deadlines)
 
-    def _arm(self) -> None:
+    def _set_timer(self) -> None:
         deadlines = [due for due in map(Member.deadline, self.members) if due is not None]
         deadlines += [each[0] for each in self._scheduled[:1]]
         deadlines += [self.now] if self._immediate else []
@@ -328,9 +328,9 @@ class Sandbox:
             member.disk, member.pauses, member.sync_time, member.write_time = disk, 0, 0, 0
             member.start(core, lag)
         self.run()
-        self._elect()
+        self._elect_leaders()
 
-    def _elect(self) -> None:
+    def _elect_leaders(self) -> None:
         """Run the cluster layer, whose clock starts in the past, until every Raft group has a leader."""
         nodes = [member.node for member in self.members if member.node is not None]
         while nodes and self.members[0].lag and not all(each.raft.leader for n in nodes for each in n.groups()):

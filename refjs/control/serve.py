@@ -35,7 +35,7 @@ def serve(options: ServerOptions, flags: Values) -> int:
     if not options.monitor.port and not options.monitor.tls_port:
         flags.numbers["http_port"] = RANDOM_PORT
     options = read_options(flags)
-    refusal = _refusal(options, token)
+    refusal = _check_options(options, token)
     if refusal:
         sys.stderr.write(f"refjs serve: {refusal}\n")
         return running.CANNOT_START
@@ -44,14 +44,14 @@ def serve(options: ServerOptions, flags: Values) -> int:
         gc.set_threshold(*_COLLECTIONS)
         hub = Hub(options, log, token, Sockets(options.addresses()))
         try:
-            return await running.run_server(hub.server, flags, lambda: _announce(hub))
+            return await running.run_server(hub.server, flags, lambda: _log_startup(hub))
         finally:
             await hub.close()
 
     return running.run_process(options, main)
 
 
-def _refusal(options: ServerOptions, token: str) -> str:
+def _check_options(options: ServerOptions, token: str) -> str:
     """Return why a test server cannot run with these options, or an empty string."""
     if options.cluster is not None:
         return "--testing does not support routes; start it without them and run refjs ctl create --size 3"
@@ -65,7 +65,7 @@ def _refusal(options: ServerOptions, token: str) -> str:
     return ""
 
 
-def _announce(hub: Hub) -> None:
+def _log_startup(hub: Hub) -> None:
     hub.started()
     ignored = ", and the store directory is ignored" if hub.options.store_dir else ""
     hub.log.write(Level.WARN, f"Testing mode: all data is kept in memory{ignored}")

@@ -35,7 +35,7 @@ def find(hub: Hub, name: str) -> Snapshot:
     return hub.snapshots[name]
 
 
-def _keep(hub: Hub, name: str, snapshot: Snapshot) -> Json:
+def _store_snapshot(hub: Hub, name: str, snapshot: Snapshot) -> Json:
     if name not in hub.snapshots and len(hub.snapshots) >= _SNAPSHOTS_MAX:
         raise ControlError(f"there are already {_SNAPSHOTS_MAX} snapshots; delete some with forget", 429)
     hub.snapshots[name] = snapshot
@@ -52,7 +52,7 @@ async def take(hub: Hub, sandbox: Sandbox, *, name: str) -> Json:
             core_state.write_checkpoints(first.broker)
         disks = [member.disk.image() for member in sandbox.members]
         memory_streams = core_state.save_memory_streams(first.broker) if first.is_up else []
-        return _keep(hub, name, Snapshot(sandbox.tick(), sandbox.clock.frozen, disks, memory_streams))
+        return _store_snapshot(hub, name, Snapshot(sandbox.tick(), sandbox.clock.frozen, disks, memory_streams))
 
 
 async def restore(hub: Hub, sandbox: Sandbox, *, name: str) -> Json:
@@ -83,4 +83,4 @@ def save(hub: Hub, _sandbox: Sandbox, *, name: str) -> Json:
 
 def load(hub: Hub, _sandbox: Sandbox, *, name: str, data: bytes) -> Json:
     """Handle the operation ``load``."""
-    return _keep(hub, name, decode(data))
+    return _store_snapshot(hub, name, decode(data))

@@ -26,22 +26,22 @@ class Traffic(NamedTuple):
 def from_client(subject: Subject) -> Traffic:
     """Classify a message that a client has published. The stream of a plain publish is not looked up."""
     if subject.startswith(_ACK):
-        return _with_position("ack", subject, subject)
+        return _classify_by_ack_subject("ack", subject, subject)
     if subject.startswith(b"$JS."):
         tokens = subject.split(b".")
         if b"API" in tokens[1:3]:  # A domain may precede ``API``.
-            return _request(subject, tokens[tokens.index(b"API") + 1 :])
+            return _classify_api_request(subject, tokens[tokens.index(b"API") + 1 :])
     return Traffic("publish", subject)
 
 
 def to_client(subject: Subject, reply: Subject) -> Traffic:
     """Classify a message that the server sends to a client."""
     if reply.startswith(_ACK):
-        return _with_position("delivery", subject, reply)
+        return _classify_by_ack_subject("delivery", subject, reply)
     return Traffic("reply" if subject.startswith(b"_INBOX.") else "delivery", subject)
 
 
-def _with_position(kind: str, subject: Subject, ack: Subject) -> Traffic:
+def _classify_by_ack_subject(kind: str, subject: Subject, ack: Subject) -> Traffic:
     old = ack if is_whole(ack) else in_old_form(ack)
     if not old:
         return Traffic(kind, subject)
@@ -49,7 +49,7 @@ def _with_position(kind: str, subject: Subject, ack: Subject) -> Traffic:
     return Traffic(kind, subject, _name(stream), _name(consumer), clients_number(seq) or 0)
 
 
-def _request(subject: Subject, tokens: list[bytes]) -> Traffic:
+def _classify_api_request(subject: Subject, tokens: list[bytes]) -> Traffic:
     padded = tokens + [b""] * 5
     group, verb, names = padded[0], padded[1], padded[2:]
     if group not in (b"STREAM", b"CONSUMER", b"DIRECT"):

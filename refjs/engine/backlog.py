@@ -81,10 +81,10 @@ class Backlog:
             self._enqueue(subscription, message, requester)
             return True
         if is_long or self._rounds >= self._free_rounds:
-            self._charge(message)
+            self._charge_budget(message)
         return False
 
-    def _charge(self, message: Message) -> None:
+    def _charge_budget(self, message: Message) -> None:
         self._left -= 1 + len(message.body) // _BYTES_PER_HOP
         self.is_spent = self._left <= 0
 
@@ -107,7 +107,7 @@ class Backlog:
         self._waiting[sink] -= 1
         if not self._waiting[sink]:
             del self._waiting[sink]
-        self._charge(message)
+        self._charge_budget(message)
         return hop
 
     def end_round(self) -> None:

@@ -90,7 +90,7 @@ def remember(connection: Connection) -> bytes:
     )
     out.texts(tags_of(connection))
     out.flag(connection.connected and account.name != GLOBAL)
-    out.blob(b"\n".join([_line(s) for s in islice(connection.subs.values(), _SUBSCRIPTIONS_MAX)]))
+    out.blob(b"\n".join([_encode_subscription(s) for s in islice(connection.subs.values(), _SUBSCRIPTIONS_MAX)]))
     return out.done()
 
 
@@ -179,10 +179,10 @@ class ClosedConnection:
 
     def subscriptions(self) -> list[Subscription]:
         """Return the closed connection's recorded subscriptions as standalone ``Subscription`` objects."""
-        return [_subscription(line) for line in self.lines.split(b"\n")] if self.lines else []
+        return [_decode_subscription(line) for line in self.lines.split(b"\n")] if self.lines else []
 
 
-def _line(subscription: Subscription) -> bytes:
+def _encode_subscription(subscription: Subscription) -> bytes:
     """Encode a subscription as one line of text.
 
     The subscription ID comes last because it can contain spaces on a leaf node connection. No field contains a newline.
@@ -191,7 +191,7 @@ def _line(subscription: Subscription) -> bytes:
     return b"%b %b %d %d %b" % (s.subject, s.queue, s.delivered, s.max_msgs, s.sid)
 
 
-def _subscription(line: bytes) -> Subscription:
+def _decode_subscription(line: bytes) -> Subscription:
     subject, queue, delivered, max_msgs, sid = line.split(b" ", 4)
     subscription = Subscription(subject, queue, sid=sid)
     subscription.delivered = int(delivered)

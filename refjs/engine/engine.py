@@ -122,7 +122,7 @@ class Engine:
         """The workers that wait for a later turn, because a loop of messages has used up a turn's budget."""
         self._listeners: dict[Subject, dict[Worker, None]] = {}
         self._discarded: list[Discarded[SubjectChain]] = []
-        self._freeing = Timer(self._free)
+        self._freeing = Timer(self._free_discarded)
 
     def time(self) -> Nanos:
         """Return the time of the event that the broker is handling."""
@@ -176,7 +176,7 @@ class Engine:
             self._discarded.append(discarded)
             self.timers.set(self._freeing, self.now + 1)
 
-    def _free(self, now: Nanos) -> None:
+    def _free_discarded(self, now: Nanos) -> None:
         self._discarded[-1].free(_FREED_PER_TURN)
         if self._discarded[-1].is_empty():
             self._discarded.pop()

@@ -276,7 +276,7 @@ class LocalLogs(Logs):
         return self._encrypted
 
     def mark_unassigned(self, assignment: AssignStream) -> None:
-        self._unassigned[assignment.group] = _note_of(assignment.group)
+        self._unassigned[assignment.group] = _marker_file_name(assignment.group)
         self.disk.replace(self._unassigned[assignment.group], assignment.group.encode())
 
     def clear_unassigned(self, known: set[str]) -> None:
@@ -286,7 +286,7 @@ class LocalLogs(Logs):
             with suppress(Unreadable):
                 group = self.disk.read(note).decode(errors="replace")
                 # Ignore a damaged marker file, because a truncated group name could match the files of every stream.
-                if group not in known and _note_of(group) == note:
+                if group not in known and _marker_file_name(group) == note:
                     for name in self.disk.list(f"streams/{group}"):
                         self.disk.remove(name)
             self.disk.remove(note)
@@ -387,7 +387,7 @@ def _list_deleted(entries: list[tuple[int, MetaEntry]]) -> set[str]:
     return deleted
 
 
-def _note_of(group: str) -> str:
+def _marker_file_name(group: str) -> str:
     """Return the name of the marker file for a group whose stream is not in the metadata yet."""
     from refjs.replica.metadata_salvage import UNASSIGNED
 

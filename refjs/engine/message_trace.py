@@ -137,45 +137,45 @@ class MessageTrace:
 
     def ingress(self, cid: int, name: str, account: str, subject: Subject, error: str = "") -> None:
         """Record the publishing client, and the error if the publish was rejected."""
-        self._enter(Party(CLIENT, cid, name), account, subject, error)
+        self._record_ingress(Party(CLIENT, cid, name), account, subject, error)
 
     def arrived(self, sender: Party, account: str, subject: Subject) -> None:
         """Record that the message came from another server, and continue that server's numbering of hops."""
         self._hop = headers.get(self._block, HOP) or b""
-        self._enter(sender, account, subject, "")
+        self._record_ingress(sender, account, subject, "")
 
-    def _enter(self, sender: Party, account: str, subject: Subject, error: str) -> None:
+    def _record_ingress(self, sender: Party, account: str, subject: Subject, error: str) -> None:
         self._account = account
-        members = self._event("in")
-        self._party(members, sender)
+        members = self._new_event("in")
+        self._add_party_fields(members, sender)
         members.text("acc", account)
-        members.text("subj", _text(subject))
+        members.text("subj", _decode_utf8(subject))
         members.some_text("error", error)
-        self._add(0, members)
+        self._add_event(0, members)
 
     def mapped(self, subject: Subject) -> None:
         """Record that a subject mapping changed the message's subject."""
-        members = self._event("sm")
-        members.text("to", _text(subject))
-        self._add(1, members)
+        members = self._new_event("sm")
+        members.text("to", _decode_utf8(subject))
+        self._add_event(1, members)
 
     def imported(self, account: str, subject: Subject, there: Subject) -> None:
         """Record that a service import forwarded the message to ``account``."""
-        members = self._event("si")
+        members = self._new_event("si")
         members.text("acc", account)
-        members.text("from", _text(subject))
-        members.text("to", _text(there))
-        self._add(2, members)
+        members.text("from", _decode_utf8(subject))
+        members.text("to", _decode_utf8(there))
+        self._add_event(2, members)
 
     def enter_import(self, exporter: Account, subject: Subject, importer: str, there: Subject) -> None:
         """Record that a stream export forwarded the message on ``subject`` to the account ``importer``.
 
         Until ``leave_import``, the receivers are recorded only if the import allows tracing.
         """
-        members = self._event("se")
+        members = self._new_event("se")
         members.text("acc", importer)
-        members.text("to", _text(there))
-        self._add(2, members)
+        members.text("to", _decode_utf8(there))
+        self._add_event(2, members)
         links = () if exporter.links is None else exporter.links.match(subject)
         allowed = [link for link in links if link.importer.name == importer and link.allow_trace]
         if allowed:
@@ -197,21 +197,21 @@ class MessageTrace:
         pattern, queue = subscription.subject, subscription.queue
         if self._shown_as is not None:
             pattern = self._shown_as(pattern)
-        members = self._event("eg")
-        self._party(members, Party(CLIENT, cid, name))
+        members = self._new_event("eg")
+        self._add_party_fields(members, Party(CLIENT, cid, name))
         if account != self._account:
             members.text("acc", account)
-        members.text("sub", _text(pattern))
-        members.some_text("queue", _text(queue))
-        self._add(3, members)
+        members.text("sub", _decode_utf8(pattern))
+        members.some_text("queue", _decode_utf8(queue))
+        self._add_event(3, members)
 
     def forwarded(self, receiver: Party, account: str = "", error: str = "") -> bytes:
         """Record that the message was passed to another server, or why it was not. Return the ID of the hop."""
         self._hops += 1
         hop = b"%b.%d" % (self._hop, self._hops) if self._hop else b"%d" % self._hops
-        members = self._event("eg")
-        self._party(members, receiver)
-        members.text("hop", _text(hop))
+        members = self._new_event("eg")
+        self._add_party_fields(members, receiver)
+        members.text("hop", _decode_utf8(hop))
         if account not in ("", self._account):
             members.text("acc", account)
         members.some_text("error", error)
@@ -237,27 +237,27 @@ class MessageTrace:
 
     def stored(self, stream: str, subject: Subject, *, interest: bool = True, error: str = "") -> None:
         """Record whether a stream stored, skipped or rejected the message."""
-        members = self._event("js")
+        members = self._new_event("js")
         members.text("stream", stream)
         if error:
             members.text("error", error)
         else:
-            members.text("subject", _text(subject))
+            members.text("subject", _decode_utf8(subject))
             members.some_flag("nointerest", value=not interest)
-        self._add(4, members)
+        self._add_event(4, members)
 
-    def _event(self, kind: str) -> Members:
+    def _new_event(self, kind: str) -> Members:
         members = Members()
         members.text("type", kind)
         members.time("ts", self._now)
         return members
 
-    def _party(self, members: Members, party: Party) -> None:
+    def _add_party_fields(self, members: Members, party: Party) -> None:
         members.number("kind", party.kind)
         members.number("cid", party.cid)
         members.some_text("name", party.name)
 
-    def _add(self, rank: int, members: Members) -> None:
+    def _add_event(self, rank: int, members: Members) -> None:
         if not self.hidden:
             self._events.append((rank, members.done()))
 
@@ -272,26 +272,26 @@ class MessageTrace:
     def message(self, server: str) -> bytes:
         """Return the trace as JSON. ``server`` is the JSON object that describes the tracing server."""
         request = Members()
-        request.raw("header", self._headers())
+        request.raw("header", self._headers_json())
         request.number("msgsize", self._size)
         members = Members()
         members.raw("server", server)
         members.raw("request", request.done())
         members.some_number("hops", self._hops)
-        members.raw("events", array([text for _, text in sorted(self._events, key=_rank)]))
+        members.raw("events", array([text for _, text in sorted(self._events, key=_event_rank)]))
         return members.done().encode()
 
-    def _headers(self) -> str:
+    def _headers_json(self) -> str:
         values: dict[str, list[str]] = {}
         for name, value in headers.parse(self._block):
-            values.setdefault(_text(name), []).append(_text(value))
+            values.setdefault(_decode_utf8(name), []).append(_decode_utf8(value))
         shown = [f"{quote(name)}:{string_array(values[name])}" for name in sorted(values)]
         return "{" + ",".join(shown) + "}"
 
 
-def _rank(event: tuple[int, str]) -> int:
+def _event_rank(event: tuple[int, str]) -> int:
     return event[0]
 
 
-def _text(data: bytes) -> str:
+def _decode_utf8(data: bytes) -> str:
     return data.decode("utf-8", "replace")

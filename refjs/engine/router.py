@@ -151,7 +151,7 @@ class Distribution:
             near = group
             if route.crosses or stays:
                 near = [member for member in group if member.leaf_cluster is None and not (member.peer and stays)]
-            if self._give_to_one(near) or self._forward(group, stays=stays):
+            if self._deliver_to_queue_member(near) or self._forward_to_queue_member(group, stays=stays):
                 received = True
         if self._peers:
             self._send_to_peers()
@@ -161,12 +161,12 @@ class Distribution:
 
     def _include_remote(self, subscription: Subscription, *, stays: bool) -> None:
         """Add the receiver for a plain subscription of a leaf node or hub, if the message may go there."""
-        if self._reaches(subscription, stays=stays):
+        if self._can_forward_to(subscription, stays=stays):
             self._queues_for(subscription)
         elif self._router.trace is not None:
             self._trace_denial(self._router.trace, subscription)
 
-    def _give_to_one(self, members: list[Subscription]) -> bool:
+    def _deliver_to_queue_member(self, members: list[Subscription]) -> bool:
         """Deliver the message to one randomly chosen queue member, on any server in the cluster (PRO-DLV-002)."""
         for member in self._router.in_turn(members):
             if member.peer:
@@ -176,23 +176,25 @@ class Distribution:
                 return True
         return False
 
-    def _forward(self, group: list[Subscription], *, stays: bool) -> bool:
+    def _forward_to_queue_member(self, group: list[Subscription], *, stays: bool) -> bool:
         """Forward the message to one member of ``group`` outside this cluster. Return whether any was reachable."""
-        able = [member for member in group if member.leaf_cluster is not None and self._reaches(member, stays=stays)]
+        able = [
+            member for member in group if member.leaf_cluster is not None and self._can_forward_to(member, stays=stays)
+        ]
         if not able:
             return False
         chosen = self._router.in_turn(able)[0]
         self._queues_for(chosen).append(chosen.queue)
         return True
 
-    def _reaches(self, member: Subscription, *, stays: bool) -> bool:
+    def _can_forward_to(self, member: Subscription, *, stays: bool) -> bool:
         """Return whether the message may go to a subscription of a leaf node or hub."""
         link = member.link
-        if self._leads_back(member):
+        if self._would_loop_back(member):
             return False
         return not stays if link is None else link.permits(self.message.target)
 
-    def _leads_back(self, member: Subscription) -> bool:
+    def _would_loop_back(self, member: Subscription) -> bool:
         """Return whether the leaf node or hub of ``member`` has sent the message or gets it from another server."""
         if self.leaf_cluster and member.leaf_cluster == self.leaf_cluster:
             return True
@@ -230,7 +232,7 @@ class Distribution:
             if self._router.trace is None:
                 link.carry(self.message, queues)
             else:
-                self._carry_traced(self._router.trace, link, queues)
+                self._send_traced_to_link(self._router.trace, link, queues)
 
     # -- traced messages ------------------------------------------------------------------------------------------
 
@@ -249,7 +251,7 @@ class Distribution:
             whole.traced = TracedHop("", [])
         whole.traced.parts.append(routed)
 
-    def _carry_traced(self, trace: MessageTrace, link: AccountLink, queues: list[bytes]) -> None:
+    def _send_traced_to_link(self, trace: MessageTrace, link: AccountLink, queues: list[bytes]) -> None:
         """Send a traced message over a link, unless the remote server would deliver a trace-only message."""
         message, is_followed = self.message, link.traces and not is_disabled(self.message)
         if not is_disabled(message):
@@ -261,7 +263,7 @@ class Distribution:
 
     def _trace_denial(self, trace: MessageTrace, member: Subscription) -> None:
         link = member.link
-        if link is not None and not self._leads_back(member) and not is_disabled(self.message):
+        if link is not None and not self._would_loop_back(member) and not is_disabled(self.message):
             error = PUBLISH_DENIED if link.to_hub else SUBSCRIBE_DENIED
             trace.forwarded(Party(LEAF, link.conn, link.remote_name), self.account, error)
 
@@ -405,12 +407,12 @@ class Router:
             return False
         received, is_request = False, self.requester is not None
         for receivers in () if is_request else cross_account.accounts:
-            if self._publish_in(account, receivers, source):
+            if self._deliver_in_account(account, receivers, source):
                 received = True
         for group in cross_account.groups:
             parts = [part for part in group if not is_request or part.name == cross_account.home]
-            for receivers in self._shuffled(parts) if parts else ():
-                if self._publish_in(account, receivers, source):
+            for receivers in self._shuffle_accounts(parts) if parts else ():
+                if self._deliver_in_account(account, receivers, source):
                     received = True
                     break
         for service_route in cross_account.service_routes:
@@ -418,7 +420,7 @@ class Router:
                 received = True
         return received
 
-    def _publish_in(self, account: Account, receivers: AccountReceivers, source: Distribution) -> bool:
+    def _deliver_in_account(self, account: Account, receivers: AccountReceivers, source: Distribution) -> bool:
         """Deliver a message that was published in ``account`` to the receivers in one account."""
         distribution, trace, subject = source.continued_in(receivers), self.trace, source.message.target
         if trace is None or (receivers.name, receivers.subject) == (account.name, subject):
@@ -502,7 +504,7 @@ class Router:
                 return members[index:] + members[:index]
         return members
 
-    def _shuffled(self, parts: list[AccountReceivers]) -> list[AccountReceivers]:
+    def _shuffle_accounts(self, parts: list[AccountReceivers]) -> list[AccountReceivers]:
         """Return the accounts that share a queue group, in the order in which to try them for delivery.
 
         The first account is chosen at random, in proportion to its number of queue group members.
@@ -558,7 +560,7 @@ class Router:
         if header_size and options.headers:
             connection.out.append(encode.hmsg(message.subject, subscription.sid, reply, header_size, body))
         else:
-            self._write_plain(connection.out, subscription, message)
+            self._write_msg_frame(connection.out, subscription, message)
         if reply and connection.responder is not None:
             connection.responder.note_reply(reply)
         connection.out_msgs += 1
@@ -568,7 +570,7 @@ class Router:
             self.end(connection, subscription)
         return True
 
-    def _write_plain(self, out: list[bytes], subscription: Subscription, message: Message) -> None:
+    def _write_msg_frame(self, out: list[bytes], subscription: Subscription, message: Message) -> None:
         """Write a MSG frame without headers, reusing cached parts of the frame when possible."""
         subject = message.subject
         if subject is not subscription.head_subject and subject != subscription.head_subject:

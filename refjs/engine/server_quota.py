@@ -136,7 +136,7 @@ class ServerQuota:
         """
         if self._is_placing and before is None and config.storage is StorageKind.FILE and not self.disk.accepts(0):
             return table.STORAGE_RESOURCES_EXCEEDED
-        limit = self._promised_at_most(config.storage)
+        limit = self._reservation_limit(config.storage)
         if limit == NO_LIMIT or not self._is_placing:
             return None
         promised = self._reserved[config.storage]
@@ -153,7 +153,7 @@ class ServerQuota:
 
         The result is ``NO_LIMIT`` for a storage type that has no limit.
         """
-        bounds = {storage: self._promised_at_most(storage) for storage in _KINDS}
+        bounds = {storage: self._reservation_limit(storage) for storage in _KINDS}
         return {kind: bound if bound == NO_LIMIT else max(0, bound - promised[kind]) for kind, bound in bounds.items()}
 
     def is_exhausted(self, storage: StorageKind, size: int) -> bool:
@@ -164,10 +164,10 @@ class ServerQuota:
         """
         limit = self.limit(storage)
         if limit == NO_LIMIT:
-            return self._unmeasured <= 0 and self._fills_machine(storage)
+            return self._unmeasured <= 0 and self._exceeds_capacity(storage)
         free_space = self._free_space.get(storage, -1)
         if free_space < 0:
-            free_space = min(limit - self._used(storage), limit // _STEPS)
+            free_space = min(limit - self._used_bytes(storage), limit // _STEPS)
         self._free_space[storage] = free_space - size if free_space >= 0 else -1
         return free_space < 0
 
@@ -180,24 +180,24 @@ class ServerQuota:
         disk.accepted += size
         return self._unmeasured < 0
 
-    def _fills_machine(self, storage: StorageKind) -> bool:
+    def _exceeds_capacity(self, storage: StorageKind) -> bool:
         """Return whether storage usage exceeds the machine's capacity, and decide when to measure usage again."""
-        left = {kind: self._promised_at_most(kind) - self._used(kind) for kind in self._bounded()}
+        left = {kind: self._reservation_limit(kind) - self._used_bytes(kind) for kind in self._limited_storage_kinds()}
         self.is_bounded = bool(left) or self.disk.is_measured
         for member in self._members:
             member.refresh()
         self._unmeasured = min(
-            [min(self._promised_at_most(kind) // _STEPS, left[kind]) for kind in left], default=_EVER
+            [min(self._reservation_limit(kind) // _STEPS, left[kind]) for kind in left], default=_EVER
         )
         return left.get(storage, 0) < 0
 
-    def _bounded(self) -> list[StorageKind]:
-        return [kind for kind in _KINDS if self._promised_at_most(kind) != NO_LIMIT]
+    def _limited_storage_kinds(self) -> list[StorageKind]:
+        return [kind for kind in _KINDS if self._reservation_limit(kind) != NO_LIMIT]
 
     def has_room(self, storage: StorageKind, size: int) -> bool:
         """Return whether ``size`` more bytes fit within the server's storage limit."""
-        limit = self._promised_at_most(storage)
-        return limit == NO_LIMIT or self._used(storage) + size <= limit
+        limit = self._reservation_limit(storage)
+        return limit == NO_LIMIT or self._used_bytes(storage) + size <= limit
 
     def check_window(self, config: StreamConfig, asked: Nanos) -> ApiError | None:
         """Apply the server's limit on the duplicate window to a stream configuration.
@@ -218,13 +218,13 @@ class ServerQuota:
         """Return the configured limit of a storage type, or ``NO_LIMIT`` if none is configured."""
         return self.bounds.max_memory if storage is StorageKind.MEMORY else self.bounds.max_storage
 
-    def _promised_at_most(self, storage: StorageKind) -> int:
+    def _reservation_limit(self, storage: StorageKind) -> int:
         own = self.bounds.own_memory if storage is StorageKind.MEMORY else self.bounds.own_storage
         limit = self.limit(storage)
         if limit == NO_LIMIT and own != NO_LIMIT and storage is StorageKind.FILE and self.disk.started_low:
             # The default limit comes from the free space at startup. It would keep refusing after space is freed.
-            return max(own, (self.disk.free + self._used(storage)) // 4 * 3)
+            return max(own, (self.disk.free + self._used_bytes(storage)) // 4 * 3)
         return own if limit == NO_LIMIT else limit
 
-    def _used(self, storage: StorageKind) -> int:
+    def _used_bytes(self, storage: StorageKind) -> int:
         return sum(member.used(storage) for member in self._members)

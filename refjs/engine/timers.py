@@ -67,28 +67,28 @@ class Timers:
         if deadline == timer.deadline or timer.dropped:
             return
         timer.deadline = deadline
-        self._doubt(timer)
+        self._invalidate_earliest(timer)
         if deadline is None:
             return
         self._count += 1
         timer.order = self._count
         if not timer.heap_order or deadline < timer.heap_deadline:
-            self._push(timer, deadline)
+            self._push_timer(timer, deadline)
 
     def drop(self, timer: Timer) -> None:
         """Cancel a timer permanently and release its callback.
 
         If the callback were not released, the timer's heap entry would keep it in memory until the old deadline.
         """
-        self._doubt(timer)
+        self._invalidate_earliest(timer)
         timer.deadline = None
-        timer.on_timeout = _wake_nobody
+        timer.on_timeout = _noop_callback
         timer.dropped = True
         self._dropped += 1
         if self._dropped * 2 > max(len(self._heap), _SHORT):
-            self._sweep()
+            self._remove_stale_entries()
 
-    def _sweep(self) -> None:
+    def _remove_stale_entries(self) -> None:
         """Remove the stale entries from the timer heap.
 
         A stale heap entry with a distant deadline would otherwise keep its timer's callback in memory for a long time.
@@ -100,14 +100,14 @@ class Timers:
         heapify(self._heap)
         self._dropped, self._longest = 0, max(_SHORT, 2 * len(self._heap))
 
-    def _doubt(self, timer: Timer) -> None:
+    def _invalidate_earliest(self, timer: Timer) -> None:
         """Invalidate the cached earliest deadline if that deadline may belong to ``timer``."""
         if timer.heap_order and timer.heap_deadline <= self.quiet_until:
             self._is_sure = False
 
-    def _push(self, timer: Timer, deadline: Nanos) -> None:
+    def _push_timer(self, timer: Timer, deadline: Nanos) -> None:
         if len(self._heap) >= self._longest:
-            self._sweep()
+            self._remove_stale_entries()
         timer.heap_order = timer.order
         timer.heap_deadline = deadline
         heappush(self._heap, (deadline, timer.order, timer))
@@ -122,10 +122,10 @@ class Timers:
     def soonest(self) -> Nanos:
         """Return the earliest deadline, or ``FAR`` if no timer is set."""
         if not self._is_sure:
-            self.quiet_until, self._is_sure = self._look(), True
+            self.quiet_until, self._is_sure = self._find_earliest_deadline(), True
         return self.quiet_until
 
-    def _look(self) -> Nanos:
+    def _find_earliest_deadline(self) -> Nanos:
         while self._heap:
             _deadline, position, timer = self._heap[0]
             if timer.heap_order == position == timer.order and timer.deadline is not None:
@@ -134,7 +134,7 @@ class Timers:
             if timer.heap_order == position:
                 timer.heap_order = 0
                 if timer.deadline is not None:
-                    self._push(timer, timer.deadline)
+                    self._push_timer(timer, timer.deadline)
         return FAR
 
     def fire_due(self, now: Nanos) -> None:
@@ -149,5 +149,5 @@ class Timers:
             timer.on_timeout(now)
 
 
-def _wake_nobody(_now: Nanos) -> None:
+def _noop_callback(_now: Nanos) -> None:
     """Do nothing. This function replaces the callback of a dropped timer."""

@@ -36,7 +36,7 @@ def begin(engine: Engine, account: Account, target: Subject, block: bytes, size:
     """Start tracing the next message, and publish its trace on ``target`` in ``account`` after ``end``."""
     router = engine.router
     router.propose_deferred()  # Earlier messages must not appear in this message's trace.
-    router.trace = trace = MessageTrace(target, block, size, engine.now, partial(_publish, engine, account))
+    router.trace = trace = MessageTrace(target, block, size, engine.now, partial(_publish_trace, engine, account))
     return trace
 
 
@@ -48,7 +48,7 @@ def end(engine: Engine) -> None:
         return
     hops, router.traced_hops = router.traced_hops, {}
     for routed in hops.values():
-        _route(engine, trace, routed)
+        _route_to_peer(engine, trace, routed)
     trace.finish()
 
 
@@ -69,7 +69,7 @@ def receive(engine: Engine, account: Account, routed: RouteTo, hop: TracedHop) -
     end(engine)
 
 
-def _route(engine: Engine, trace: MessageTrace, routed: RouteTo) -> None:
+def _route_to_peer(engine: Engine, trace: MessageTrace, routed: RouteTo) -> None:
     """Record the hop to a peer and queue the message. A peer that cannot trace never gets a trace-only message."""
     hop, router = routed.traced, engine.router
     assert hop is not None, "the router collects only traced messages"
@@ -86,6 +86,6 @@ def _route(engine: Engine, trace: MessageTrace, routed: RouteTo) -> None:
     router.routed.append(routed)
 
 
-def _publish(engine: Engine, account: Account, trace: MessageTrace) -> None:
+def _publish_trace(engine: Engine, account: Account, trace: MessageTrace) -> None:
     if is_publishable(trace.target):
         engine.router.post_message(account, Message(trace.target, b"", 0, trace.message(engine.hooks.describe())))

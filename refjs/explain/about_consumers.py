@@ -49,19 +49,23 @@ class ConsumerState:
         """Return the consumer's conditions, with the one that most likely answers a user's question first."""
         consumer = self._consumer
         has_work = consumer.num_pending > 0 or any(not consumer.is_exhausted(seq) for seq in consumer.pending.due())
-        blockers = self.blockers() if has_work else self._paused()
+        blockers = self.blockers() if has_work else self._explain_pause()
         idle = [each for each in blockers if each.cause == "no_pull_request"]
         found = [each for each in blockers if each.cause != "no_pull_request"]
         found += consumer_log.misconfigurations(consumer, self._stream.config)
         due = [seq for seq in consumer.pending.due() if consumer.is_exhausted(seq)]
         if consumer.exhausted or due:
             found.append(consumer_log.exhaustion(consumer, [*consumer.exhausted, *due]))
-        waiting = self._awaiting_acks()
+        waiting = self._explain_pending_acks()
         found += [each for each in waiting if each.cause == "held_for_closed_client"]
-        found += self._unmatched()
+        found += self._explain_filter_mismatch()
         latest = {each.cause: each for each in self.history}
-        found += [latest[cause] for cause in _NOTEWORTHY if cause in latest] + self._missed()
-        found += idle + [each for each in waiting if each.cause != "held_for_closed_client"] + self._shared()
+        found += [latest[cause] for cause in _NOTEWORTHY if cause in latest] + self._explain_missed_message()
+        found += (
+            idle
+            + [each for each in waiting if each.cause != "held_for_closed_client"]
+            + self._explain_shared_consumer()
+        )
         if not has_work and not consumer.pending:
             said = (
                 f"Consumer {self._name} has nothing left to deliver. "
@@ -80,11 +84,11 @@ class ConsumerState:
         if seq in consumer.exhausted or (is_due and consumer.is_exhausted(seq)):
             return [consumer_log.exhaustion(consumer, [seq]), *notes]
         if seq in consumer.pending:
-            return [*notes, *self.blockers(is_new=False)] if is_due else [*notes, self._unacknowledged(seq)]
+            return [*notes, *self.blockers(is_new=False)] if is_due else [*notes, self._explain_unacked_message(seq)]
         if not consumer.wants(subject):
             said = (
                 "Not delivered: "
-                f"{code(subject)} does not match the filter of consumer {self._name} ({self._filters()})."
+                f"{code(subject)} does not match the filter of consumer {self._name} ({self._format_filters()})."
             )
             return [Decision("filtered", said, "CON-POS-009", "Change the filter, or use another consumer.")]
         if consumer.awaits(seq):
@@ -100,8 +104,8 @@ class ConsumerState:
 
     def blockers(self, *, is_new: bool = True) -> list[Decision]:
         """Return everything that prevents the next delivery. ``max_ack_pending`` blocks only new messages."""
-        full = self._full() if is_new and self._consumer.num_pending else []
-        found = [*self._paused(), *full]
+        full = self._explain_max_ack_pending() if is_new and self._consumer.num_pending else []
+        found = [*self._explain_pause(), *full]
         if self._service is not None:
             found += self._push_blockers() if self._config.deliver_subject else self._pull_blockers()
         if not found and self._config.replay_policy is ReplayPolicy.ORIGINAL:
@@ -109,7 +113,7 @@ class ConsumerState:
             found.append(Decision("replay_delay", said, "CON-DLV-008", "Use the replay policy `instant`."))
         return found
 
-    def _paused(self) -> list[Decision]:
+    def _explain_pause(self) -> list[Decision]:
         if not self._consumer.is_paused(self._now):
             return []
         said = (
@@ -118,16 +122,18 @@ class ConsumerState:
         )
         return [Decision("paused", said, "CON-PAU-002", "Resume the consumer, or wait until the pause ends.")]
 
-    def _full(self) -> list[Decision]:
+    def _explain_max_ack_pending(self) -> list[Decision]:
         pending, limit = self._consumer.pending, self._config.max_ack_pending
         if self._config.ack_policy is AckPolicy.NONE or not 0 < limit <= len(pending):
             return []
         oldest = pending.lowest()
         said = (
             f"Not delivered: `max_ack_pending` ({limit:,}) of consumer {self._name} is reached. "
-            f"The oldest unacknowledged message is {oldest}{self._whereabouts(oldest)}."
+            f"The oldest unacknowledged message is {oldest}{self._describe_delivery(oldest)}."
         )
-        delayed = [seq for seq, _ in pending.items() if (each := self._delivery(seq)) is not None and each.nak_delay]
+        delayed = [
+            seq for seq, _ in pending.items() if (each := self._find_delivery(seq)) is not None and each.nak_delay
+        ]
         if delayed:
             said += f" Messages that a nak has delayed still count as unacknowledged ({listed(delayed)})."
         change = "Acknowledge or terminate messages, or raise `max_ack_pending`. All clients of a consumer share it."
@@ -166,7 +172,7 @@ class ConsumerState:
                 return [last]
             said = f"Not delivered: no pull request is waiting at consumer {self._name}."
             return [Decision("no_pull_request", said, "CON-PUL-001", "Fetch messages. A request ends when it expires.")]
-        if self._paused() or self._full():
+        if self._explain_pause() or self._explain_max_ack_pending():
             return []
         if policy is PriorityPolicy.PINNED_CLIENT:
             said = f"Not delivered: consumer {self._name} serves only its pinned client, which has no request waiting."
@@ -182,25 +188,25 @@ class ConsumerState:
 
     # -- other conditions ---------------------------------------------------------------------------------------
 
-    def _awaiting_acks(self) -> list[Decision]:
+    def _explain_pending_acks(self) -> list[Decision]:
         """Describe the oldest unacknowledged message, and the oldest one whose client has disconnected."""
         pending, found = self._consumer.pending, dict[bool, Decision]()
         present = {None, *self._recorder.servers.connections()}
         for seq in sorted(dict(pending.items()).keys() - set(pending.due())):
-            delivery = self._delivery(seq)
+            delivery = self._find_delivery(seq)
             is_orphan = delivery is not None and delivery.decision.connection not in present
             if is_orphan not in found:
-                found[is_orphan] = self._unacknowledged(seq)
+                found[is_orphan] = self._explain_unacked_message(seq)
         return list(found.values())
 
-    def _unacknowledged(self, seq: Seq) -> Decision:
-        pending, delivery = self._consumer.pending.get(seq), self._delivery(seq)
+    def _explain_unacked_message(self, seq: Seq) -> Decision:
+        pending, delivery = self._consumer.pending.get(seq), self._find_delivery(seq)
         assert pending is not None
         left = span(pending.deadline - self._now)
         if delivery is not None and delivery.nak_delay:
             said = f"A nak has delayed message {seq}. Consumer {self._name} delivers it again in {left}."
             return Decision("delayed", said, "CON-ACK-005", "Use a shorter delay in the nak.")
-        said = f"Consumer {self._name} awaits the ack of message {seq}{self._whereabouts(seq)}."
+        said = f"Consumer {self._name} awaits the ack of message {seq}{self._describe_delivery(seq)}."
         then = "gives up on it" if self._consumer.is_exhausted(seq) else "delivers it again"
         connection = None if delivery is None else delivery.decision.connection
         if connection is not None and connection not in self._recorder.servers.connections():
@@ -210,7 +216,7 @@ class ConsumerState:
         said += f" Without an ack, the consumer {then} in {left}."
         return Decision("awaiting_ack", said, "CON-ACK-010", "Acknowledge the message.")
 
-    def _unmatched(self) -> list[Decision]:
+    def _explain_filter_mismatch(self) -> list[Decision]:
         consumer, store = self._consumer, self._stream.store
         if not consumer.filters or consumer.delivered.consumer_seq or not len(store):
             return []
@@ -218,8 +224,8 @@ class ConsumerState:
             return []
         subjects = listed(code(each) for each in store.subjects.values)
         said = (
-            f"Not delivered: the filter of consumer {self._name} ({self._filters()}) matches none of the stream's "
-            f"{counted(len(store), 'message')}. Their subjects are {subjects}."
+            f"Not delivered: the filter of consumer {self._name} ({self._format_filters()}) matches none of the "
+            f"stream's {counted(len(store), 'message')}. Their subjects are {subjects}."
         )
         transform = self._stream.config.subject_transform
         if transform is not None and transform.dest:
@@ -230,7 +236,7 @@ class ConsumerState:
             return [Decision("filtered", said, "STR-TRF-001", "Filter on the transformed subject.")]
         return [Decision("filtered", said, "CON-POS-009", "Change the filter, or publish on a matching subject.")]
 
-    def _missed(self) -> list[Decision]:
+    def _explain_missed_message(self) -> list[Decision]:
         """Describe the latest matching message that the stream dropped before the consumer could deliver it."""
         consumer, store = self._consumer, self._stream.store
         past = self._recorder.record.of_stream(self._account, self._stream.config.name)
@@ -248,7 +254,7 @@ class ConsumerState:
             return [replace(each, text=said + each.text) for each in ends[:1]]
         return []
 
-    def _shared(self) -> list[Decision]:
+    def _explain_shared_consumer(self) -> list[Decision]:
         clients = {each.connection: each.client for each in self.history if each.cause == "delivered" and each.client}
         if len(clients) <= 1:
             return []
@@ -259,16 +265,16 @@ class ConsumerState:
         change = "To receive every message in each application, give each application its own consumer."
         return [Decision("shared", said, "CON-PUL-012", change)]
 
-    def _delivery(self, seq: Seq) -> Delivery | None:
+    def _find_delivery(self, seq: Seq) -> Delivery | None:
         key = (self._account, self._stream.config.name, self._consumer.name, seq)
         return self._recorder.record.deliveries.get(key)
 
-    def _whereabouts(self, seq: Seq) -> str:
-        delivery = self._delivery(seq)
+    def _describe_delivery(self, seq: Seq) -> str:
+        delivery = self._find_delivery(seq)
         if delivery is None:
             return ""
         client = delivery.decision.client
         return f", delivered {span(self._now - delivery.at)} ago" + (f" to `{client}`" if client else "")
 
-    def _filters(self) -> str:
+    def _format_filters(self) -> str:
         return listed(map(code, self._consumer.filters))

@@ -33,13 +33,13 @@ def missing_stream(recorder: Recorder, account: str, stream: str) -> list[Decisi
         said = f"Stream {code(stream)} had memory storage, so it was lost when the server restarted."
         return [Decision("lost_in_restart", said, "STR-SEQ-004", "Use file storage.", restarts[-1].at)]
     if "file_stream_created" in latest:
-        lost = _power_failure(recorder, latest["file_stream_created"], f"Stream {code(stream)}")
+        lost = _explain_power_failure(recorder, latest["file_stream_created"], f"Stream {code(stream)}")
         if lost:
             return lost
     return [latest[cause] for cause in ("request_failed", "not_found") if cause in latest]
 
 
-def _power_failure(recorder: Recorder, write: Decision, what: str) -> list[Decision]:
+def _explain_power_failure(recorder: Recorder, write: Decision, what: str) -> list[Decision]:
     """Blame the first power failure after ``write``, if there was one, for the loss of ``what``."""
     failures = recorder.record.select(lambda each: each.cause == "power_failure" and each.serial > write.serial)
     return [replace(each, text=f"{what} was lost. {each.text}") for each in failures[:1]]
@@ -55,17 +55,17 @@ def about_stream(recorder: Recorder, account: str, view: StreamView) -> list[Dec
         return found
     info = view.host.info()
     origins = [each for each in (info.mirror, *info.sources) if each is not None]
-    found[:0] = [each for origin in origins for each in _not_copied(recorder, account, view, origin)]
+    found[:0] = [each for origin in origins for each in _explain_not_copied(recorder, account, view, origin)]
     if not info.state.last_seq:
         inputs = [f"publishes on {code(each)}" for each in view.config.subjects]
         inputs += [f"copies from stream {code(each.source.name)}" for each in origins]
         said = f"Stream {code(view.config.name)} has never stored a message. It accepts {listed(inputs)}."
         change = "Explain the subject of a publish to see where it went."
         return [*found, Decision("never_stored", said, "STR-PUB-001", change)]
-    return [*found, _retention(view, f"holds {counted(info.state.messages, 'message')}")]
+    return [*found, _explain_retention(view, f"holds {counted(info.state.messages, 'message')}")]
 
 
-def _not_copied(recorder: Recorder, account: str, view: StreamView, origin: SourceInfo) -> list[Decision]:
+def _explain_not_copied(recorder: Recorder, account: str, view: StreamView, origin: SourceInfo) -> list[Decision]:
     """Return why a mirror or a source copies nothing from ``origin``, or an empty list if nothing prevents it."""
     source, name = origin.source, code(view.config.name)
     if origin.error:
@@ -88,7 +88,7 @@ def _not_copied(recorder: Recorder, account: str, view: StreamView, origin: Sour
     return [Decision("origin_filtered", said, "STR-SRC-001", change)]
 
 
-def _retention(view: StreamView, holds: str) -> Decision:
+def _explain_retention(view: StreamView, holds: str) -> Decision:
     config = view.config
     said = f"Stream {code(config.name)} {holds}. "
     if config.retention is not Retention.LIMITS:
@@ -123,11 +123,11 @@ def about_message(recorder: Recorder, account: str, view: StreamView, seq: Seq, 
             found.append(
                 Decision("no_consumer", f"Stream {name} has no consumer.", "CON-POS-001", "Create a consumer.")
             )
-        kept = _retention(view, f"holds message {seq} on {code(message.subject)}")
+        kept = _explain_retention(view, f"holds message {seq} on {code(message.subject)}")
         return [kept, *found] if all(each.cause in ("acked", "delivered") for each in found) else [*found, kept]
     past = [each for each in recorder.record.of_stream(account, view.config.name) if each.concerns(seq)]
     stored = [each for each in past if each.cause == "stored"]
-    if stored and seq > store.last_seq and (lost := _power_failure(recorder, stored[-1], f"Message {seq}")):
+    if stored and seq > store.last_seq and (lost := _explain_power_failure(recorder, stored[-1], f"Message {seq}")):
         return [*found, *lost]
     if seq > store.last_seq:
         said = f"Stream {name} has no message {seq} yet. Its last sequence is {store.last_seq}."
@@ -165,6 +165,6 @@ def about_msg_id(recorder: Recorder, account: str, past: list[Decision], consume
         return [*missing_stream(recorder, account, last.stream), last]
     seq, history = last.seqs[0].start, recorder.record.of_stream(account, last.stream)
     is_reused = any(each.cause == "stored" and each.concerns(seq) and each.serial > last.serial for each in history)
-    if is_reused and (lost := _power_failure(recorder, last, f"The message with the ID `{last.msg_id}`")):
+    if is_reused and (lost := _explain_power_failure(recorder, last, f"The message with the ID `{last.msg_id}`")):
         return [*lost, last]
     return [*found, *about_message(recorder, account, view, seq, consumer), last]

@@ -36,15 +36,15 @@ def about_subject(recorder: Recorder, account: str, subject: bytes, past: list[D
     found += {each.cause: each for each in since if each.cause in _REFUSALS}.values()
     misses = [] if streams or subscribers else _near_misses(recorder, account, subject)
     found += [each for each in misses if each.rule == _OTHER_ACCOUNT and last is not None and not last.had_receiver]
-    losses, whereabouts = _stored(recorder, account, past, [each.config.name for each in streams])
+    losses, whereabouts = _explain_last_stored(recorder, account, past, [each.config.name for each in streams])
     if last is None and not faults and not whereabouts:
         said = f"The record holds no publish on {name} in account {code(account)}."
         found.append(Decision("not_published", said, "PRO-DLV-001", "Check the subject, and flush the publisher."))
     elif last is not None:
-        found += _lost_reply(recorder, account, subject, last) + losses
+        found += _explain_lost_reply(recorder, account, subject, last) + losses
         answer = recorder.record.publications.get((account, last.reply))
         if not subject.startswith(b"$JS.API.") and (last.had_receiver or not outages):
-            found += _routed(subject, last, streams, subscribers, is_answered=answer is not None)
+            found += _explain_routing(subject, last, streams, subscribers, is_answered=answer is not None)
         if answer is not None and answer.had_receiver:
             found.append(Decision("replied", f"`{answer.client}` replied to the request.", "PRO-DLV-001", at=answer.at))
     found += losses + whereabouts + misses + faults
@@ -56,7 +56,7 @@ def about_subject(recorder: Recorder, account: str, subject: bytes, past: list[D
     return found
 
 
-def _stored(
+def _explain_last_stored(
     recorder: Recorder, account: str, past: list[Decision], capturing: list[str]
 ) -> tuple[list[Decision], list[Decision]]:
     """Describe the last stored message in ``past``. Return the surprising decisions first, and then the others."""
@@ -82,7 +82,7 @@ def _stored(
     return losses, [last, *fate, *replaced[:1]]
 
 
-def _lost_reply(recorder: Recorder, account: str, subject: bytes, last: Publication) -> list[Decision]:
+def _explain_lost_reply(recorder: Recorder, account: str, subject: bytes, last: Publication) -> list[Decision]:
     """Return why the reply to the request ``last`` could not reach the requester."""
     if not last.reply:
         return []
@@ -105,7 +105,7 @@ def _lost_reply(recorder: Recorder, account: str, subject: bytes, last: Publicat
     return found
 
 
-def _routed(
+def _explain_routing(
     subject: bytes, last: Publication, streams: list[StreamView], subscribers: list[str], *, is_answered: bool
 ) -> list[Decision]:
     name, receivers, found = code(subject), listed(f"`{each}`" for each in last.receivers), []
@@ -138,7 +138,7 @@ def _routed(
             )
             change = "Keep request subjects out of the stream's subjects, or set `no_ack` on the stream."
             found.append(Decision("stream_answers_first", said, "STR-PUB-001", change))
-    found += _transformed(subject, streams)
+    found += _explain_transforms(subject, streams)
     if last.receivers:
         said = f"The last message on {name}, from `{last.client}`, was delivered to {receivers}."
         if others := [each for each in subscribers if each not in last.receivers]:
@@ -158,7 +158,7 @@ def _routed(
     return found
 
 
-def _transformed(subject: bytes, streams: list[StreamView]) -> list[Decision]:
+def _explain_transforms(subject: bytes, streams: list[StreamView]) -> list[Decision]:
     name, found = code(subject), []
     for view in streams:
         transform = view.config.subject_transform

@@ -43,16 +43,16 @@ def check(record: Record, servers: Servers, account: str, message: Message, now:
         said = f"The ack on {code(message.subject)} was ignored, because its subject is malformed."
         return [Decision("malformed_ack", said, "CON-DLV-001", "Send the ack to the unchanged reply subject.")]
     payload = message.payload()
-    mistake = _malformed(ack, payload) or _misdirected(servers, account, ack)
+    mistake = _check_ack_payload(ack, payload) or _check_ack_target(servers, account, ack)
     if mistake is None and acks.is_final_ack(payload):
-        mistake = _untimely(record, account, ack, now)
+        mistake = _check_ack_timing(record, account, ack, now)
     if mistake is None:
         return []
     mistake.stream, mistake.consumer, mistake.seqs = ack.stream, ack.consumer, only(ack.seq)
     return [mistake]
 
 
-def _malformed(ack: AckSubject, payload: bytes) -> Decision | None:
+def _check_ack_payload(ack: AckSubject, payload: bytes) -> Decision | None:
     if acks.parse_ack(payload, AckPosition(ack.seq, 0), 0).entry is None:
         said = f"The ack of message {ack.seq} was ignored, because its payload is not a known kind of ack."
         return Decision("malformed_ack", said, "CON-ACK-001", "Send exactly `+ACK`, `-NAK`, `+WPI` or `+TERM`.")
@@ -63,7 +63,7 @@ def _malformed(ack: AckSubject, payload: bytes) -> Decision | None:
     return None
 
 
-def _misdirected(servers: Servers, account: str, ack: AckSubject) -> Decision | None:
+def _check_ack_target(servers: Servers, account: str, ack: AckSubject) -> Decision | None:
     view = servers.stream(account, ack.stream)
     if view is None or view.host is None or not view.host.leading:  # The consumer may exist elsewhere.
         return None
@@ -77,7 +77,7 @@ def _misdirected(servers: Servers, account: str, ack: AckSubject) -> Decision | 
     return None
 
 
-def _untimely(record: Record, account: str, ack: AckSubject, now: Nanos) -> Decision | None:
+def _check_ack_timing(record: Record, account: str, ack: AckSubject, now: Nanos) -> Decision | None:
     delivery = record.deliveries.get((account, ack.stream, ack.consumer, ack.seq))
     if delivery is None:
         return None

@@ -86,17 +86,17 @@ def explain(recorder: Recorder, question: Question) -> Explanation:
     elif question.connection:
         reasons, history = _connection(recorder, question.connection)
     elif question.subject:
-        reasons, history = _subject(recorder, question)
+        reasons, history = _explain_subject(recorder, question)
     elif question.msg_id:
-        reasons, history = _msg_id(recorder, question)
+        reasons, history = _explain_msg_id(recorder, question)
     else:
-        reasons, history = _in_stream(recorder, question, *_locate(recorder, question))
+        reasons, history = _explain_stream(recorder, question, *_locate_stream(recorder, question))
     now, reasons = recorder.servers.now(), [*recorder.servers.total_outage(), *reasons]
     distinct = {each.text: each if each.at else replace(each, at=now) for each in reasons}
     return Explanation(list(distinct.values()), history[-HISTORY_MAX:], not recorder.record.has_forgotten())
 
 
-def _subject(recorder: Recorder, question: Question) -> tuple[list[Decision], list[Decision]]:
+def _explain_subject(recorder: Recorder, question: Question) -> tuple[list[Decision], list[Decision]]:
     subject, raw = text(question.subject), question.subject.encode(errors="replace")
     past = recorder.record.select(lambda each: each.subject == subject)
     if not past and has_wildcards(raw):
@@ -117,12 +117,12 @@ def _likely_account(recorder: Recorder, subject: bytes, past: list[Decision]) ->
     return accounts[0] if accounts else GLOBAL
 
 
-def _known(what: str, names: Iterable[str]) -> str:
+def _suggest_known_names(what: str, names: Iterable[str]) -> str:
     shown = listed(map(code, sorted(names)))
     return f"use one of these {what}: {shown}" if shown else f"the server has no {what}"
 
 
-def _locate(recorder: Recorder, question: Question) -> tuple[str, str]:
+def _locate_stream(recorder: Recorder, question: Question) -> tuple[str, str]:
     """Return the account and the stream that a question is about, even if the stream or consumer is gone."""
     servers = recorder.servers
     places: dict[tuple[str, str], set[str]] = {}
@@ -135,11 +135,13 @@ def _locate(recorder: Recorder, question: Question) -> tuple[str, str]:
     fitting = [place for place in places if question.account in ("", place[0]) and question.stream in ("", place[1])]
     if not fitting:
         what = f"No stream is named {code(question.stream)}" if question.stream else "No stream fits the question"
-        raise QuestionError(f"{what}; {_known('streams', (name for _, name in existing))}.")
+        raise QuestionError(f"{what}; {_suggest_known_names('streams', (name for _, name in existing))}.")
     if question.consumer:
         consumers = {name for place in fitting for name in places[place] if name}
         if not (fitting := [place for place in fitting if question.consumer in places[place]]):
-            raise QuestionError(f"No consumer is named {code(question.consumer)}; {_known('consumers', consumers)}.")
+            raise QuestionError(
+                f"No consumer is named {code(question.consumer)}; {_suggest_known_names('consumers', consumers)}."
+            )
     fitting = [place for place in fitting if place in existing] or fitting
     if len(fitting) > 1:
         choices = listed(f"{code(name)} in {code(account)}" for account, name in fitting)
@@ -147,7 +149,7 @@ def _locate(recorder: Recorder, question: Question) -> tuple[str, str]:
     return fitting[0]
 
 
-def _in_stream(
+def _explain_stream(
     recorder: Recorder, question: Question, account: str, stream: str
 ) -> tuple[list[Decision], list[Decision]]:
     history = recorder.record.of_stream(account, stream)
@@ -163,7 +165,7 @@ def _in_stream(
     if question.consumer and view.host is not None:
         consumer = view.host.replica.consumers.get(question.consumer)
         if consumer is None:
-            return _missing_consumer(recorder, account, stream, question.consumer), history
+            return _explain_missing_consumer(recorder, account, stream, question.consumer), history
         if not question.seq:
             return [*recorder.servers.outage(view), *ConsumerState(recorder, view.host, consumer).explain()], history
     if question.seq:
@@ -171,7 +173,7 @@ def _in_stream(
     return about_streams.about_stream(recorder, account, view), history
 
 
-def _missing_consumer(recorder: Recorder, account: str, stream: str, name: str) -> list[Decision]:
+def _explain_missing_consumer(recorder: Recorder, account: str, stream: str, name: str) -> list[Decision]:
     past = recorder.record.select(lambda each: (each.consumer, each.stream, each.account) == (name, stream, account))
     causes = ("deleted_for_inactivity", "ordered_consumer_ended", "consumer_deleted", "request_failed")
     ends = [each for each in past if each.cause in causes]
@@ -185,7 +187,7 @@ def _missing_consumer(recorder: Recorder, account: str, stream: str, name: str) 
     return [Decision("never_created", said, "PRO-DLV-008", "Create the consumer before using it.")]
 
 
-def _msg_id(recorder: Recorder, question: Question) -> tuple[list[Decision], list[Decision]]:
+def _explain_msg_id(recorder: Recorder, question: Question) -> tuple[list[Decision], list[Decision]]:
     msg_id = text(question.msg_id)
     past = recorder.record.select(
         lambda each: (
@@ -212,13 +214,13 @@ def _connection(recorder: Recorder, name: str) -> tuple[list[Decision], list[Dec
     )
     if not open_now and not past:
         raise QuestionError(
-            f"No client is named {code(name)}; {_known('clients', map(client_of, connections.values()))}."
+            f"No client is named {code(name)}; {_suggest_known_names('clients', map(client_of, connections.values()))}."
         )
     routine = ("delivered", "redelivered", "not_found")
     latest = {each.cause: each for each in past if each.cause not in routine}
     reasons = sorted(latest.values(), key=lambda each: (not each.change, -each.serial))
     for each in open_now:
-        reasons += _queue_groups(recorder, each)
+        reasons += _explain_queue_groups(recorder, each)
         subjects = listed(code(subscription.subject) for subscription in each.subs.values()) or "nothing"
         said = (
             f"`{client_of(each)}` is connected to account {code(each.account.name)} and subscribes to {subjects}. "
@@ -228,7 +230,7 @@ def _connection(recorder: Recorder, name: str) -> tuple[list[Decision], list[Dec
     return reasons or past[-1:], past
 
 
-def _queue_groups(recorder: Recorder, connection: Connection) -> list[Decision]:
+def _explain_queue_groups(recorder: Recorder, connection: Connection) -> list[Decision]:
     """Return the queue groups in which a client shares its messages with other subscriptions."""
     groups: dict[tuple[bytes, bytes], list[str]] = {}
     for account, client, subject, queue in recorder.servers.subscriptions():

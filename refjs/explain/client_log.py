@@ -75,14 +75,14 @@ class ClientLog:
         self._speaker: Connection | None = None
         self._publication: Publication | None = None
 
-    def _about(self, connection: Connection, decision: Decision) -> Decision:
+    def _attach_connection(self, connection: Connection, decision: Decision) -> Decision:
         decision.at, decision.account = self._engine.now, connection.account.name
         decision.client = decision.client or client_of(connection)
         decision.connection = self._start, connection.id
         return decision
 
-    def _warn(self, connection: Connection, mistake: Decision) -> None:
-        self._record.warn(self._about(connection, mistake))
+    def _record_mistake(self, connection: Connection, mistake: Decision) -> None:
+        self._record.warn(self._attach_connection(connection, mistake))
 
     # -- from clients -------------------------------------------------------------------------------------------
 
@@ -92,18 +92,20 @@ class ClientLog:
         self._subject = operation.subject if isinstance(operation, Message | Subscribe) else b""
         if isinstance(operation, Message):
             if not operation.subject.startswith(_CONTROL):
-                self._publish(connection, operation)
+                self._on_publish(connection, operation)
         elif isinstance(operation, Connect):
-            self._connect(connection, operation)
+            self._on_connect(connection, operation)
         elif isinstance(operation, Subscribe) and (known := connection.subs.get(operation.sid)) is not None:
             said = (
                 f"The subscription to {code(operation.subject)} was ignored, because its ID {code(operation.sid)} "
                 f"is already in use for {code(known.subject)}."
             )
             change = "Give each subscription its own ID."
-            self._warn(connection, Decision("reused_sid", said, "PRO-OPS-014", change, subject=text(operation.subject)))
+            self._record_mistake(
+                connection, Decision("reused_sid", said, "PRO-OPS-014", change, subject=text(operation.subject))
+            )
 
-    def _connect(self, connection: Connection, operation: Connect) -> None:
+    def _on_connect(self, connection: Connection, operation: Connect) -> None:
         options = _json_object(operation.options)
         name = options.get("name")
         for key in islice((key for key in options if key.lower() not in _CONNECT_OPTIONS), _RECEIVERS_MAX):
@@ -111,13 +113,15 @@ class ClientLog:
             change = f"The option is probably `{similar[0]}`." if similar else "Remove the option."
             said = f"The unknown CONNECT option {code(key)} was ignored."
             client = text(name) if isinstance(name, str) else ""
-            self._warn(connection, Decision("unknown_connect_option", said, "PRO-CON-001", change, client=client))
+            self._record_mistake(
+                connection, Decision("unknown_connect_option", said, "PRO-CON-001", change, client=client)
+            )
 
-    def _publish(self, connection: Connection, message: Message) -> None:
+    def _on_publish(self, connection: Connection, message: Message) -> None:
         subject, account = message.subject, connection.account
         if subject.startswith(b"$JS.ACK."):
             for mistake in ack_mistakes.check(self._record, self._servers, account.name, message, self._engine.now):
-                self._warn(connection, mistake)
+                self._record_mistake(connection, mistake)
             return
         block = message.headers()
         if message.reply:
@@ -130,12 +134,12 @@ class ClientLog:
         )
         remember(self._record.publications, (account.name, text(subject)), self._publication, SUBJECTS_MAX)
         for mistake in _publish_mistakes(message):
-            self._warn_about(connection, subject, mistake)
+            self._record_subject_mistake(connection, subject, mistake)
 
-    def _warn_about(self, connection: Connection, subject: bytes, mistake: Decision) -> None:
+    def _record_subject_mistake(self, connection: Connection, subject: bytes, mistake: Decision) -> None:
         mistake.subject = text(subject)
-        mistake.stream, mistake.consumer = _names_in(subject)
-        self._warn(connection, mistake)
+        mistake.stream, mistake.consumer = _parse_api_names(subject)
+        self._record_mistake(connection, mistake)
 
     def unheard(self, connection: Connection, message: Message) -> None:
         """Record that the message which a client has just published reached nobody."""
@@ -145,11 +149,15 @@ class ClientLog:
         if subject.startswith(_PULL):
             said = "A pull request had no responder: the consumer does not exist, or its stream has no leader."
             change = "Explain the consumer to see why."
-            self._warn_about(connection, subject, Decision("pull_without_consumer", said, "PRO-DLV-008", change))
+            self._record_subject_mistake(
+                connection, subject, Decision("pull_without_consumer", said, "PRO-DLV-008", change)
+            )
         elif subject.startswith(_API):
             said = f"The request {code(subject)} had no responder."
             change = "Check the subject, and check that JetStream is enabled. Direct gets need `allow_direct`."
-            self._warn_about(connection, subject, Decision("api_without_responder", said, "PRO-DLV-008", change))
+            self._record_subject_mistake(
+                connection, subject, Decision("api_without_responder", said, "PRO-DLV-008", change)
+            )
 
     # -- to clients ---------------------------------------------------------------------------------------------
 
@@ -160,7 +168,9 @@ class ClientLog:
             publication.receivers.append(client_of(connection))
         if message.header_size and not connection.options.headers:
             said = "A message was delivered without its headers, because the client did not enable headers."
-            self._warn(connection, Decision("headers_stripped", said, "PRO-DLV-006", "Set `headers` in CONNECT."))
+            self._record_mistake(
+                connection, Decision("headers_stripped", said, "PRO-DLV-006", "Set `headers` in CONNECT.")
+            )
         ack = ack_mistakes.parse(message.reply) if message.reply.startswith(b"$JS.ACK.") else None
         if ack is not None:
             key = (connection.account.name, ack.stream, ack.consumer, ack.seq)
@@ -169,15 +179,17 @@ class ClientLog:
             decision.subject = text(message.subject)
             decision.text += f" It went to `{decision.client}`."
         elif message.origin is None and (request := self._requests.get((connection.id, message.target))) is not None:
-            self._response(connection, request, message)
+            self._on_response(connection, request, message)
 
-    def _response(self, connection: Connection, request: _Request, message: Message) -> None:
-        stream, consumer = _names_in(request.subject)
+    def _on_response(self, connection: Connection, request: _Request, message: Message) -> None:
+        stream, consumer = _parse_api_names(request.subject)
         if request.subject.startswith(_PULL):
             status = text(headers.status_line(message.headers()).removeprefix(b"NATS/1.0").strip())
             if (found := advice.for_pull_status(status)) is not None:
                 said = f"A pull request to consumer {code(consumer)} was rejected: {status}."
-                self._warn(connection, Decision("pull_rejected", said, *found, stream=stream, consumer=consumer))
+                self._record_mistake(
+                    connection, Decision("pull_rejected", said, *found, stream=stream, consumer=consumer)
+                )
             return
         payload = message.payload()
         if b'"error":{' not in payload[:200]:
@@ -186,7 +198,7 @@ class ClientLog:
                     f"Stream {code(stream)} and its consumers were deleted at the request of `{client_of(connection)}`."
                 )
                 self._record.add(
-                    self._about(connection, Decision("stream_deleted", said, "STR-DEL-001", stream=stream))
+                    self._attach_connection(connection, Decision("stream_deleted", said, "STR-DEL-001", stream=stream))
                 )
             return
         response = _json_object(payload)
@@ -200,18 +212,18 @@ class ClientLog:
             failure.stream, failure.consumer = stream, consumer
             if err_code in _PROBES:
                 failure.cause = "not_found"
-                self._record.add(self._about(connection, failure), is_routine=True)
+                self._record.add(self._attach_connection(connection, failure), is_routine=True)
             else:
-                self._warn(connection, failure)
+                self._record_mistake(connection, failure)
         elif isinstance(name := response.get("stream"), str):
-            self._rejected(connection, rejection(name, subject, err_code, description), request.msg_id)
+            self._record_rejection(connection, rejection(name, subject, err_code, description), request.msg_id)
 
-    def _rejected(self, connection: Connection, decision: Decision, msg_id: str) -> None:
+    def _record_rejection(self, connection: Connection, decision: Decision, msg_id: str) -> None:
         """Record a rejected publish, unless the stream has already recorded it. Storage limits bypass the log."""
         recent = islice(reversed(self._record.rare), _REQUESTS_MAX)
         known = next((each for each in recent if each.text == decision.text and not each.client), None)
         decision.msg_id = msg_id
-        self._about(connection, known or self._record.add(decision))
+        self._attach_connection(connection, known or self._record.add(decision))
 
     def error(self, connection: Connection, error: str) -> None:
         """Record an ``-ERR``."""
@@ -220,14 +232,14 @@ class ClientLog:
         )
         if connection is self._speaker:
             mistake.subject = text(self._subject)
-        self._warn(connection, mistake)
+        self._record_mistake(connection, mistake)
 
     def closed(self, connection: Connection, reason: str) -> None:
         """Record that a connection has closed."""
         rule, change = advice.for_protocol_error(reason)
         said = f"The connection of `{client_of(connection)}` closed: {text(reason) or 'Client Closed'}."
         decision = Decision("closed", said, rule if change else "EVT-MON-010", change)
-        self._record.add(self._about(connection, decision))
+        self._record.add(self._attach_connection(connection, decision))
 
 
 def _publish_mistakes(message: Message) -> list[Decision]:
@@ -246,7 +258,7 @@ def _publish_mistakes(message: Message) -> list[Decision]:
     return found
 
 
-def _names_in(subject: bytes) -> tuple[str, str]:
+def _parse_api_names(subject: bytes) -> tuple[str, str]:
     """Return the stream and the consumer that a JetStream API subject names. A missing name is an empty string."""
     if not subject.startswith(_API):
         return "", ""

@@ -30,17 +30,17 @@ class Writer(NamedTuple):
 
     def add(self, decision: Decision, *, is_routine: bool = False) -> None:
         """Record a decision about the entry's stream."""
-        self.record.add(self._placed(decision), is_routine=is_routine)
+        self.record.add(self._attach_time_and_stream(decision), is_routine=is_routine)
 
     def mistake(self, mistake: Decision) -> None:
         """Record a mistake in the configuration of the entry's stream or of one of its consumers."""
-        self.record.warn(self._placed(mistake))
+        self.record.warn(self._attach_time_and_stream(mistake))
 
     def key(self, consumer: Consumer, seq: Seq) -> tuple[str, str, str, Seq]:
         """Return the key of a message in ``Record.deliveries``."""
         return self.change.assignment.account, self.change.assignment.name, consumer.name, seq
 
-    def _placed(self, decision: Decision) -> Decision:
+    def _attach_time_and_stream(self, decision: Decision) -> Decision:
         assignment = self.change.assignment
         decision.at, decision.account, decision.stream = self.now, assignment.account, assignment.name
         return decision
@@ -142,9 +142,9 @@ def applied(log: Writer, entry: ForConsumer) -> None:
         decision = exhaustion(consumer, [seq])
         log.add(decision)
     if isinstance(inner, entries.Nak | entries.InProgress):
-        _postponed(log, consumer, inner)
+        _record_postponement(log, consumer, inner)
     elif isinstance(inner, entries.Acknowledge | entries.AcknowledgeEach | entries.Terminate):
-        _acknowledged(log, consumer, inner, outcome.removed)
+        _record_acks(log, consumer, inner, outcome.removed)
     elif isinstance(inner, entries.Reset):
         said = f"Consumer {name} was reset to sequence {consumer.next_seq}."
         log.add(Decision("consumer_reset", said, "CON-RST-001", consumer=consumer.name))
@@ -197,7 +197,7 @@ def note_delivery(record: Record, key: tuple[str, str, str, Seq], count: int, no
     return delivery
 
 
-def _postponed(log: Writer, consumer: Consumer, entry: entries.Nak | entries.InProgress) -> None:
+def _record_postponement(log: Writer, consumer: Consumer, entry: entries.Nak | entries.InProgress) -> None:
     pending, delivery = consumer.pending.get(entry.seq), log.record.deliveries.get(log.key(consumer, entry.seq))
     if pending is None:
         return
@@ -226,7 +226,7 @@ def _postponed(log: Writer, consumer: Consumer, entry: entries.Nak | entries.InP
             delivery.nak_delay = entry.delay
 
 
-def _acknowledged(
+def _record_acks(
     log: Writer,
     consumer: Consumer,
     entry: entries.Acknowledge | entries.AcknowledgeEach | entries.Terminate,

@@ -35,9 +35,9 @@ def overview(recorder: Recorder, stream: str = "", account: str = "", before: in
     chosen = [each for each in views if each.config.name == stream and account in ("", each.assignment.account)]
     connections = islice(servers.connections().values(), LISTED_MAX)
     return {
-        "streams": [_stream(each) for each in views[:LISTED_MAX]],
+        "streams": [_stream_json(each) for each in views[:LISTED_MAX]],
         "stream_count": len(views),
-        "messages": _messages(chosen[0], before) if chosen else [],
+        "messages": _messages_json(chosen[0], before) if chosen else [],
         "connections": [
             {"name": client_of(each), "account": each.account.name, "subscriptions": len(each.subs)}
             for each in connections
@@ -45,7 +45,7 @@ def overview(recorder: Recorder, stream: str = "", account: str = "", before: in
     }
 
 
-def _stream(view: StreamView) -> dict[str, object]:
+def _stream_json(view: StreamView) -> dict[str, object]:
     config = view.config
     found: dict[str, object] = {"name": config.name, "account": view.assignment.account, "subjects": config.subjects}
     found |= {"retention": config.retention.value, "replicas": len(view.assignment.peers)}
@@ -70,15 +70,15 @@ def _stream(view: StreamView) -> dict[str, object]:
     return found
 
 
-def _messages(view: StreamView, before: int) -> list[dict[str, object]]:
+def _messages_json(view: StreamView, before: int) -> list[dict[str, object]]:
     if view.host is None:
         return []
     store = view.host.replica.stream.store
     newest = min(before - 1, store.last_seq) if before > 0 else store.last_seq
-    return [_message(seq, store.get(seq)) for seq in range(newest, max(newest - MESSAGES_MAX, 0), -1)]
+    return [_message_json(seq, store.get(seq)) for seq in range(newest, max(newest - MESSAGES_MAX, 0), -1)]
 
 
-def _message(seq: int, message: StoredMessage | None) -> dict[str, object]:
+def _message_json(seq: int, message: StoredMessage | None) -> dict[str, object]:
     if message is None or message.find_loss() is not None:
         return {"seq": seq, "removed": True}
     payload = text(message.body[message.header_size :])
@@ -90,7 +90,9 @@ def suspicious(recorder: Recorder) -> list[Decision]:
     servers, record = recorder.servers, recorder.record
     found = recorder.warnings()[-_PROBLEMS_MAX // 2 :]
     found += record.select(lambda each: each.cause == "deleted_for_inactivity")[-2:]
-    questions = [Question(subject=subject, account=account) for account, subject in _unheard(recorder)]
+    questions = [
+        Question(subject=subject, account=account) for account, subject in _subjects_without_receiver(recorder)
+    ]
     for view in [view for name in servers.accounts() for view in servers.streams(name)][:_PROBLEMS_MAX]:
         name, account = view.config.name, view.assignment.account
         consumers = [] if view.host is None else list(view.host.replica.consumers)[:_PROBLEMS_MAX]
@@ -100,7 +102,7 @@ def suspicious(recorder: Recorder) -> list[Decision]:
     return list({each.text: each for each in found}.values())[:_PROBLEMS_MAX]
 
 
-def _unheard(recorder: Recorder) -> list[tuple[str, str]]:
+def _subjects_without_receiver(recorder: Recorder) -> list[tuple[str, str]]:
     """Return the last few subjects on which a publish reached nobody."""
     lost = [key for key, each in recorder.record.publications.items() if not each.had_receiver]
     return [key for key in lost if not key[1].startswith(("_INBOX.", "$"))][-2:]

@@ -59,7 +59,7 @@ class Servers:
             streams = None if broker.jetstream is None else broker.jetstream.streams.get(account)
             if streams is not None and name in streams.assignments:
                 views.append(StreamView(streams.assignments[name], streams.configs[name], streams.hosts.get(name)))
-        return views[0] if len(views) == 1 else max(views, key=_rank, default=None)
+        return views[0] if len(views) == 1 else max(views, key=_rank_replica, default=None)
 
     def capturing(self, account: str, subject: bytes) -> list[StreamView]:
         """Return the streams whose subjects match ``subject``."""
@@ -87,7 +87,7 @@ class Servers:
 
     def outage(self, view: StreamView) -> list[Decision]:
         """Return why a stream cannot commit changes, or an empty list if nothing prevents it."""
-        found = self._unavailability(view)
+        found = self._explain_unavailability(view)
         if found:
             return found + [self.faults[each] for each in view.assignment.peers if each in self.faults]
         engine = None if view.host is None else view.host.engine
@@ -102,7 +102,7 @@ class Servers:
         """Return whether injected faults have stopped JetStream on every server."""
         return bool(self.total_outage()) and all(each.jetstream and each.jetstream.fault for each in self.brokers())
 
-    def _unavailability(self, view: StreamView) -> list[Decision]:
+    def _explain_unavailability(self, view: StreamView) -> list[Decision]:
         name, peers = code(view.config.name), view.assignment.peers
         faults = [each.jetstream.fault for each in self.brokers() if each.jetstream and each.jetstream.fault]
         if view.host is None and all(each in self.faults for each in peers):
@@ -112,7 +112,7 @@ class Servers:
         if view.host is None:
             text = f"Stream {name} is on {listed(map(code, peers))}, and no server that answers here holds a replica."
             return [Decision("stream_elsewhere", text, "CLU-RD-004", "Start one of those servers, or ask it directly.")]
-        online, needed = _online(view), len(peers) // 2 + 1
+        online, needed = _reachable_peers(view), len(peers) // 2 + 1
         if len(online) < needed:
             missing = listed(code(each) for each in peers if each not in online)
             text = (
@@ -127,7 +127,7 @@ class Servers:
         return []
 
 
-def _online(view: StreamView) -> list[str]:
+def _reachable_peers(view: StreamView) -> list[str]:
     """Return the servers of a stream that the holder of ``view.host`` can reach, including itself."""
     if view.host is None:
         return []
@@ -137,6 +137,6 @@ def _online(view: StreamView) -> list[str]:
     return [each.name for each in cluster.members(view.assignment.group) if not each.offline]
 
 
-def _rank(view: StreamView) -> tuple[int, bool]:
+def _rank_replica(view: StreamView) -> tuple[int, bool]:
     """Prefer the replica that reaches the most servers, because an isolated server may still believe that it leads."""
-    return len(_online(view)), view.host is not None and view.host.leading
+    return len(_reachable_peers(view)), view.host is not None and view.host.leading

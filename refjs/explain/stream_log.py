@@ -74,19 +74,19 @@ class StreamLog:
             idle = self._inactive.pop((change.assignment.account, change.assignment.name, entry.name), None)
             consumer_log.deleted(log, entry.name, idle)
         elif isinstance(entry, Adopt):
-            _configured(log)
+            _record_config_change(log)
         else:
-            for message, outcome in _publishes(change):
-                _published(log, message, outcome)
+            for message, outcome in _list_publishes(change):
+                _record_publish(log, message, outcome)
         if change.removed or change.emptied:
-            _removed(log)
+            _record_removals(log)
 
     def inactive(self, account: str, stream: str, consumer: Consumer, now: Nanos) -> None:
         """Remember that the next deletion of ``consumer`` is caused by its ``inactive_threshold``."""
         self._inactive[account, stream, consumer.name] = consumer_log.inactivity(consumer, now)
 
 
-def _publishes(change: Change) -> Sequence[tuple[Publish | None, GroupOutcome]]:
+def _list_publishes(change: Change) -> Sequence[tuple[Publish | None, GroupOutcome]]:
     """Return each message that the entry offered to the stream, with its outcome."""
     entry, outcome = change.entry, change.outcome
     if isinstance(entry, Publish):
@@ -102,7 +102,7 @@ def _publishes(change: Change) -> Sequence[tuple[Publish | None, GroupOutcome]]:
     return [(None, outcome)] if isinstance(entry, Fire) and isinstance(outcome, Stored) else []
 
 
-def _published(log: consumer_log.Writer, message: Publish | None, outcome: GroupOutcome) -> None:
+def _record_publish(log: consumer_log.Writer, message: Publish | None, outcome: GroupOutcome) -> None:
     if message is not None:
         subject, block = text(message.subject), message.body[: message.header_size]
     elif isinstance(outcome, Stored):
@@ -144,7 +144,7 @@ def rejection(stream: str, subject: str, err_code: int, description: str) -> Dec
     return Decision("rejected", said, *advice.for_api_error(err_code), stream=stream, subject=subject)
 
 
-def _configured(log: consumer_log.Writer) -> None:
+def _record_config_change(log: consumer_log.Writer) -> None:
     config = log.change.replica.stream.config
     name = code(config.name)
     if log.change.replica.revision > 1:
@@ -157,15 +157,15 @@ def _configured(log: consumer_log.Writer) -> None:
         log.mistake(Decision("short_duration", said, "STR-LIM-010", consumer_log.CHECK_UNIT))
 
 
-def _removed(log: consumer_log.Writer) -> None:
+def _record_removals(log: consumer_log.Writer) -> None:
     """Record the removed messages, with one decision for each reason."""
     change = log.change
     by_reason: dict[_Reason, list[range]] = {}
     if change.emptied and isinstance(change.entry, Purge | DeleteConsumer):
-        by_reason[_reason(change, None)] = [change.emptied]
+        by_reason[_removal_reason(change, None)] = [change.emptied]
     else:
         for message in change.removed:
-            _extend(by_reason.setdefault(_reason(change, message), []), message.seq)
+            _add_seq_to_ranges(by_reason.setdefault(_removal_reason(change, message), []), message.seq)
     for (cause, why, rule, remedy), ranges in by_reason.items():
         for start in range(0, len(ranges), _RANGES_MAX):
             part = tuple(ranges[start : start + _RANGES_MAX])
@@ -180,14 +180,14 @@ def _removed(log: consumer_log.Writer) -> None:
             log.add(decision, is_routine=cause in _ROUTINE)
 
 
-def _extend(ranges: list[range], seq: Seq) -> None:
+def _add_seq_to_ranges(ranges: list[range], seq: Seq) -> None:
     if ranges and ranges[-1].stop == seq:
         ranges[-1] = range(ranges[-1].start, seq + 1)
     else:
         ranges.append(range(seq, seq + 1))
 
 
-def _reason(change: Change, message: StoredMessage | None) -> _Reason:
+def _removal_reason(change: Change, message: StoredMessage | None) -> _Reason:
     """Return why the entry removed ``message``."""
     entry, config = change.entry, change.replica.stream.config
     if isinstance(entry, Purge | PurgeRange):
@@ -213,11 +213,11 @@ def _reason(change: Change, message: StoredMessage | None) -> _Reason:
             return "max_age", why, "STR-LIM-010", "Raise `max_age`, or set it to 0."
         return "ttl", f"by the `Nats-TTL` header{silence}", "STR-TTL-001", "Publish with a longer TTL."
     if isinstance(entry, Fire | Publish | Publishes | PublishBatch | Copied) and message is not None:
-        return _displaced(change, message)
+        return _displacement_reason(change, message)
     return "update", "because an update lowered a limit or changed the retention policy", "STR-UPD-007", ""
 
 
-def _displaced(change: Change, message: StoredMessage) -> _Reason:
+def _displacement_reason(change: Change, message: StoredMessage) -> _Reason:
     """Return why a new message displaced ``message``. The limits are tried in the order in which they are enforced."""
     stream = change.replica.stream
     config, chain = stream.config, stream.store.subjects.get(message.subject)

@@ -82,16 +82,16 @@ class AccountQuota:
 
     def assign(self, config: StreamConfig) -> None:
         """Count a new or updated stream."""
-        self._release(config.name)
+        self._release_reservation(config.name)
         self.assigned.put(config)
         self._server.reserve(config.storage, max(config.max_bytes, 0))
 
     def remove(self, name: str) -> None:
         """Stop counting a deleted stream."""
-        self._release(name)
+        self._release_reservation(name)
         self.assigned.drop(name)
 
-    def _release(self, name: str) -> None:
+    def _release_reservation(self, name: str) -> None:
         known = self.assigned.configs.get(name)
         if known is not None:
             self._server.reserve(known.storage, -max(known.max_bytes, 0))
@@ -168,20 +168,22 @@ class AccountQuota:
 
         A stream without a ``max_bytes`` limit needs one free byte.
         """
-        limit = _bytes(self._limits_of(config.num_replicas), config.storage)
+        limit = _byte_limit(self._limits_of(config.num_replicas), config.storage)
         sets = [self.assigned, self.proposed] if with_proposed else [self.assigned]
-        reserved = sum(self._counted(each.reserved.by_replicas(config.storage, config.name), config) for each in sets)
-        wanted = config.max_bytes * self._copies(config) if config.max_bytes > 0 else 1
+        reserved = sum(
+            self._counted_bytes(each.reserved.by_replicas(config.storage, config.name), config) for each in sets
+        )
+        wanted = config.max_bytes * self._counted_replicas(config) if config.max_bytes > 0 else 1
         if limit <= NO_LIMIT or reserved + wanted <= limit:
             return self._server.check_reserved(config, self.assigned.configs.get(config.name))
         in_memory = config.storage is StorageKind.MEMORY
         return table.MEMORY_RESOURCES_EXCEEDED if in_memory else table.STORAGE_RESOURCES_EXCEEDED
 
-    def _copies(self, config: StreamConfig) -> int:
+    def _counted_replicas(self, config: StreamConfig) -> int:
         """Return how many replicas of a stream count toward the account's limit. With tiered limits, only one does."""
         return 1 if self._tiers else max(config.num_replicas, 1)
 
-    def _counted(self, sizes: dict[int, int], config: StreamConfig) -> int:
+    def _counted_bytes(self, sizes: dict[int, int], config: StreamConfig) -> int:
         """Return the bytes that count toward the limit for ``config``. ``sizes`` holds bytes by replica count."""
         if self._tiers:
             return sizes.get(config.num_replicas, 0)
@@ -205,13 +207,13 @@ class AccountQuota:
 
         A stream that this server does not host counts with the size that its servers last reported (CLU-ACC-003).
         """
-        limit = _bytes(self._limits_of(config.num_replicas), config.storage)
+        limit = _byte_limit(self._limits_of(config.num_replicas), config.storage)
         if limit <= NO_LIMIT:
             return False
         if not self.limits_bytes:  # The account has no tier for this stream, so it may store nothing.
             return size > 0
         stored = self._stored.measure(self._account.remote.stream_bytes).by_replicas(config.storage)
-        return self._counted(stored, config) + size * self._copies(config) > limit
+        return self._counted_bytes(stored, config) + size * self._counted_replicas(config) > limit
 
     def is_due(self, size: int) -> bool:
         """Return whether the storage limits must be checked before storing a message body of ``size`` bytes."""
@@ -259,11 +261,11 @@ class AccountQuota:
 
     def shown(self) -> AccountLimitsInfo:
         """Return the account's limits for the ``$JS.API.INFO`` response (STR-API-020)."""
-        return _shown(_NO_TIER if self._tiers else self._limits)
+        return _limits_info(_NO_TIER if self._tiers else self._limits)
 
     def shown_tiers(self) -> dict[str, AccountLimitsInfo]:
         """Return the limits of each tier, sorted by tier name, or an empty dict if the account has no tiers."""
-        return {name: _shown(self._tiers[name]) for name in sorted(self._tiers)}
+        return {name: _limits_info(self._tiers[name]) for name in sorted(self._tiers)}
 
 
 def tier_name(replicas: int) -> str:
@@ -271,11 +273,11 @@ def tier_name(replicas: int) -> str:
     return f"R{replicas}"
 
 
-def _bytes(limits: JetStreamLimits, storage: StorageKind) -> int:
+def _byte_limit(limits: JetStreamLimits, storage: StorageKind) -> int:
     return limits.max_memory if storage is StorageKind.MEMORY else limits.max_storage
 
 
-def _shown(limits: JetStreamLimits) -> AccountLimitsInfo:
+def _limits_info(limits: JetStreamLimits) -> AccountLimitsInfo:
     from refjs.types.records import AccountLimitsInfo  # noqa: PLC0415 - loaded on first use
 
     return AccountLimitsInfo(

@@ -62,14 +62,14 @@ class Reservations:
 
     def put(self, config: StreamConfig) -> None:
         """Add a stream or replace its configuration."""
-        self._count(self.configs.get(config.name), -1)
-        self._count(config, 1)
+        self._adjust_stream_count(self.configs.get(config.name), -1)
+        self._adjust_stream_count(config, 1)
         self.configs[config.name] = config
         self.reserved.put(config.name, config, max(config.max_bytes, 0))
 
     def drop(self, name: str) -> None:
         """Remove a stream if it is in the set."""
-        self._count(self.configs.pop(name, None), -1)
+        self._adjust_stream_count(self.configs.pop(name, None), -1)
         self.reserved.drop(name)
 
     def clear(self) -> None:
@@ -77,7 +77,7 @@ class Reservations:
         for name in list(self.configs):
             self.drop(name)
 
-    def _count(self, config: StreamConfig | None, delta: int) -> None:
+    def _adjust_stream_count(self, config: StreamConfig | None, delta: int) -> None:
         if config is not None:
             self.counts[config.num_replicas] = self.counts.get(config.num_replicas, 0) + delta
 

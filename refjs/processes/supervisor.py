@@ -104,12 +104,12 @@ class _Watchdog:
     def watch(self, group: int) -> None:
         with self._lock:
             if self._pipe is None:
-                self._start()
-            self._send(group)
+                self._start_process()
+            self._write_to_pipe(group)
 
     def forget(self, group: int) -> None:
         with self._lock:
-            self._send(-group)
+            self._write_to_pipe(-group)
 
     def stop(self) -> None:
         """Let the watchdog kill the remaining servers, and wait for it."""
@@ -122,7 +122,7 @@ class _Watchdog:
         self._lock = threading.RLock()
         self._close_pipe()
 
-    def _start(self) -> None:
+    def _start_process(self) -> None:
         program = [sys.executable, "-I", "-S", str(Path(__file__).with_name("watchdog.py"))]
         source, self._pipe = os.pipe()
         try:
@@ -135,7 +135,7 @@ class _Watchdog:
         finally:
             os.close(source)
 
-    def _send(self, number: int) -> None:
+    def _write_to_pipe(self, number: int) -> None:
         if self._pipe is not None:
             with suppress(BrokenPipeError):
                 os.write(self._pipe, b"%d\n" % number)

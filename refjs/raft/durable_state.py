@@ -264,7 +264,7 @@ class DiskStore(Store):
 
     def recover(self) -> Recovered:
         """Read the stored state from disk. Call this method exactly once, before any other method."""
-        recovery = self._use_spare(self._past.repair(self.wal, self.wal.recover()))
+        recovery = self._reconcile_spare_snapshot(self._past.repair(self.wal, self.wal.recover()))
         found = Recovered(repaired=recovery.repaired)
         self._was_damaged = recovery.damage is not None
         if recovery.damage is not None:
@@ -283,7 +283,7 @@ class DiskStore(Store):
         found.is_new_group = self._is_new_group and keeps_nothing and found.hard_state.fence == 0
         return found
 
-    def _use_spare(self, recovery: Recovery) -> Recovery:
+    def _reconcile_spare_snapshot(self, recovery: Recovery) -> Recovery:
         """Repair the start of the log from the spare snapshot, or else bring the spare snapshot up to date."""
         try:
             spare = self._spare.recover()
@@ -301,11 +301,11 @@ class DiskStore(Store):
         lasts = [_last_hard_state(data) for data in contents]
         known = [hard_state for hard_state, _ in lasts if hard_state is not None]
         whole = max(end for _, end in lasts)
-        if known and (repaired := _repaired(contents[0][whole:], contents[1][whole:])) is not None:
+        if known and (repaired := _repair_hard_state(contents[0][whole:], contents[1][whole:])) is not None:
             known.append(repaired)
         self._hard_states_size = len(contents[0]) if known and contents[0] == contents[1] else _HARD_STATES_MAX
         empty = not found.entries and found.snapshot is None and not found.damage
-        found.hard_state = max(known, key=_newest) if known else HardState()
+        found.hard_state = max(known, key=_recency_key) if known else HardState()
         found.hard_state_lost = not known and (any(contents) or not empty)
         found.fresh = empty and not found.hard_state_lost and found.hard_state == HardState()
         self._is_new_group = any(data.startswith(_encode_hard_state(_NEW_GROUP)) for data in contents)
@@ -412,7 +412,7 @@ class DiskStore(Store):
             return None
 
 
-def _newest(hard_state: HardState) -> tuple[int, bool, bool, int]:
+def _recency_key(hard_state: HardState) -> tuple[int, bool, bool, int]:
     """Return a sort key that picks the newer of two hard state copies after a crash updated only one.
 
     Terms and fences only increase, and a vote is never withdrawn within a term.
@@ -447,7 +447,7 @@ def _last_hard_state(data: bytes) -> tuple[HardState | None, int]:
     return (HardState() if last == _NEW_GROUP else last), end
 
 
-def _repaired(one: bytes, other: bytes) -> HardState | None:
+def _repair_hard_state(one: bytes, other: bytes) -> HardState | None:
     """Reconstruct the latest hard state from two damaged copies, or return None if that is impossible.
 
     Wherever the two damaged copies differ in a bit, one of the copies has the correct value.
@@ -463,7 +463,7 @@ def _repaired(one: bytes, other: bytes) -> HardState | None:
         if hard_state is not None:
             known.append(hard_state)
         taken = (taken - 1) & differing
-    return max(known, key=_newest) if known else None
+    return max(known, key=_recency_key) if known else None
 
 
 def _decode_hard_state(data: bytes) -> tuple[HardState, int] | None:

@@ -26,7 +26,7 @@ def campaign(state: State) -> None:
     """Start an election after the election timeout, beginning with a pre-vote round if pre-vote is enabled."""
     if state.config.prevote:
         state.role, state.leader = Role.PRE_CANDIDATE, NOBODY
-        _ask(state, pre=True, transfer=False)
+        _request_votes(state, pre=True, transfer=False)
     else:
         _become_candidate(state, transfer=False)
 
@@ -35,10 +35,10 @@ def _become_candidate(state: State, *, transfer: bool) -> None:
     """Increment the term, vote for this server, and request votes from the other voters."""
     state.role, state.leader = Role.CANDIDATE, NOBODY
     state.set_hard_state(HardState(state.term + 1, state.config.me, state.hard_state.fence))
-    _ask(state, pre=False, transfer=transfer)
+    _request_votes(state, pre=False, transfer=transfer)
 
 
-def _ask(state: State, *, pre: bool, transfer: bool) -> None:
+def _request_votes(state: State, *, pre: bool, transfer: bool) -> None:
     """Send RequestVote to the other voters. A pre-vote request names the next term without entering that term."""
     me, memory_log = state.config.me, state.memory_log
     state.reset_election()
@@ -58,7 +58,7 @@ def count_own_vote(state: State) -> None:
     """Count a candidate's own vote once the vote is durable. A pre-candidate's own vote counts immediately."""
     standing = state.role is Role.CANDIDATE and state.hard_state_ticket <= state.outbox.synced
     if (standing or state.role is Role.PRE_CANDIDATE) and state.config.me not in state.votes:
-        state.votes[state.config.me] = _may_have_forgotten(state)
+        state.votes[state.config.me] = _may_have_lost_data(state)
         _count(state)
 
 
@@ -67,14 +67,14 @@ def on_request_vote(state: State, request: RequestVote) -> None:
     # A server with an active leader ignores a vote request for a higher term, so a disruptive server cannot depose the
     # leader (thesis, 4.2.3). Vote requests that belong to a leadership transfer are never ignored. The ignored vote
     # request is saved, and `Raft.lose` processes it if the leader turns out to be gone.
-    if _hears_its_leader(state) and not request.transfer and request.term > state.term:
+    if _has_active_leader(state) and not request.transfer and request.term > state.term:
         state.early = request
         return
     # A real vote request with a higher term makes this server a follower in that term, with no vote cast yet. A pre-
     # vote request never changes the voter's term.
     if request.term > state.term and not request.pre:
         state.follow(request.term, NOBODY)
-    granted = _grants(state, request)
+    granted = _should_grant_vote(state, request)
     # Granting a real vote stores the vote and restarts the election timer, whereas granting a pre-vote does neither.
     # The vote response is not sent until the vote is durable, unless the unsafe switch `vote_before_sync` is on.
     if granted and not request.pre:
@@ -83,16 +83,18 @@ def on_request_vote(state: State, request: RequestVote) -> None:
         state.reset_election()
     # A rejection carries this server's term, so that a candidate with a stale term can update its own.
     term = request.term if granted else state.term
-    is_doubtful = _may_have_forgotten(state) or (must_confirm(state) and not (granted and _trusts(state, request)))
+    is_doubtful = _may_have_lost_data(state) or (
+        must_confirm(state) and not (granted and _can_trust_vote(state, request))
+    )
     state.send(VoteReply(state.config.me, request.source, term, granted, request.pre, is_doubtful))
 
 
-def _may_have_forgotten(state: State) -> bool:
+def _may_have_lost_data(state: State) -> bool:
     """Return whether this server's log is empty, possibly because the server has lost its data."""
     return state.memory_log.last_index == 0 and not state.is_new_group
 
 
-def _trusts(state: State, request: RequestVote) -> bool:
+def _can_trust_vote(state: State, request: RequestVote) -> bool:
     """Return whether the vote of a server that is catching up can count without a unanimous election.
 
     The catch-up target is sufficient only if it came from the latest leader. The incomplete log may not name all
@@ -102,19 +104,19 @@ def _trusts(state: State, request: RequestVote) -> bool:
     return term > 0 and request.source != state.catch_up_leader and is_latest_term(state, term, request.source)
 
 
-def _hears_its_leader(state: State) -> bool:
+def _has_active_leader(state: State) -> bool:
     """Return whether this server should ignore vote requests because the group has an active leader."""
     if not state.config.sticky or not state.leader:
         return False
     return state.role is Role.LEADER or state.now < state.heard_at + state.config.election_min
 
 
-def _grants(state: State, request: RequestVote) -> bool:
+def _should_grant_vote(state: State, request: RequestVote) -> bool:
     """Return whether this server grants the vote or pre-vote (the RequestVote rules in Figure 2 of the paper)."""
     rules = state.config.rules
     # Reject a candidate whose term is stale (paper, 5.1). Reject every candidate if this server has lost log entries
     # and cannot know which ones.
-    if request.term < state.term or not _has_vote(state):
+    if request.term < state.term or not _can_vote(state):
         return False
     # A server votes for at most one candidate per term (paper, 5.2). This server can grant its vote if it has not voted
     # in the current term, or if it has already voted for the same candidate. A pre-vote is not binding, so a server can
@@ -127,7 +129,7 @@ def _grants(state: State, request: RequestVote) -> bool:
     return free and (rules.blind_vote or _at_least_as_good(state, request))
 
 
-def _has_vote(state: State) -> bool:
+def _can_vote(state: State) -> bool:
     """Return whether this server may vote at all.
 
     A server that has lost data may vote only after a leader has sent it a commit index to catch up to. The leader's

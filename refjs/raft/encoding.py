@@ -42,36 +42,36 @@ def encode(message: Message) -> bytes:
     out = Writer()
     match message:
         case AppendAccepted():
-            _head(out, _ACCEPTED, message)
+            _write_message_header(out, _ACCEPTED, message)
             out.u64(message.match)
             out.flag(message.fenced)
         case AppendRejected():
-            _head(out, _REJECTED, message)
+            _write_message_header(out, _REJECTED, message)
             out.u64(message.prev_index)
             out.u64(message.hint_index)
             out.u64(message.hint_term)
         case RequestVote():
-            _head(out, _REQUEST_VOTE, message)
+            _write_message_header(out, _REQUEST_VOTE, message)
             out.u64(message.last_index)
             out.u64(message.last_term)
             out.flag(message.pre)
             out.flag(message.transfer)
         case VoteReply():
-            _head(out, _VOTE_REPLY, message)
+            _write_message_header(out, _VOTE_REPLY, message)
             out.flag(message.granted)
             out.flag(message.pre)
             out.flag(message.empty)
         case InstallSnapshot():
-            _head(out, _SNAPSHOT, message)
+            _write_message_header(out, _SNAPSHOT, message)
             out.blob(encode_snapshot(message.snapshot))
             out.u64(message.part)
             out.u64(message.parts)
         case SnapshotHeld():
-            _head(out, _SNAPSHOT_HELD, message)
+            _write_message_header(out, _SNAPSHOT_HELD, message)
             out.u64(message.index)
             out.u64(message.held)
         case TimeoutNow():
-            _head(out, _TIMEOUT_NOW, message)
+            _write_message_header(out, _TIMEOUT_NOW, message)
         case _:
             assert_never(message)
     return out.done()
@@ -80,7 +80,7 @@ def encode(message: Message) -> bytes:
 def pieces_of(message: AppendEntries) -> list[bytes]:
     """Encode ``message`` as a list of buffers, so that large entries are not copied for each follower."""
     out = Writer()
-    _head(out, _APPEND, message)
+    _write_message_header(out, _APPEND, message)
     out.u64(message.prev_index)
     out.u64(message.prev_term)
     out.u64(message.commit)
@@ -91,12 +91,12 @@ def pieces_of(message: AppendEntries) -> list[bytes]:
             encoded = encode_entry(entry)
             pieces += [varint(len(encoded)), encoded]
         else:
-            head = _head_of(entry)
+            head = _encode_entry_header(entry)
             pieces += [varint(len(head) + len(entry.data)), head, entry.data]
     return pieces
 
 
-def _head(out: Writer, tag: int, message: Message) -> None:
+def _write_message_header(out: Writer, tag: int, message: Message) -> None:
     out.u64(tag)
     out.text(message.source)
     out.text(message.target)
@@ -136,7 +136,7 @@ def encode_entry(entry: Entry) -> bytes:
     """Encode a log entry, and cache the result on the entry if the entry is small."""
     if entry.encoded:
         return entry.encoded
-    encoded = _head_of(entry) + entry.data
+    encoded = _encode_entry_header(entry) + entry.data
     if len(encoded) <= _KEPT_SIZE:
         entry.encoded = encoded
     return encoded
@@ -144,10 +144,10 @@ def encode_entry(entry: Entry) -> bytes:
 
 def data_offset(entry: Entry) -> int:
     """Return the position at which the data of ``entry`` starts in the entry's encoding."""
-    return len(entry.encoded) - len(entry.data) if entry.encoded else len(_head_of(entry))
+    return len(entry.encoded) - len(entry.data) if entry.encoded else len(_encode_entry_header(entry))
 
 
-def _head_of(entry: Entry) -> bytes:
+def _encode_entry_header(entry: Entry) -> bytes:
     """Return the encoded header that precedes the data of ``entry``."""
     return b"%b%b%b%b" % (varint(entry.index), varint(entry.term), varint(entry.kind), varint(len(entry.data)))
 

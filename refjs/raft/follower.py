@@ -51,14 +51,14 @@ def on_append(state: State, message: AppendEntries) -> None:
         _begin_catch_up(state)
     if memory_log.base_index <= message.prev_index and memory_log.term_at(message.prev_index) != message.prev_term:
         hint = memory_log.agree_at(message.prev_index, message.prev_term)
-        _reject(state, message.source, message.prev_index, hint)
+        _send_append_rejected(state, message.source, message.prev_index, hint)
         return
     _take_entries(state, message)
     match = message.prev_index + len(message.entries)
     _commit(state, min(message.commit, match))
     if state.hard_state.fence == UNTIL_CAUGHT_UP:
         match = _catch_up(state, message, match)
-    _accept(state, message.source, match)
+    _send_append_accepted(state, message.source, match)
 
 
 def _may_have_history(state: State, message: AppendEntries) -> bool:
@@ -75,7 +75,7 @@ def _may_have_history(state: State, message: AppendEntries) -> bool:
 def _follow(state: State, message: Message, index: int) -> bool:
     """Accept the sender as leader unless its term is stale, and return whether to process the message."""
     if message.term < state.term:
-        _reject(state, message.source, index, 0)
+        _send_append_rejected(state, message.source, index, 0)
         return False
     if message.term == state.term and state.role is Role.LEADER:
         return False  # two leaders in one term are possible only if a Raft rule is disabled
@@ -84,12 +84,12 @@ def _follow(state: State, message: Message, index: int) -> bool:
     return True
 
 
-def _accept(state: State, leader: ServerId, match: int) -> None:
+def _send_append_accepted(state: State, leader: ServerId, match: int) -> None:
     accepted = AppendAccepted(state.config.me, leader, state.term, match, fenced=state.fenced)
     state.send_when_stored(accepted, match)
 
 
-def _reject(state: State, leader: ServerId, prev_index: int, hint: int) -> None:
+def _send_append_rejected(state: State, leader: ServerId, prev_index: int, hint: int) -> None:
     state.send(AppendRejected(state.config.me, leader, state.term, prev_index, hint, state.memory_log.term_at(hint)))
 
 
@@ -117,21 +117,21 @@ def on_snapshot(state: State, message: InstallSnapshot) -> None:
         _begin_catch_up(state)
     agrees = state.memory_log.term_at(snapshot.index) == snapshot.term
     if state.renewing and agrees and snapshot.index >= state.applied:
-        _renew(state, message)
+        _receive_requested_snapshot(state, message)
         return
     if snapshot.index > state.commit:
         if not agrees:
-            whole = _gather(state, message)
+            whole = _store_snapshot_chunk(state, message)
             if whole is None:
                 return
             is_requested = state.renewing
             state.restore(whole)
             if is_requested:  # The leader ends a requested transfer only after the last chunk is acknowledged.
-                _hold(state, message, message.parts)
+                _ack_snapshot_chunks(state, message, message.parts)
         _commit(state, snapshot.index)
     else:  # This follower does not need the snapshot. Acknowledge all chunks so that the leader stops sending them.
-        _hold(state, message, message.parts)
-    _accept(state, message.source, snapshot.index)
+        _ack_snapshot_chunks(state, message, message.parts)
+    _send_append_accepted(state, message.source, snapshot.index)
 
 
 def needs_snapshot(state: State, message: InstallSnapshot) -> bool:
@@ -144,21 +144,21 @@ def needs_snapshot(state: State, message: InstallSnapshot) -> bool:
     return snapshot.index > state.commit
 
 
-def _renew(state: State, message: InstallSnapshot) -> None:
+def _receive_requested_snapshot(state: State, message: InstallSnapshot) -> None:
     """Collect a chunk of a requested snapshot, and replace the state machine once all chunks have arrived."""
-    whole = _gather(state, message)
+    whole = _store_snapshot_chunk(state, message)
     if whole is not None:
         state.renew(whole)
         _commit(state, whole.index)
-        _hold(state, message, message.parts)
+        _ack_snapshot_chunks(state, message, message.parts)
 
 
-def _hold(state: State, message: InstallSnapshot, held: int) -> None:
+def _ack_snapshot_chunks(state: State, message: InstallSnapshot, held: int) -> None:
     """Report to the leader how many chunks of its snapshot this follower has received."""
     state.send(SnapshotHeld(state.config.me, message.source, state.term, message.snapshot.index, held))
 
 
-def _gather(state: State, message: InstallSnapshot) -> Snapshot | None:
+def _store_snapshot_chunk(state: State, message: InstallSnapshot) -> Snapshot | None:
     """Store a snapshot chunk, and return the snapshot if it is now complete.
 
     If chunks are still missing, report the progress to the leader and return None.
@@ -168,7 +168,7 @@ def _gather(state: State, message: InstallSnapshot) -> Snapshot | None:
         gathering = state.gathering = SnapshotParts(message.term, index)
     whole = gathering.add(message)
     if whole is None:
-        _hold(state, message, gathering.held)
+        _ack_snapshot_chunks(state, message, gathering.held)
     return whole
 
 
@@ -209,7 +209,7 @@ def on_term_report(state: State, reply: VoteReply) -> None:
     regain_vote(state)
     # A log that ends with an entry of the leader's term is a prefix of the leader's log.
     if state.leader and state.memory_log.last_term == state.term:
-        _accept(state, state.leader, state.memory_log.last_index)
+        _send_append_accepted(state, state.leader, state.memory_log.last_index)
 
 
 def _commit(state: State, index: int) -> None:

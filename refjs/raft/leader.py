@@ -68,12 +68,12 @@ def flush(state: State) -> None:
         if progress.asked:
             _send_snapshot(state, progress)
         while progress.next <= state.memory_log.last_index and progress.ready(state.config.window):
-            if not _send(state, peer, progress):
+            if not _replicate_to_follower(state, peer, progress):
                 break
         if progress.snapshot_transfer is not None:
-            _send_parts(state, peer, progress.snapshot_transfer)
+            _send_snapshot_chunks(state, peer, progress.snapshot_transfer)
         if state.config.prompt_commit and _lacks_commit(state, progress):
-            _send_beat(state, peer, progress)
+            _send_heartbeat(state, peer, progress)
     state.offered = None
 
 
@@ -93,7 +93,7 @@ def _lacks_commit(state: State, progress: Progress) -> bool:
     return progress.mode is Mode.REPLICATE and min(state.commit, progress.match) > progress.commit_sent
 
 
-def _send(state: State, peer: ServerId, progress: Progress) -> bool:
+def _replicate_to_follower(state: State, peer: ServerId, progress: Progress) -> bool:
     """Send a follower the next batch of entries, or start a snapshot transfer if the entries were compacted.
 
     Return whether the leader may send the follower another batch.
@@ -135,14 +135,14 @@ def _send_snapshot(state: State, progress: Progress) -> None:
         progress.install(SnapshotTransfer(whole, state.config.snapshot_part, renews=progress.asked))
 
 
-def _send_parts(state: State, peer: ServerId, snapshot_transfer: SnapshotTransfer) -> None:
+def _send_snapshot_chunks(state: State, peer: ServerId, snapshot_transfer: SnapshotTransfer) -> None:
     """Send as many snapshot chunks as the flow control window allows."""
     for number in snapshot_transfer.take(state.config.snapshot_window):
         part = snapshot_transfer.part(number)
         state.send(InstallSnapshot(state.config.me, peer, state.term, part, number, snapshot_transfer.parts))
 
 
-def _send_beat(state: State, peer: ServerId, progress: Progress) -> None:
+def _send_heartbeat(state: State, peer: ServerId, progress: Progress) -> None:
     """Send an empty AppendEntries message, which checks that the follower has all entries sent so far.
 
     If the previous entry was compacted or a snapshot is in flight, the heartbeat uses a previous index of 0, which
@@ -168,7 +168,7 @@ def beat(state: State) -> None:
         if progress.mode is Mode.PROBE and progress.next <= state.memory_log.last_index:
             progress.waiting = False  # ``flush`` will send a probe, which also serves as the heartbeat
         else:
-            _send_beat(state, peer, progress)
+            _send_heartbeat(state, peer, progress)
 
 
 def _look_after_snapshot(state: State, progress: Progress, snapshot_transfer: SnapshotTransfer) -> None:
@@ -187,7 +187,7 @@ def _look_after_snapshot(state: State, progress: Progress, snapshot_transfer: Sn
 
 def on_held(state: State, reply: SnapshotHeld) -> None:
     """Record how many snapshot chunks a follower has received. The next ``flush`` sends more chunks."""
-    progress = _progress(state, reply.source, reply.term)
+    progress = _follower_progress(state, reply.source, reply.term)
     if progress is not None:
         progress.heard_at = state.now
         snapshot_transfer = progress.snapshot_transfer
@@ -201,7 +201,7 @@ def on_held(state: State, reply: SnapshotHeld) -> None:
 
 def on_accepted(state: State, reply: AppendAccepted) -> None:
     """Handle a follower's acknowledgement that it has stored entries or a snapshot."""
-    progress = _progress(state, reply.source, reply.term)
+    progress = _follower_progress(state, reply.source, reply.term)
     if progress is None:
         return
     progress.heard_at, progress.fenced = state.now, reply.fenced
@@ -215,7 +215,7 @@ def on_accepted(state: State, reply: AppendAccepted) -> None:
         advance_commit(state)
         # The leader has no entries after the snapshot, so send a heartbeat to show the follower that it has caught up.
         if progress.next > state.memory_log.last_index:
-            _send_beat(state, reply.source, progress)
+            _send_heartbeat(state, reply.source, progress)
     elif progress.accepted(reply.match):
         advance_commit(state)
     if state.transfer_to == reply.source:
@@ -227,7 +227,7 @@ def on_rejected(state: State, reply: AppendRejected) -> None:
     if reply.term > state.term:
         state.follow(reply.term, NOBODY)
         return
-    progress = _progress(state, reply.source, reply.term)
+    progress = _follower_progress(state, reply.source, reply.term)
     if progress is not None:
         progress.heard_at = state.now
         memory_log = state.memory_log
@@ -239,7 +239,7 @@ def on_rejected(state: State, reply: AppendRejected) -> None:
         progress.rejected(reply.prev_index, hint)
 
 
-def _progress(state: State, source: ServerId, term: int) -> Progress | None:
+def _follower_progress(state: State, source: ServerId, term: int) -> Progress | None:
     """Return the replication progress of the follower ``source``, or None if its response must be ignored.
 
     A follower's response is processed only if this server is the leader of the response's term. A response with a

@@ -70,7 +70,7 @@ class Raft:
         """Create a server that resumes from the state ``recovered`` from its store."""
         raft = Raft(State(config, store, recovered, rng, now))
         try:
-            _open(raft.state, recovered)
+            _open_store(raft.state, recovered)
         except DiskError as error:
             raft._halt(error)
         return raft
@@ -237,7 +237,7 @@ class Raft:
         state = self.state
         if state.leader == peer and state.role is Role.FOLLOWER:
             state.now, state.leader = now, NOBODY
-            state.election_at = now + self._turn_after(peer) * state.config.heartbeat // 8
+            state.election_at = now + self._campaign_position(peer) * state.config.heartbeat // 8
             early, state.early = state.early, None
             if early is not None:
                 self.step(early, now)
@@ -267,7 +267,7 @@ class Raft:
         if config.prevote and config.sticky and not state.leader and state.memory_log.last_index:
             state.election_at = min(state.election_at, now + config.heartbeat * (5 + turn) // 4)
 
-    def _turn_after(self, peer: ServerId) -> int:
+    def _campaign_position(self, peer: ServerId) -> int:
         """Return this server's position in the order in which followers campaign after losing the leader ``peer``.
 
         Staggering the elections avoids split votes.
@@ -455,7 +455,7 @@ class Raft:
             self._halt(error)
             return
         state.snapshot, state.snapshot_wanted = state.store.kept(snapshot), False
-        state.memory_log.compact(max(state.memory_log.base_index, _kept_after(state, index)))
+        state.memory_log.compact(max(state.memory_log.base_index, _last_index_to_drop(state, index)))
 
     def lags(self) -> bool:
         """Return whether some committed entries have not yet been returned by ``ready``."""
@@ -486,7 +486,7 @@ class Raft:
             return Ready(messages, ticket, [], snapshot)
         committed = state.memory_log.slice(state.applied + 1, state.commit)
         if state.config.ready_bytes:
-            committed = _up_to(committed, state.config.ready_bytes)
+            committed = _take_entries_up_to(committed, state.config.ready_bytes)
         state.applied = committed[-1].index
         state.memory_log.compact(min(state.applied, state.store.spare(state.memory_log.base_index)))
         return Ready(messages, ticket, committed, snapshot)
@@ -526,7 +526,7 @@ class Raft:
         state.role, state.leader, state.progress = Role.FOLLOWER, NOBODY, {}
 
 
-def _open(state: State, recovered: Recovered) -> None:
+def _open_store(state: State, recovered: Recovered) -> None:
     """Prepare the store at startup, and restrict this server's voting if the store is damaged.
 
     A restarted server always waits for an fsync before it takes part in the Raft protocol. The data that a restarted
@@ -547,7 +547,7 @@ def _open(state: State, recovered: Recovered) -> None:
         state.opening_ticket = state.outbox.ticket()
 
 
-def _up_to(entries: list[Entry], bytes_max: int) -> list[Entry]:
+def _take_entries_up_to(entries: list[Entry], bytes_max: int) -> list[Entry]:
     """Return the longest prefix of ``entries`` that fits in ``bytes_max`` bytes, but at least one entry."""
     size = 0
     for count, entry in enumerate(entries):
@@ -557,7 +557,7 @@ def _up_to(entries: list[Entry], bytes_max: int) -> list[Entry]:
     return entries
 
 
-def _kept_after(state: State, index: int) -> int:
+def _last_index_to_drop(state: State, index: int) -> int:
     """Return the last index to drop from memory when the log is compacted up to ``index``.
 
     Some compacted entries stay in memory for followers that are slightly behind. If a follower is still receiving an

@@ -30,9 +30,9 @@ class Membership:
         If the quorum was lowered because of removed voters, the quorum is a majority of the remaining voters. The
         lowered quorum is recomputed whenever the membership changes.
         """
-        self._follow_changes()
+        self._recompute_membership()
 
-    def _follow_changes(self) -> None:
+    def _recompute_membership(self) -> None:
         """Recompute the current membership and quorum from the last membership change in the log."""
         self.last_change, self.now = self._changes[-1] if self._changes else (0, self._base)
         """The index of the last membership change in the log (0 if there is none), and the current membership."""
@@ -59,7 +59,7 @@ class Membership:
         """
         if voters != self.given_up:
             self.given_up, self.lowered = voters, self.lowered if voters else 0
-            self._follow_changes()
+            self._recompute_membership()
             self.lower(self.lowered)
 
     def at(self, index: int) -> Members:
@@ -74,26 +74,26 @@ class Membership:
         """Record that the entry at ``index`` changes the membership to ``members``."""
         assert index > self.last_change
         self._changes.append((index, members))
-        self._follow_changes()
+        self._recompute_membership()
         self.lower(self.lowered)
 
     def truncate_from(self, index: int) -> None:
         """Revert the membership changes at ``index`` and later."""
         while self._changes and self._changes[-1][0] >= index:
             del self._changes[-1]
-        self._follow_changes()
+        self._recompute_membership()
 
     def restore(self, members: Members) -> None:
         """Reset the membership to ``members`` and discard all recorded changes."""
         self._base, self._changes = members, []
-        self._follow_changes()
+        self._recompute_membership()
         self.lower(self.lowered)
 
     def fork(self) -> Membership:
         """Return an independent copy of the membership."""
         copy = Membership(self._base)
         copy._changes, copy.lowered, copy.given_up = self._changes.copy(), self.lowered, self.given_up
-        copy._follow_changes()
+        copy._recompute_membership()
         return copy
 
 

@@ -26,14 +26,14 @@ def must_confirm(state: State) -> bool:
 
 def note_term(state: State, peer: ServerId, term: int, *, has_lost_data: bool) -> None:
     """Record that ``peer`` was in ``term`` after this server had lost its disk."""
-    if must_confirm(state) and not _is_reliable(state, peer):
+    if must_confirm(state) and not _has_reliable_term(state, peer):
         state.reported_terms[peer] = (term, has_lost_data)
 
 
 def ask_for_terms(state: State) -> None:
     """Ask each voter that has not given a reliable answer yet."""
     for peer in _other_voters(state):
-        if not _is_reliable(state, peer):
+        if not _has_reliable_term(state, peer):
             state.send(RequestVote(state.config.me, peer, 0, 0, 0, pre=True, transfer=False))
 
 
@@ -47,7 +47,7 @@ def is_latest_term(state: State, term: int, candidate: ServerId = NOBODY) -> boo
         return True
     others, reports = _other_voters(state), state.reported_terms
     agreeing = [peer for peer in others if peer == candidate or (peer in reports and reports[peer][0] <= term)]
-    reliable = [peer for peer in agreeing if peer == candidate or _is_reliable(state, peer)]
+    reliable = [peer for peer in agreeing if peer == candidate or _has_reliable_term(state, peer)]
     return 2 * len(reliable) > len(others) or len(agreeing) == len(others)
 
 
@@ -55,5 +55,5 @@ def _other_voters(state: State) -> list[ServerId]:
     return [peer for peer in state.members.peers if peer != state.config.me and peer not in state.members.given_up]
 
 
-def _is_reliable(state: State, peer: ServerId) -> bool:
+def _has_reliable_term(state: State, peer: ServerId) -> bool:
     return peer in state.reported_terms and not state.reported_terms[peer][1]

@@ -239,7 +239,7 @@ class Consumer:
         else:
             pending.deadline = now + self.config.wait_after(pending.num_delivered)
             self.ack_pending[seq] = pending
-            self._dequeue(seq)
+            self._cancel_redelivery(seq)
         return Delivery(self.name, seq, self.delivered.consumer_seq, pending.num_delivered, len(self.undelivered()))
 
     def skip_unmatched(self) -> None:
@@ -280,7 +280,7 @@ class Consumer:
         if not seqs or not is_outstanding or seq > self.delivered.stream_seq:
             return []
         first_delivery = self.ack_pending[seq].consumer_seq if seq in self.ack_pending else consumer_seq
-        self._forget(seqs)
+        self._forget_deliveries(seqs)
         self.ack_floor = SequencePair(first_delivery, seq) if self.ack_pending else self.delivered
         return seqs
 
@@ -292,7 +292,7 @@ class Consumer:
         floor then stops just below the oldest message that is still waiting for an ack.
         """
         finished = [self.ack_pending[seq].consumer_seq for seq in seqs if seq in self.ack_pending]
-        self._forget(seqs)
+        self._forget_deliveries(seqs)
         if finished and not self.ack_pending:
             self.ack_floor = self.delivered
         elif self.ack_floor.consumer_seq + 1 in finished:
@@ -310,7 +310,7 @@ class Consumer:
         if pending and delay:
             growth = self.config.wait_after(pending.num_delivered) - self.config.wait_after(1)
             pending.deadline = now + delay + growth
-            self._dequeue(seq)
+            self._cancel_redelivery(seq)
         elif pending:
             self.requeue(seq, now)
 
@@ -351,7 +351,7 @@ class Consumer:
 
         Reaching ``max_deliver`` does not acknowledge the message, so the ack floor and the stream do not change.
         """
-        self._forget([seq])
+        self._forget_deliveries([seq])
         self.exhausted.add(seq)
 
     # -- changes to the stream or the consumer ------------------------------------------------------------------
@@ -421,10 +421,10 @@ class Consumer:
         self.next_seq = max(self.next_seq, seq)
         self.delivered = SequencePair(self.delivered.consumer_seq, max(self.delivered.stream_seq, seq - 1))
 
-    def _dequeue(self, seq: int) -> None:
+    def _cancel_redelivery(self, seq: int) -> None:
         self.redelivery_queue = [other for other in self.redelivery_queue if other != seq]
 
-    def _forget(self, seqs: list[int]) -> None:
+    def _forget_deliveries(self, seqs: list[int]) -> None:
         for seq in seqs:
             self.ack_pending.pop(seq, None)
-            self._dequeue(seq)
+            self._cancel_redelivery(seq)

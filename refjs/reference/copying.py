@@ -79,7 +79,7 @@ class Copier:
         if not (self.origin and self.consumer and (undelivered := self.consumer.undelivered())):
             return False
         original = undelivered[0]
-        if not (copy := self._convert(original, self.origin)) or not self._store(copy):
+        if not (copy := self._convert_message(original, self.origin)) or not self._store_copy(copy):
             return False
         self.last_copied, self.copied_from = original.seq, self.origin
         self.consumer.deliver(original.seq, self.origin.now)
@@ -87,7 +87,7 @@ class Copier:
         self.origin.propagate()
         return True
 
-    def _convert(self, original: Message, origin: JetStream) -> Message | None:
+    def _convert_message(self, original: Message, origin: JetStream) -> Message | None:
         """Return the copy of a message, or None if a counter stream cannot use it."""
         stream = self.destination.stream
         renamed = (transform.apply(original.subject) for transform in self.source.subject_transforms)
@@ -106,7 +106,7 @@ class Copier:
             return None
         return counters.add_sourced(copy, last, name, original.subject)
 
-    def _store(self, copy: Message) -> bool:
+    def _store_copy(self, copy: Message) -> bool:
         """Store a copy, and return False if the destination rejects it.
 
         The origin has already checked the message's headers, so only the limits apply here (STR-SRC-013, STR-MIR-008).

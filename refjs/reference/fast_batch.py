@@ -107,7 +107,7 @@ class FastBatches:
         if actual != expected:
             replies.append(Gap(expected, actual))
             if batch.first.gaps == "fail" or actual < expected:
-                return [*replies, self._finish(batch)]
+                return [*replies, self._finish_batch(batch)]
         if step.operation == "ping":
             if actual > expected:
                 batch.seq = step.seq
@@ -115,7 +115,7 @@ class FastBatches:
             return [*replies, FlowAck(batch.acked, batch.interval)]
         batch.seq = step.seq - 1
         return replies + (
-            [self._finish(batch)] if step.operation == "eob" else self._store(stream, batch, message, step)
+            [self._finish_batch(batch)] if step.operation == "eob" else self._store(stream, batch, message, step)
         )
 
     def _check_step(self, stream: Stream, step: FastStep) -> ApiError | None:
@@ -136,18 +136,18 @@ class FastBatches:
         outcome = self._publish_member(stream, atomic_batch.remove_api_level(message))
         if isinstance(outcome, ApiError):
             if must_succeed and step.seq == 1:
-                self._finish(batch)
+                self._finish_batch(batch)
                 return [outcome]
             if must_succeed or is_last:
-                return [Rejection(step.seq, outcome), self._finish(batch)]
+                return [Rejection(step.seq, outcome), self._finish_batch(batch)]
             batch.seq = step.seq
             return [Rejection(step.seq, outcome)]
         batch.seq, batch.stored_seq = step.seq, batch.stored_seq if outcome.duplicate else outcome.seq
         is_ack_due = (not is_last or outcome.duplicate) and batch.advance(step.seq)
         replies: list[FastReply] = [FlowAck(batch.acked, batch.interval)] if is_ack_due else []
         if is_last and outcome.duplicate and must_succeed and step.seq == 1:
-            return [*replies, replace(self._finish(batch), seq=outcome.seq, duplicate=True)]
-        return [*replies, self._finish(batch)] if is_last else replies
+            return [*replies, replace(self._finish_batch(batch), seq=outcome.seq, duplicate=True)]
+        return [*replies, self._finish_batch(batch)] if is_last else replies
 
     def _publish_member(self, stream: Stream, message: Message) -> PubAck | ApiError:
         """Publish a message. If it is not stored, the order of an atomic batch's checks decides on the reason."""
@@ -160,6 +160,6 @@ class FastBatches:
         outcome = self._publish(message)
         return error if isinstance(outcome, ApiError) and error and error.err_code == outcome.err_code else outcome
 
-    def _finish(self, batch: FastBatch) -> PubAck:
+    def _finish_batch(self, batch: FastBatch) -> PubAck:
         del self.open[batch.first.batch]
         return PubAck(batch.stored_seq, batch=batch.first.batch, count=batch.seq)

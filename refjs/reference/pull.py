@@ -144,7 +144,7 @@ class PullQueue:
             self.pin_id = ""
         if self.paused_until <= now:
             resumed, self.paused_until = self.paused_until > 0, 0
-            self._deliver(now, woken=woken or resumed or pin_expired or is_due)
+            self._deliver_messages(now, woken=woken or resumed or pin_expired or is_due)
 
         # A no_wait request keeps waiting if delivery is blocked by max_ack_pending or by the replay policy
         # (CON-PUL-008). The limit does not block a redelivery, even if the priority policy gives it to nobody.
@@ -159,11 +159,11 @@ class PullQueue:
                 request.heartbeats.append(self.consumer.delivered)
                 request.next_heartbeat = now + request.idle_heartbeat
 
-    def _deliver(self, now: int, *, woken: bool) -> None:
+    def _deliver_messages(self, now: int, *, woken: bool) -> None:
         """Deliver messages one at a time to the waiting pull requests, in round-robin order (CON-PUL-012)."""
         consumer = self.consumer
         while self.requests and (seq := consumer.next_to_deliver(now)) is not None:
-            request = self._choose(is_redelivery=seq in consumer.ack_pending)
+            request = self._choose_request(is_redelivery=seq in consumer.ack_pending)
             if request is None:  # The priority policy excludes every waiting request.
                 if woken and seq in consumer.ack_pending:  # CON-DLV-010
                     consumer.redelivery_queue.append(consumer.redelivery_queue.pop(0))
@@ -264,7 +264,7 @@ class PullQueue:
             self.pin_deadline = now + self.consumer.config.priority_timeout
         return ""
 
-    def _choose(self, *, is_redelivery: bool) -> PullRequest | None:
+    def _choose_request(self, *, is_redelivery: bool) -> PullRequest | None:
         """Return the request that receives the next message (CON-PRI-002, CON-PRI-003, CON-PRI-007)."""
         match self.consumer.config.priority_policy:
             case "none":
@@ -273,11 +273,13 @@ class PullQueue:
                 return min(self.requests, key=lambda request: (request.group is None, request.priority))
             case "overflow":
                 backlog = len(self.consumer.undelivered()) + is_redelivery
-                return next((request for request in self.requests if self._overflows(request, backlog)), None)
+                return next(
+                    (request for request in self.requests if self._meets_overflow_limit(request, backlog)), None
+                )
             case "pinned_client":
                 return self._choose_pinned()
 
-    def _overflows(self, request: PullRequest, backlog: int) -> bool:
+    def _meets_overflow_limit(self, request: PullRequest, backlog: int) -> bool:
         """Return whether a pull request may receive messages under the ``overflow`` priority policy.
 
         A pull request is eligible if it sets neither ``min_pending`` nor ``min_ack_pending``, or if the consumer has

@@ -65,12 +65,12 @@ class PushQueue(PullQueue):
         if is_new_client and interval:  # Skip the heartbeats that were due without a subscriber.
             self.last_sent += (now - self.last_sent) // interval * interval
         if not self.paused_until:
-            self._push(now)
+            self._push_messages(now)
             if is_new_client:
                 self.consumer.skip_unmatched()
-        self._beat(now)
+        self._send_heartbeat(now)
 
-    def _push(self, now: int) -> None:
+    def _push_messages(self, now: int) -> None:
         """Deliver messages while the flow control window has room (CON-PSH-004)."""
         consumer, config = self.consumer, self.consumer.config
         while self.unconfirmed_bytes < self.window and (seq := consumer.next_to_deliver(now)) is not None:
@@ -98,7 +98,7 @@ class PushQueue(PullQueue):
             self.bucket_full_at = full_at
         return False
 
-    def _beat(self, now: int) -> None:
+    def _send_heartbeat(self, now: int) -> None:
         """Send a heartbeat if the consumer has been idle for one interval (CON-PSH-003)."""
         consumer, config = self.consumer, self.consumer.config
         if self.flow_request_due == now and consumer.ack_pending and not self.flow_request:

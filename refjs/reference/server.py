@@ -106,15 +106,15 @@ class Server:
     def subscribe(self, subject: str, queue: str = "") -> Subscription:
         """Subscribe to a subject, which starts the push consumers that deliver to it."""
         self.pubsub.subscriptions.append(subscription := Subscription(subject, queue))
-        self._propagate()
+        self._propagate_changes()
         return subscription
 
     def unsubscribe(self, subscription: Subscription) -> None:
         """End a subscription."""
         self.pubsub.subscriptions.remove(subscription)
-        self._propagate()
+        self._propagate_changes()
 
-    def _propagate(self) -> None:
+    def _propagate_changes(self) -> None:
         for js in self.streams.values():
             js.propagate()
 
@@ -170,7 +170,7 @@ class Server:
         for js in self.streams.values():
             js.recover()
         self.pubsub.subscriptions = subscriptions
-        self._propagate()
+        self._propagate_changes()
 
     def _set_clock(self, now: int) -> None:
         self.now = now

@@ -154,7 +154,7 @@ class Stream:
         If no consumer has interest, the message uses up a sequence number but is not stored (STR-SEQ-002).
         """
         rollup, previous = self._read_rollup(message), self.find_last(message.subject)
-        self._take_sequence(message)
+        self._record_accepted(message)
         if has_interest:
             self.messages = [*self.messages, message]
             # The per-subject limit is applied before the stream-wide limits (STR-LIM-008).
@@ -207,12 +207,12 @@ class Stream:
         other_subject = message.header("Nats-Expected-Last-Subject-Sequence-Subject")
         if expected := message.header("Nats-Expected-Last-Subject-Sequence"):
             actual = self.last_seq_on(other_subject or message.subject)
-            if not _is_number(expected, actual):
+            if not _equals_number(expected, actual):
                 return ApiError(10071, f"wrong last sequence: {actual}")
         elif other_subject:
             return ApiError(10193, "missing sequence for expected last sequence per subject")
         expected = message.header("Nats-Expected-Last-Sequence")
-        if expected and not _is_number(expected, self.last_seq):
+        if expected and not _equals_number(expected, self.last_seq):
             return ApiError(10071, f"wrong last sequence: {self.last_seq}")
         return None
 
@@ -233,7 +233,7 @@ class Stream:
             return ApiError(10070, f"wrong last msg ID: {self.last_msg_id}")
         return None
 
-    def _take_sequence(self, message: Message) -> None:
+    def _record_accepted(self, message: Message) -> None:
         """Record that ``message`` was accepted."""
         assert message.seq == self.last_seq + 1
         self.last_seq, self.is_new = message.seq, False
@@ -425,6 +425,6 @@ class Stream:
         return len(seqs)
 
 
-def _is_number(text: str, number: int) -> bool:
+def _equals_number(text: str, number: int) -> bool:
     """Return whether a header value is the decimal form of ``number``."""
     return text.lstrip("0") == str(number).lstrip("0")

@@ -20,7 +20,7 @@ NAME_MAX: Final = 255
 _REPLICAS_MAX: Final = 5
 
 
-def _find_invalid(problems: Mapping[str, object]) -> ApiError | None:
+def _first_config_error(problems: Mapping[str, object]) -> ApiError | None:
     return first_error(*((applies, 10052, text) for text, applies in problems.items()))
 
 
@@ -30,7 +30,7 @@ def check_new_stream(config: StreamConfig, others: Mapping[str, StreamConfig] | 
         "stream configuration for create can not be sealed": config.sealed,
         "stream has no mirror but does have mirror direct": config.mirror_direct and not config.mirror,
     }
-    return _find_invalid(problems) or check_stream(config, others) or check_standalone(config.num_replicas)
+    return _first_config_error(problems) or check_stream(config, others) or check_standalone(config.num_replicas)
 
 
 def check_standalone(num_replicas: int) -> ApiError | None:
@@ -63,12 +63,14 @@ def _check_description(config: StreamConfig) -> ApiError | None:
         "stream description is too long, maximum allowed is 4096": len(config.description.encode()) > DESCRIPTION_MAX,
         f"maximum replicas is {_REPLICAS_MAX}": config.num_replicas > _REPLICAS_MAX,
     }
-    return _find_invalid(problems) or first_error((config.num_replicas < 0, 10133, "replicas count cannot be negative"))
+    return _first_config_error(problems) or first_error(
+        (config.num_replicas < 0, 10133, "replicas count cannot be negative")
+    )
 
 
 def _check_limits(config: StreamConfig) -> ApiError | None:
     """Check the ages and the rollup permission (STR-CFG-012, STR-CFG-018, STR-CFG-027)."""
-    return _find_invalid(
+    return _first_config_error(
         {
             "max age can not be negative": config.max_age < 0,
             "max age needs to be >= 100ms": 0 < config.max_age < 100 * MILLISECOND,
@@ -84,7 +86,7 @@ def _check_features(config: StreamConfig) -> ApiError | None:
     """Check the optional features (STR-CFG-014, STR-CFG-030, STR-CFG-031, STR-CFG-034, STR-CFG-035)."""
     is_counter, per_subject = config.allow_msg_counter, config.discard_new_per_subject
     marker_ttl, is_async = config.subject_delete_marker_ttl, config.persist_mode == "async"
-    return _find_invalid(
+    return _first_config_error(
         {
             "counter stream cannot use discard new": is_counter and config.discard == "new",
             "counter stream cannot use message TTLs": is_counter and config.allow_msg_ttl,
@@ -118,7 +120,7 @@ def _check_subjects(config: StreamConfig) -> ApiError | None:
             "subjects that overlap with system api require no-ack to be true": acks and has_system,
             f'subject "{subject}" overlaps with "{"".join(overlapping[:1])}"': overlapping,
         }
-        if error := _find_invalid(problems):
+        if error := _first_config_error(problems):
             return error
     return None
 
@@ -130,7 +132,7 @@ def _check_transforms(config: StreamConfig) -> ApiError | None:
     if not (republish := config.republish) or not republish.dest:
         return None
     pair = f"from '{republish.src or '>'}' to '{republish.dest}'"
-    return _find_invalid(
+    return _first_config_error(
         {
             "stream configuration for republish destination forms a cycle": any(
                 overlap(republish.dest, subject) for subject in config.subjects
@@ -173,7 +175,11 @@ def _check_mirror(config: StreamConfig, others: Mapping[str, StreamConfig]) -> A
         or first_error(
             (overlaps, 10152, "mirror subject filters can not overlap"),
             (not is_name(mirror.name), 10142, "mirrored stream name is invalid"),
-            (_is_too_small(config, mirror, others), 10030, "stream mirror must have max message size >= source"),
+            (
+                _is_max_msg_size_too_low(config, mirror, others),
+                10030,
+                "stream mirror must have max message size >= source",
+            ),
         )
     )
 
@@ -208,14 +214,18 @@ def _check_sources(config: StreamConfig, others: Mapping[str, StreamConfig]) -> 
             or first_error(
                 (overlaps, 10147, "source filters can not overlap"),
                 (is_repeated, 10140, "duplicate source configuration detected"),
-                (_is_too_small(config, source, others), 10046, "stream source must have max message size >= target"),
+                (
+                    _is_max_msg_size_too_low(config, source, others),
+                    10046,
+                    "stream source must have max message size >= target",
+                ),
             )
         ):
             return error
     return None
 
 
-def _is_too_small(config: StreamConfig, source: Source, others: Mapping[str, StreamConfig]) -> bool:
+def _is_max_msg_size_too_low(config: StreamConfig, source: Source, others: Mapping[str, StreamConfig]) -> bool:
     return source.name in others and 0 < config.max_msg_size < others[source.name].max_msg_size
 
 

@@ -35,7 +35,7 @@ class Transform:
         result: list[str] = []
         for token in self.dest.split("."):
             if call := _parse_call(token):
-                result.append(_evaluate(*call, matched, subject))
+                result.append(_evaluate_function(*call, matched, subject))
             else:
                 result += tokens[len(pattern) - 1 :] if token == ">" else [token]  # noqa: S105 (not a password)
         return ".".join(result) if self.dest else subject
@@ -86,7 +86,7 @@ def _check_call(token: str, wildcards: int) -> str:
     return ""
 
 
-def _evaluate(name: str, arguments: list[str], matched: list[str], subject: str) -> str:
+def _evaluate_function(name: str, arguments: list[str], matched: list[str], subject: str) -> str:
     """Return the result of a function, which can be several tokens. ``matched`` has one token for each wildcard."""
     if name == "random":  # Any number below the argument is correct.
         return "0"

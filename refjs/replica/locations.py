@@ -53,20 +53,22 @@ def set_locations(entry: GroupEntry, location: int, at: int, *, shares: bool) ->
     cache. If ``shares`` is false, a body is referenced only if it is the only body in its record.
     """
     if isinstance(entry, Publish):
-        _set_row([entry], location, at + _TAG)
+        _set_publish_locations([entry], location, at + _TAG)
     elif isinstance(entry, (Publishes, PublishBatch)):
         begin = at + _TAG + len(varint(len(entry.messages)))
-        _set_row(entry.messages, location, begin if shares else ENTRY_MAX)
+        _set_publish_locations(entry.messages, location, begin if shares else ENTRY_MAX)
     elif isinstance(entry, Copied):
         key = entry.key.encode("utf-8", "surrogatepass")
         at += _blob_size(key) + len(varint(entry.previous)) + len(varint(entry.seq)) + _blob_size(entry.identity)
-        _set_row([entry.message], location, at)  # The entry's own tag takes the place of the tag of a publish.
+        _set_publish_locations(
+            [entry.message], location, at
+        )  # The entry's own tag takes the place of the tag of a publish.
     elif isinstance(entry, RestorePart):
         for message in entry.messages:
             message.location = -location
 
 
-def _set_row(messages: list[Publish], location: int, at: int) -> None:
+def _set_publish_locations(messages: list[Publish], location: int, at: int) -> None:
     """Set the locations of publishes that are encoded one after another, starting at position ``at``."""
     timestamp, timestamp_size = 0, 1
     for message in messages:

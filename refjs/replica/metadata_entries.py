@@ -108,7 +108,7 @@ class AssignStream:
 
     def succeeded_by(self, config: bytes, revision: int) -> AssignStream:
         """Return a copy of the assignment with the given configuration and revision, and no reply subject."""
-        return self._with(config, revision, self.peers, self.initial_members, self.move)
+        return self._copy_with(config, revision, self.peers, self.initial_members, self.move)
 
     def moved_to(self, peers: list[str], config: bytes, began: Nanos) -> AssignStream:
         """Return the next revision of the assignment, which moves the stream to the servers ``peers``.
@@ -118,18 +118,18 @@ class AssignStream:
         before = Move(self.peers, self.config, began) if self.move is None else self.move
         origin = before.origin + [peer for peer in self.peers if peer not in before.origin]
         move = Move(origin, before.config, before.began)
-        return self._with(config, self.revision + 1, peers, self.initial_members, move)
+        return self._copy_with(config, self.revision + 1, peers, self.initial_members, move)
 
     def finalized(self, term: int) -> AssignStream:
         """Return the stream's assignment as it is once the move to the new servers is complete.
 
         After a move, the stream's own Raft log defines its members, and the old servers may delete their replicas.
         """
-        final = self._with(self.config, self.revision, self.peers, [], None)
+        final = self._copy_with(self.config, self.revision, self.peers, [], None)
         final.term = max(term, self.term)
         return final
 
-    def _with(
+    def _copy_with(
         self, config: bytes, revision: int, peers: list[str], initial_members: list[str], move: Move | None
     ) -> AssignStream:
         reply, timestamp = b"", self.timestamp
@@ -312,7 +312,7 @@ class MetadataCodec:
                 writer.blob(entry.reply)
                 writer.flag(entry.update)
                 if entry.peers or entry.basis:  # Entries from a standalone server have neither field.
-                    _write_decision(writer, entry)
+                    _write_reassignment_fields(writer, entry)
             case FinalizeStream():
                 writer.u64(_FINALIZE_STREAM)
                 writer.text(entry.account)
@@ -393,7 +393,7 @@ def _write_move(writer: Writer, entry: AssignStream) -> None:
         writer.i64(entry.move.began)
 
 
-def _write_decision(writer: Writer, entry: ReassignStream) -> None:
+def _write_reassignment_fields(writer: Writer, entry: ReassignStream) -> None:
     writer.texts(entry.peers)
     writer.i64(entry.timestamp)
     writer.text(entry.kind)
@@ -405,7 +405,7 @@ def _read_entry(reader: Reader) -> MetaEntry:
     if kind == _ASSIGN:
         return _read_assignment(reader)
     if kind == _IN_TERM:
-        return _read_in_term(reader)
+        return _read_term_assignment(reader)
     if kind == _ASSIGN_UPLOADED:
         upload = Upload(reader.blob(), reader.text(), reader.text())
         assignment = _read_assignment(reader)
@@ -428,7 +428,7 @@ def _read_entry(reader: Reader) -> MetaEntry:
     raise CorruptData(f"unknown kind of metadata entry: {kind}")
 
 
-def _read_in_term(reader: Reader) -> AssignStream:
+def _read_term_assignment(reader: Reader) -> AssignStream:
     term, entry = reader.u64(), _read_entry(reader)
     if not isinstance(entry, AssignStream):
         raise CorruptData("a metadata entry has a term but is not a stream assignment")

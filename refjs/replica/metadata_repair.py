@@ -127,14 +127,14 @@ class MetadataRepair:
     def run(self) -> list[LogLine]:
         """Replace the log if it has lost anything, and return the lines for the server log."""
         log = self._log
-        streams = self._resolve_conflicts(self._check_known() + self._find_unknown())
+        streams = self._resolve_conflicts(self._recover_known_streams() + self._find_unknown())
         lines: list[LogLine] = []
         # After a mere power failure, the log is torn but agrees with the streams' files.
         if log.problem or self._changes:
             lines.append(LogLine(Level.WARN, self._replace_log(streams)))
             lines += [LogLine(Level.WARN, f"JetStream stream {change}") for change in self._changes]
         else:
-            self._note_unidentified()
+            self._write_unidentified_list()
         if not self._unidentified:
             self._disk.remove(UNIDENTIFIED)
         for directory, reason in self._unidentified.items():
@@ -144,7 +144,7 @@ class MetadataRepair:
 
     # -- deciding -----------------------------------------------------------------------------------------------
 
-    def _check_known(self) -> list[AssignStream]:
+    def _recover_known_streams(self) -> list[AssignStream]:
         """Return the streams of the readable entries, with the updates and deletions that were lost."""
         groups = {_group_of(directory) for directory in self._directories}
         current = self._choose_directories()
@@ -158,13 +158,13 @@ class MetadataRepair:
                 with suppress(_UnknownStreamError):  # Opening the stream reports the problem.
                     own = self._read_stream(current[known.group], known)
             if own is None or (own.config, own.revision) == (known.config, known.revision):
-                streams.append(known if known.peers else own or self._place(known))
+                streams.append(known if known.peers else own or self._assign_to_this_server(known))
             else:
                 self._changes.append(f"{known.label} has the configuration that its own files record")
                 streams.append(own)
         return streams
 
-    def _place(self, known: AssignStream) -> AssignStream:
+    def _assign_to_this_server(self, known: AssignStream) -> AssignStream:
         return AssignStream(known.account, known.name, known.config, known.group, [self._server], b"", known.timestamp)
 
     def _find_unknown(self) -> list[AssignStream]:
@@ -265,8 +265,8 @@ class MetadataRepair:
                     disk.remove(name)
             elif _group_of(directory) in self._superseded and not directory.endswith(".log"):
                 disk.replace(f"{_STREAMS}{directory}/{KEPT}", b"1")
-        self._note_unidentified()
-        copy = f"; the old file is kept as {self._keep_log()}" if log.problem or log.is_torn else ""
+        self._write_unidentified_list()
+        copy = f"; the old file is kept as {self._back_up_damaged_log()}" if log.problem or log.is_torn else ""
         disk.sync_now()
         Wal(disk, log.file, log.cipher).reset(log.next_index + 1, write_assignments(streams), [])
         disk.sync_now()
@@ -277,12 +277,12 @@ class MetadataRepair:
         problem = log.problem or ("has lost its end" if log.is_torn else "is incomplete")
         return f"JetStream log {log.file} {problem}; it was rewritten with {count}{copy}"
 
-    def _note_unidentified(self) -> None:
+    def _write_unidentified_list(self) -> None:
         text = "\n".join(self._unidentified)
         if text and text != self._read_text(UNIDENTIFIED):
             self._disk.replace(UNIDENTIFIED, text.encode(errors="replace"))
 
-    def _keep_log(self) -> str:
+    def _back_up_damaged_log(self) -> str:
         """Keep the damaged file under a new name, and return that name."""
         taken, number = self._disk.list(_DAMAGED), 1
         while f"{_DAMAGED}{number}" in taken:

@@ -40,10 +40,10 @@ class SalvagedLog:
         except CorruptData as error:
             self._note_loss(f"has an invalid snapshot ({error})")
         for record in recovery.records:
-            self._add(record)
+            self._add_record(record)
         if recovery.damage is not None:
             self._note_loss(f"is damaged at byte {recovery.damage.at} ({recovery.damage.reason})")
-            self._read_after(recovery.damage, disk, wal)
+            self._read_after_damage(recovery.damage, disk, wal)
         elif self.is_missing or self.is_torn:
             self.entries.append(None)
 
@@ -51,13 +51,13 @@ class SalvagedLog:
         self.entries.append(None)
         self.problem = self.problem or problem
 
-    def _add(self, record: bytes) -> None:
+    def _add_record(self, record: bytes) -> None:
         try:
             self.entries.append(MetadataCodec().decode(record))
         except CorruptData as error:
             self._note_loss(f"has an invalid entry ({error})")
 
-    def _read_after(self, damage: Damage, disk: Disk, wal: Wal) -> None:
+    def _read_after_damage(self, damage: Damage, disk: Disk, wal: Wal) -> None:
         from refjs.storage.salvage import find_records  # noqa: PLC0415 - needed only after damage
 
         try:
@@ -75,7 +75,7 @@ class SalvagedLog:
                 self.entries.append(None)
             end, self.next_index = record.end, record.number + 1
             try:
-                self._add(record.data if self.cipher is None else self.cipher.open(record.data, RECORD))
+                self._add_record(record.data if self.cipher is None else self.cipher.open(record.data, RECORD))
             except WrongKey:
                 self.entries.append(None)
         if end < len(data):

@@ -145,17 +145,17 @@ class Replica:
             case PublishBatch():
                 return self._publish_batch(entry)
             case Fire():
-                return self._fire(entry)
+                return self._fire_schedule(entry)
             case PassOver():
                 if entry.seq > self.stream.store.last_seq:
                     self.stream.store.pass_over(entry.seq + 1)
                 return Removed(0)
             case Adopt():
-                return self._adopt(entry)
+                return self._adopt_config(entry)
             case RestorePart():
                 return self._restore_part(entry)
             case Configure():
-                return self._configure(entry)
+                return self._apply_stream_config(entry)
             case CreateConsumer():
                 return self._create_consumer(entry)
             case DeleteConsumer():
@@ -166,11 +166,11 @@ class Replica:
     def _apply_removal(self, entry: Removal | Expire | ReleaseForConsumer | RemoveUnneeded) -> Outcome:
         match entry:
             case Purge():
-                return self._purge(entry)
+                return self._apply_purge(entry)
             case PurgeRange():
                 return self._remove_purged(entry)
             case Expire() | DeleteMessage() | MessageLost() | TrimRange() | TrimPerSubject():
-                return self._remove(entry)
+                return self._remove_messages(entry)
             case ReleaseForConsumer():
                 return self._release_for_consumer(entry)
             case RemoveUnneeded():
@@ -208,7 +208,7 @@ class Replica:
         if outcome.rolled_up:
             self._notify_purged(outcome.message.subject if outcome.rolled_up == b"sub" else b"")
 
-    def _fire(self, entry: Fire) -> Outcome:
+    def _fire_schedule(self, entry: Fire) -> Outcome:
         schedule = self.stream.store.get(entry.seq)
         target = entry.target
         if not target and schedule is not None and schedule.find_loss() is None:
@@ -276,12 +276,12 @@ class Replica:
         for message in removed:
             if self.late_counts.tallies:
                 self.late_counts.removed(message)
-            for consumer in self._concerned(message.subject):
+            for consumer in self._affected_consumers(message.subject):
                 delivery = consumer.removed(message, self.stream.timestamp, purged=purged)
                 if delivery is not None:  # A None delivery causes no advisory (CON-PRG-004).
                     self.terminated.append((consumer.name, delivery if consumer.wants(message.subject) else None))
 
-    def _notify_marked(self, markers: list[Stored]) -> None:
+    def _notify_delete_markers(self, markers: list[Stored]) -> None:
         """Notify the consumers of new delete markers, including those that a limit has already removed.
 
         ``_notify_removed`` reports the removal of such a marker, so the consumers must count it first.
@@ -290,7 +290,7 @@ class Replica:
             for consumer in self.interested(marker.subject):
                 consumer.stored(marker)
 
-    def _empty(self, entry: Purge) -> Outcome:
+    def _purge_all(self, entry: Purge) -> Outcome:
         """Purge all messages. To keep this fast, consumers are notified only of their unacknowledged messages."""
         stream, consumers = self.stream, self.consumers.values()
         delivered = sorted({seq for consumer in consumers for seq in consumer.outstanding()})
@@ -306,9 +306,9 @@ class Replica:
             self._notify_purged(entry.subject)
         return outcome
 
-    def _purge(self, entry: Purge) -> Outcome:
+    def _apply_purge(self, entry: Purge) -> Outcome:
         if self.stream.is_emptied_by(entry):
-            return self._empty(entry)
+            return self._purge_all(entry)
         outcome = self._remove_purged(entry)
         if isinstance(outcome, Removed):
             self._notify_purged(entry.subject)
@@ -322,17 +322,17 @@ class Replica:
             self.is_emptied |= outcome.count > 0 and not len(self.stream.store)
         return outcome
 
-    def _remove(self, entry: Expire | DeleteMessage | MessageLost | TrimRange | TrimPerSubject) -> Outcome:
+    def _remove_messages(self, entry: Expire | DeleteMessage | MessageLost | TrimRange | TrimPerSubject) -> Outcome:
         to_remove = self.stream.store.get(entry.seq) if isinstance(entry, DeleteMessage) and entry.erases else None
         outcome = self.stream.apply(entry)
         if to_remove is not None and isinstance(outcome, Removed):
             self.erased.append(to_remove)
         if isinstance(outcome, Removed):
-            self._notify_marked(outcome.markers)
+            self._notify_delete_markers(outcome.markers)
         self._notify_removed()
         return outcome
 
-    def _begin_as(self, config: StreamConfig) -> None:
+    def _recreate_if_unused(self, config: StreamConfig) -> None:
         """Recreate the stream with ``config`` if the stream is still empty and unused (STR-CFG-022).
 
         A server opens a replica with the current configuration from the metadata, but the replica's log may begin with
@@ -347,7 +347,7 @@ class Replica:
 
     def _restore_part(self, entry: RestorePart) -> Outcome:
         if not self.restoring and self.stream.config.first_seq:  # Keep the backup's sequence numbers.
-            self._begin_as(replace(self.stream.config, first_seq=0))
+            self._recreate_if_unused(replace(self.stream.config, first_seq=0))
         self.restoring = entry.more
         restore_messages(self.stream, entry.messages, entry.last_seq, entry.timestamp)
         if self.stream.config.mirror is not None:
@@ -362,30 +362,30 @@ class Replica:
             self._note_strayed(consumer)
         return Removed(0)
 
-    def _adopt(self, entry: Adopt) -> Outcome:
+    def _adopt_config(self, entry: Adopt) -> Outcome:
         if entry.revision <= self.revision:
             return Removed(0)
         if not self.revision:  # Set the initial configuration directly, to keep any restored messages.
             config = decode_stream_config(entry.config)
-            self._begin_as(config)
+            self._recreate_if_unused(config)
             self.stream.config = config
         if self.restoring:  # The server stopped in the middle of the restore.
             self.restoring = False
             self.stream.store.clear()
             self.positions = Positions()
         self.revision = entry.revision
-        return self._configure(Configure(entry.config, entry.timestamp))
+        return self._apply_stream_config(Configure(entry.config, entry.timestamp))
 
-    def _concerned(self, subject: Subject) -> list[Consumer]:
+    def _affected_consumers(self, subject: Subject) -> list[Consumer]:
         """Return the consumers that can be affected by the removal of a message on ``subject``."""
         strayed = [consumer for consumer in self._strayed.values() if not consumer.wants(subject)]
         return [*self.interested(subject), *strayed]
 
-    def _configure(self, entry: Configure) -> Outcome:
+    def _apply_stream_config(self, entry: Configure) -> Outcome:
         before = self.stream.config.retention
         outcome = self.stream.apply(entry)
         if isinstance(outcome, Removed):
-            self._notify_marked(outcome.markers)
+            self._notify_delete_markers(outcome.markers)
         retention.changed(self.stream, before, self.interested, has_consumers=bool(self.consumers))
         self._notify_removed()
         return outcome
@@ -402,23 +402,23 @@ class Replica:
             self.consumers[entry.name] = consumer
             self._index(consumer)
         else:
-            self._reconfigure(consumer, Reconfigure(entry.config))
+            self._reconfigure_consumer(consumer, Reconfigure(entry.config))
         return ConsumerMade(consumer)
 
-    def _reconfigure(self, consumer: Consumer, entry: Reconfigure) -> Applied:
+    def _reconfigure_consumer(self, consumer: Consumer, entry: Reconfigure) -> Applied:
         filters = consumer.filters
         stays = patterns_of(decode_consumer_config(entry.config)) == filters
         kept = [] if stays else retention.kept_for(self.stream, consumer)
-        self._unindex(consumer)
+        self._unindex_consumer(consumer)
         applied = consumer.apply(entry)
         self._index(consumer)
         if consumer.filters != filters:
-            self._follow_filter(consumer)
+            self._apply_filter_change(consumer)
             retention.remove_acked(self.stream, kept, self.interested)
             self._notify_removed()
         return applied
 
-    def _reset(self, consumer: Consumer, entry: Reset) -> Applied:
+    def _reset_consumer(self, consumer: Consumer, entry: Reset) -> Applied:
         kept = retention.kept_for(self.stream, consumer)
         applied = consumer.apply(entry)
         if entry.to_latest:
@@ -426,21 +426,21 @@ class Replica:
             latest = [seq for seq in last_per_subject(store, consumer.filters) if seq >= consumer.next_seq]
             if latest:
                 consumer.first, consumer.next_seq = OrderedDict.fromkeys(latest), store.last_seq + 1
-        self._recount(consumer)
+        self._recount_pending(consumer)
         self._strayed.pop(consumer.name, None)
         retention.remove_acked(self.stream, kept, self.interested)
         self._notify_removed()
         return applied
 
-    def _follow_filter(self, consumer: Consumer) -> None:
+    def _apply_filter_change(self, consumer: Consumer) -> None:
         """Recompute ``num_pending`` after a filter change. Earlier deliveries remain valid (CON-CFG-035)."""
         store = self.stream.store
         first = [message for seq in consumer.first if (message := store.get(seq)) is not None]
         consumer.first = OrderedDict.fromkeys([each.seq for each in first if consumer.wants(each.subject)])
-        self._recount(consumer)
+        self._recount_pending(consumer)
         self._note_strayed(consumer)
 
-    def _recount(self, consumer: Consumer) -> None:
+    def _recount_pending(self, consumer: Consumer) -> None:
         """Recompute the consumer's ``num_pending``. A follower may count a large stream in the background."""
         store, late = self.stream.store, self.late_counts
         late.forget(consumer)
@@ -456,10 +456,10 @@ class Replica:
 
     def _note_strayed(self, consumer: Consumer) -> None:
         """Track ``consumer`` separately if it has unacknowledged messages that its filters no longer match."""
-        if self._has_strayed(consumer):
+        if self._has_unmatched_pending(consumer):
             self._strayed[consumer.name] = consumer
 
-    def _has_strayed(self, consumer: Consumer) -> bool:
+    def _has_unmatched_pending(self, consumer: Consumer) -> bool:
         """Return whether a consumer has an unacknowledged delivery that its filters do not match."""
         store = self.stream.store
         delivered = [message for seq in consumer.outstanding() if (message := store.get(seq)) is not None]
@@ -485,7 +485,7 @@ class Replica:
         consumer = self.consumers.pop(name, None)
         if consumer is None:
             return ConsumerGone(found=False)
-        self._unindex(consumer)
+        self._unindex_consumer(consumer)
         self._strayed.pop(name, None)
         self.late_counts.forget(consumer)
         # ``without`` visits every consumer.
@@ -499,9 +499,9 @@ class Replica:
         if consumer is None:
             return Applied()
         if isinstance(entry.entry, Reconfigure):
-            return self._reconfigure(consumer, entry.entry)
+            return self._reconfigure_consumer(consumer, entry.entry)
         if isinstance(entry.entry, Reset):
-            return self._reset(consumer, entry.entry)
+            return self._reset_consumer(consumer, entry.entry)
         applied = consumer.apply(self._still_there(entry.entry))
         if applied.removed:
             retention.acknowledged(self.stream, applied.removed, self.interested)
@@ -521,7 +521,7 @@ class Replica:
         for pattern in consumer.filters or _EVERYTHING:
             self._interest.insert(pattern, consumer)
 
-    def _unindex(self, consumer: Consumer) -> None:
+    def _unindex_consumer(self, consumer: Consumer) -> None:
         for pattern in consumer.filters or _EVERYTHING:
             self._interest.remove(pattern, consumer)
 
@@ -554,13 +554,13 @@ class Replica:
 
     def snapshot(self) -> bytes:
         """Return the whole state as canonical bytes.  The replica does not change."""
-        return self._encode(write_stream)
+        return self._encode_state(write_stream)
 
     def outline(self) -> bytes:
         """Return the state as canonical bytes without the message bodies, which may be on disk."""
-        return self._encode(write_outline)
+        return self._encode_state(write_outline)
 
-    def _encode(self, write: Callable[[Writer, Stream], None]) -> bytes:
+    def _encode_state(self, write: Callable[[Writer, Stream], None]) -> bytes:
         writer = Writer()
         writer.u64(self.revision)
         writer.flag(self.restoring)
@@ -664,7 +664,7 @@ class Replica:
         store = self.stream.store
         assert consumer.delivered.stream_seq <= max(store.last_seq, consumer.next_seq - 1)
         assert all(store.get(seq) is not None for seq, _ in consumer.pending.items())
-        assert consumer.name in self._strayed or not self._has_strayed(consumer)
+        assert consumer.name in self._strayed or not self._has_unmatched_pending(consumer)
         expected = len(consumer.first) + count_from(store, consumer.filters, consumer.next_seq, use_tally=False)
         num_pending = self.late_counts.num_pending(store, consumer)
         assert num_pending == expected, (num_pending, expected)

@@ -46,7 +46,7 @@ class SequenceJournal:
         """Append the new facts to the journal of the log file that starts at ``first_index``."""
         if self.pending:
             name, writer = f"{self._directory}/{first_index}", Writer()
-            writer.u64s(_runs_of(self.pending))
+            writer.u64s(_run_length_encode(self.pending))
             self.discard()
             with suppress(DiskError):  # The journal is optional, and a write to the log reports a failed disk.
                 self._disk.append(name, pack(salt_of(name), zlib.compress(writer.done(), 1)))
@@ -111,7 +111,7 @@ class SequenceJournal:
                 self._disk.remove(f"{self._directory}/{first_index}")
 
 
-def _runs_of(facts: list[tuple[int, int, Seq, Seq]]) -> list[int]:
+def _run_length_encode(facts: list[tuple[int, int, Seq, Seq]]) -> list[int]:
     """Combine consecutive entries that have the same term and add the same number of sequences."""
     runs: list[int] = []
     next_index = run_term = run_step = 0

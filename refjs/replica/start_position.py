@@ -57,12 +57,12 @@ def start_seq(stream: Stream, config: ConsumerConfig, now: Nanos) -> Seq:
             start = config.opt_start_time
             if start is None or start > now:
                 return store.last_seq + 1
-            return _first_since(store, patterns_of(config), max(seq_at(store, start), floor))
+            return _start_seq_by_time(store, patterns_of(config), max(seq_at(store, start), floor))
         case _:
             assert_never(config.deliver_policy)
 
 
-def _first_since(store: MessageStore, filters: list[Subject], seq: Seq) -> Seq:
+def _start_seq_by_time(store: MessageStore, filters: list[Subject], seq: Seq) -> Seq:
     """Return the start sequence of a consumer that starts by time: ``seq`` or its first matching message, if later.
 
     If the first message that matches the consumer's filters is the stream's last message, return ``seq``, as

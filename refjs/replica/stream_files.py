@@ -47,21 +47,21 @@ class StreamFiles:
         if the stream needs a different key, and ``NotAllowed`` if a file lacks read or write permission. If
         ``WrongKey`` or ``NotAllowed`` is raised, no file has been modified.
         """
-        self._look_at_files()
-        if not self._is_there(self._keys.current):
+        self._check_file_permissions()
+        if not self._has_complete_copy(self._keys.current):
             for key in self._keys.former:
-                if self._is_there(key):
-                    return self._move(key, config, profile)
-            if self._disk.read_part(self._first_format(), 0, 1):
-                return self._adopt(config, profile)
-            self._look_for_others(encrypted)
+                if self._has_complete_copy(key):
+                    return self._migrate_from_old_key(key, config, profile)
+            if self._disk.read_part(self._legacy_file_name(), 0, 1):
+                return self._migrate_legacy_file(config, profile)
+            self._check_for_unknown_key(encrypted)
         else:
-            self._clear_former()
+            self._remove_old_directories()
         log = self._log(self._keys.current)
         log.open(config, self._assignment.timestamp, profile)
         return log
 
-    def _look_at_files(self) -> None:
+    def _check_file_permissions(self) -> None:
         """Raise ``NotAllowed`` if any file of the stream lacks read or write permission, even an unused file."""
         for key in (self._keys.current, *self._keys.former):
             for name in self._files(key):
@@ -74,77 +74,77 @@ class StreamFiles:
                 self._disk.remove(name)
 
     def _files(self, key: str) -> list[str]:
-        return self._disk.list(f"{self._directory(key)}/")
+        return self._disk.list(f"{self._directory_for_key(key)}/")
 
-    def _is_there(self, key: str) -> bool:
+    def _has_complete_copy(self, key: str) -> bool:
         """Return whether a complete copy of the stream is stored under ``key``."""
         files = self._files(key)
-        return bool(files) and f"{self._directory(key)}/{UNFINISHED}" not in files
+        return bool(files) and f"{self._directory_for_key(key)}/{UNFINISHED}" not in files
 
-    def _look_for_others(self, encrypted: Callable[[], Container[str]]) -> None:
+    def _check_for_unknown_key(self, encrypted: Callable[[], Container[str]]) -> None:
         """Raise ``WrongKey`` if an existing stream is encrypted with a key that is not configured."""
         if not self._assignment.reply and self._assignment.group in encrypted():
             raise WrongKey(f"JetStream stream {self._called} is encrypted with a key that is not configured")
 
-    def _directory(self, key: str) -> str:
+    def _directory_for_key(self, key: str) -> str:
         return f"streams/{self._assignment.group}" + (f"~{key}" if key else "")
 
-    def _first_format(self) -> str:
+    def _legacy_file_name(self) -> str:
         return f"streams/{self._assignment.group}.log"
 
     def _log(self, key: str) -> StreamLog:
         cipher = self._keys.cipher(key, self._assignment.group)
-        return StreamLog(self._disk, self._directory(key), self._called, cipher)
+        return StreamLog(self._disk, self._directory_for_key(key), self._called, cipher)
 
-    def _move(self, key: str, config: StreamConfig, profile: Profile) -> StreamLog:
+    def _migrate_from_old_key(self, key: str, config: StreamConfig, profile: Profile) -> StreamLog:
         """Copy the stream from the directory of a previous key, or from its unencrypted directory."""
         former = self._log(key)
         former.open(config, self._assignment.timestamp, profile)
-        log = self._begin(config, profile)
+        log = self._create_empty_log(config, profile)
         if not log.take_over(former):
-            self._disk.replace(f"{self._directory(key)}/{KEPT}", b"1")
-        self._finish(log)
-        self._clear_former()
+            self._disk.replace(f"{self._directory_for_key(key)}/{KEPT}", b"1")
+        self._finish_copy(log)
+        self._remove_old_directories()
         return log
 
-    def _adopt(self, config: StreamConfig, profile: Profile) -> StreamLog:
+    def _migrate_legacy_file(self, config: StreamConfig, profile: Profile) -> StreamLog:
         """Migrate the stream from the single-file format of earlier versions."""
-        old = self._first_format()
+        old = self._legacy_file_name()
         former, held = DurableLog.open(self._disk, old, GroupCodec())
-        log = self._begin(config, profile)
+        log = self._create_empty_log(config, profile)
         log.adopt(held, former.damage)
-        self._finish(log)
+        self._finish_copy(log)
         if former.damage is not None:
             self._disk.replace(f"{old}.damaged", self._disk.read(old))
         self._disk.remove(old)
         return log
 
-    def _begin(self, config: StreamConfig, profile: Profile) -> StreamLog:
+    def _create_empty_log(self, config: StreamConfig, profile: Profile) -> StreamLog:
         """Create an empty log under the current key, after removing any files left by an interrupted copy."""
         key = self._keys.current
-        self._clear(key)
-        self._disk.replace(f"{self._directory(key)}/{UNFINISHED}", b"1")
+        self._remove_directory(key)
+        self._disk.replace(f"{self._directory_for_key(key)}/{UNFINISHED}", b"1")
         log = self._log(key)
         log.open(config, self._assignment.timestamp, profile)
         return log
 
-    def _finish(self, log: StreamLog) -> None:
+    def _finish_copy(self, log: StreamLog) -> None:
         """Fsync the stream's new directory, and then remove the file that marks the copy as unfinished."""
         log.write()
         self._disk.sync_now()
-        self._disk.remove(f"{self._directory(self._keys.current)}/{UNFINISHED}")
+        self._disk.remove(f"{self._directory_for_key(self._keys.current)}/{UNFINISHED}")
         self._disk.sync_now()
 
-    def _clear_former(self) -> None:
+    def _remove_old_directories(self) -> None:
         """Remove the stream's directories for previous keys, unless they hold data that could not be copied."""
         for key in self._keys.former:
             files = self._files(key)
-            if files and f"{self._directory(key)}/{KEPT}" not in files:
-                self._clear(key)
+            if files and f"{self._directory_for_key(key)}/{KEPT}" not in files:
+                self._remove_directory(key)
 
-    def _clear(self, key: str) -> None:
+    def _remove_directory(self, key: str) -> None:
         """Remove a stream's directory, marking it as unfinished first so that a partly removed copy is ignored."""
-        marker = f"{self._directory(key)}/{UNFINISHED}"
+        marker = f"{self._directory_for_key(key)}/{UNFINISHED}"
         files = [name for name in self._files(key) if name != marker]
         if files:
             self._disk.replace(marker, b"1")

@@ -142,15 +142,15 @@ class StreamLog(Log[GroupEntry]):
         if lost:
             self._log_line(Level.ERROR, lost)
         # A segment of an earlier format is not continued, because its checksums do not cover the position.
-        if self._leave_out_missing() or found.holes or found.lacks_fallback or lost or not self._segments.salt:
+        if self._drop_missing_messages() or found.holes or found.lacks_fallback or lost or not self._segments.salt:
             self.checkpoint()
         if self._erased or self._segments.usage.is_erasing:  # A crash has interrupted a secure delete.
-            self._overwrite()
+            self._erase_deleted_messages()
         pages = self.replica.stream.store.pages
         if pages is not None and pages.damage:  # The disk loses even new writes, so only a later start can help.
             raise LostBodyError(pages.damage)
 
-    def _leave_out_missing(self) -> bool:
+    def _drop_missing_messages(self) -> bool:
         """Remove and log the messages whose segment files are truncated or missing. Return whether any were lost.
 
         Startup checks only the length of older segment files, so other damage is detected only when a client requests
@@ -166,7 +166,7 @@ class StreamLog(Log[GroupEntry]):
                 self.replica.apply(MessageLost(seq, self.replica.stream.timestamp))
             if lost:
                 is_any = True
-                self._log_line(Level.ERROR, f"{what}; {_messages(lost)} lost")
+                self._log_line(Level.ERROR, f"{what}; {_describe_sequences(lost)} lost")
         self.replica.terminated.clear()
         return is_any
 
@@ -234,13 +234,15 @@ class StreamLog(Log[GroupEntry]):
             self._skip_to(self.replica.stream.store.last_seq + most, tail)
         for hole in found.holes:
             if 0 < hole.last < hole.first:
-                self._log_line(Level.ERROR, f"{_where(hole)}; only messages stored in that range are affected")
+                self._log_line(
+                    Level.ERROR, f"{_describe_damage(hole)}; only messages stored in that range are affected"
+                )
 
     def _skip_to(self, last: Seq, hole: Hole | None, why: str = "log entries are missing") -> None:
         """Skip a damaged part of the log, and report the sequences of the messages in that part as lost."""
         first = self.replica.stream.store.last_seq + 1
         self.replica.stream.lose(last)
-        where = why if hole is None else _where(hole)
+        where = why if hole is None else _describe_damage(hole)
         what = (
             f"messages {first} to {last} are lost" if first <= last else "only changes other than new messages are lost"
         )
@@ -319,24 +321,24 @@ class StreamLog(Log[GroupEntry]):
         if self._ended:
             return False
         if self._headroom.is_low or self._reclaimer is not None:
-            return self._flush_when_low()
+            return self._flush_on_low_space()
         entries, self._flushed_to = self._segments.next_index - self._flushed_to, self._segments.next_index
         # Allow a larger segment during compaction, so that the moved messages do not end up in another mostly unused
         # segment.
         is_moving = self._states_due > 0 or self._flushed_to == self._checkpoint_index
         size_max = self._size_max() * (2 if is_moving else 1)
         if self._sparse:
-            self._empty(min(max(entries, _MOVED_MIN), _MOVED_MAX))
+            self._compact_segment(min(max(entries, _MOVED_MIN), _MOVED_MAX))
         self.write()
         newest = self._segments.number
         if self._erased:
-            self._overwrite()
+            self._erase_deleted_messages()
         is_emptied, self.replica.is_emptied = self.replica.is_emptied, False
-        is_due = is_emptied or (self._segments.size > size_max and not self._postpones())
+        is_due = is_emptied or (self._segments.size > size_max and not self._postpone_checkpoint())
         if is_due:
             self.checkpoint()
         if is_emptied:
-            self._leave(newest)
+            self._release_segments(newest)
         is_compressing = self._has_uncompressed()
         if is_compressing:
             self.body_store.compress()
@@ -344,15 +346,15 @@ class StreamLog(Log[GroupEntry]):
         may_waste = self._states_due or self._segments.usage.released > SEGMENT_MIN
         if not (may_waste and self._has_waste()):
             return is_due or is_compressing
-        self._give_back()
+        self._reclaim_space()
         return True
 
-    def _flush_when_low(self) -> bool:
+    def _flush_on_low_space(self) -> bool:
         """Flush with little disk space left, where the ``Reclaimer`` takes the place of ordinary compaction."""
         disk, segments = self._headroom, self._segments
         self.write()
         if self._erased:
-            self._overwrite()
+            self._erase_deleted_messages()
         reclaimer = self._reclaimer or Reclaimer(disk, segments, self.replica, lambda: segments.size)
         reclaimer.step(self.replica, self.checkpoint)
         self._reclaimer = None if reclaimer.is_done(self.replica) else reclaimer
@@ -378,14 +380,14 @@ class StreamLog(Log[GroupEntry]):
             self._to_empty, self._states_due = usage.all_sparse(), _STATES_KEPT
         return self._states_due > 0
 
-    def _give_back(self) -> None:
+    def _reclaim_space(self) -> None:
         """Do one step of reclaiming disk space. The next step runs after the following fsync completes."""
         if not self._sparse and self._to_empty:
             self._sparse, self._emptied_to = self._to_empty.pop(), 0
         if self._sparse:
-            self._empty(_MOVED_MAX)
+            self._compact_segment(_MOVED_MAX)
             self.write()
-        elif not self._postpones():
+        elif not self._postpone_checkpoint():
             self.checkpoint()
             self._states_due -= 1
             self._segments.usage.put_up_with_waste()
@@ -397,7 +399,7 @@ class StreamLog(Log[GroupEntry]):
             self._is_touched = True
             self.touched.append(self)
 
-    def _postpones(self) -> bool:
+    def _postpone_checkpoint(self) -> bool:
         """Write some changed index pages, and return whether to postpone the checkpoint until more are written."""
         if self._postponed < _POSTPONED_MAX and paging.save_index(self.replica.stream.store, _PAGES):
             self._postponed += 1
@@ -405,7 +407,7 @@ class StreamLog(Log[GroupEntry]):
         self._postponed = 0
         return False
 
-    def _leave(self, segment: int) -> None:
+    def _release_segments(self, segment: int) -> None:
         """Release ``segment`` and all earlier segment files after a purge has emptied the stream (STR-PRG-011)."""
         if len(self.replica.stream.store):  # New messages arrived right after the purge.
             compaction.empty_segment(self.replica.stream.store, segment)
@@ -416,7 +418,7 @@ class StreamLog(Log[GroupEntry]):
         """Write the proposed entries to disk."""
         self._segments.flush()
 
-    def _overwrite(self) -> None:
+    def _erase_deleted_messages(self) -> None:
         """Erase the securely deleted messages, after making sure that a restart needs none of their records."""
         erased, self._erased = self._erased, []
         stream, usage = self.replica.stream, self._segments.usage
@@ -458,7 +460,7 @@ class StreamLog(Log[GroupEntry]):
         if not self._ended and self._segments.next_index - self._checkpoint_index > most:
             self.checkpoint()
 
-    def _empty(self, most: int) -> None:
+    def _compact_segment(self, most: int) -> None:
         """Move up to ``most`` messages out of the segment that is being compacted, so that it can be deleted."""
         try:
             self._emptied_to = compaction.empty_segment(self.replica.stream.store, self._sparse, self._emptied_to, most)
@@ -494,10 +496,10 @@ def _last_seq_after(found: Opened, position: int) -> Seq | None:
     return after if next_index == index + 1 or data[:MARK_SIZE] == next_data[:MARK_SIZE] else None
 
 
-def _messages(seqs: list[Seq]) -> str:
+def _describe_sequences(seqs: list[Seq]) -> str:
     """Return the start of a log message about the sequences ``seqs``, such as "message 5 is"."""
     return f"message {seqs[0]} is" if len(seqs) == 1 else f"{len(seqs)} messages from {seqs[0]} to {seqs[-1]} are"
 
 
-def _where(hole: Hole) -> str:
+def _describe_damage(hole: Hole) -> str:
     return f"{hole.file} is damaged from byte {hole.at} to {hole.end} ({hole.reason})"

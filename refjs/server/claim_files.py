@@ -73,7 +73,7 @@ class ClaimFiles:
             issued, stored = issued_at(token), issued_at(self.load(account))
             is_newer = issued > stored or (issued == stored and before.get(account) != token)
             if is_newer and issued > issued_at(self.deletion(account)) and is_public(account, Role.ACCOUNT):
-                self._write(self._path(account), token)
+                self._write_jwt(self._account_path(account), token)
 
     @property
     def directory(self) -> Path:
@@ -84,7 +84,7 @@ class ClaimFiles:
         """Return the JWT of an account, or an empty string if the JWT is missing or its TTL has expired."""
         if not is_public(account, Role.ACCOUNT):
             return ""
-        path = self._path(account)
+        path = self._account_path(account)
         try:
             if self._ttl and path.stat().st_mtime < time.time() - self._ttl / SECOND:
                 path.unlink()
@@ -94,13 +94,13 @@ class ClaimFiles:
 
     def save(self, account: str, token: str) -> str:
         """Store the JWT of an account. Return an error message, or an empty string on success."""
-        known = self._path(account).exists()
+        known = self._account_path(account).exists()
         if not known and not self.complete:
-            self._make_room()
+            self._evict_oldest()
         elif not known and len(self.accounts()) >= self._limit:
             return FULL
         try:
-            self._write(self._path(account), token)
+            self._write_jwt(self._account_path(account), token)
         except OSError as error:
             return str(error)
         return ""
@@ -112,16 +112,16 @@ class ClaimFiles:
         """
         if not self.deletes:
             return NOT_SUPPORTED
-        path = self._path(account)
+        path = self._account_path(account)
         try:
             if self._hard:
                 path.unlink()
             elif request:
                 if request != self.deletion(account):
-                    self._write(self._path(account, _DELETED), request)
+                    self._write_jwt(self._account_path(account, _DELETED), request)
                 path.unlink()
             else:
-                path.replace(self._path(account, _DELETED))
+                path.replace(self._account_path(account, _DELETED))
         except FileNotFoundError:
             return ""  # Deleting a missing JWT succeeds [observed 2.15.1].
         except OSError as error:
@@ -131,27 +131,27 @@ class ClaimFiles:
     def deletion(self, account: str) -> str:
         """Return the record of an account's deletion, or an empty string if there is none."""
         try:
-            return token_in(self._path(account, _DELETED)) if is_public(account, Role.ACCOUNT) else ""
+            return token_in(self._account_path(account, _DELETED)) if is_public(account, Role.ACCOUNT) else ""
         except OSError:
             return ""
 
     def deleted(self) -> list[str]:
         """Return the sorted public keys of the accounts that have a record of a deletion."""
-        return self._names(_DELETED)
+        return self._list_accounts(_DELETED)
 
     def accounts(self) -> list[str]:
         """Return the sorted public keys of the accounts that have a stored JWT."""
-        self._forget_old()
-        return self._names(_SUFFIX)
+        self._delete_expired()
+        return self._list_accounts(_SUFFIX)
 
-    def _names(self, suffix: str) -> list[str]:
+    def _list_accounts(self, suffix: str) -> list[str]:
         names = [path.name.removesuffix(suffix) for path in self._directory.glob(f"*{suffix}")]
         return sorted(name for name in names if is_public(name, Role.ACCOUNT))
 
-    def _path(self, account: str, suffix: str = _SUFFIX) -> Path:
+    def _account_path(self, account: str, suffix: str = _SUFFIX) -> Path:
         return self._directory / f"{account}{suffix}"
 
-    def _write(self, path: Path, token: str) -> None:
+    def _write_jwt(self, path: Path, token: str) -> None:
         """Replace a JWT file atomically, so that readers never see a partial JWT."""
         new = path.with_suffix(".new")
         with new.open("w", encoding="utf-8") as file:
@@ -160,19 +160,19 @@ class ClaimFiles:
             sync_descriptor(file.fileno())  # Without the fsync, a power failure could leave an empty file.
         os.replace(new, path)  # noqa: PTH105 - equivalent to Path.replace, but more explicit
 
-    def _make_room(self) -> None:
+    def _evict_oldest(self) -> None:
         """Evict the oldest JWTs if the cache is full."""
-        kept = self._by_age()
+        kept = self._files_by_age()
         for path in kept[: max(0, len(kept) - self._limit + 1)]:
             path.unlink(missing_ok=True)
 
-    def _forget_old(self) -> None:
+    def _delete_expired(self) -> None:
         if self._ttl:
             oldest = time.time() - self._ttl / SECOND
-            for path in self._by_age():
+            for path in self._files_by_age():
                 with contextlib.suppress(OSError):
                     if path.stat().st_mtime < oldest:
                         path.unlink()
 
-    def _by_age(self) -> list[Path]:
+    def _files_by_age(self) -> list[Path]:
         return sorted(self._directory.glob(f"*{_SUFFIX}"), key=lambda path: path.stat().st_mtime)

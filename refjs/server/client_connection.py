@@ -82,7 +82,7 @@ class ClientConnection(SocketConnection):
         self._ahead.extend([data[at : at + part] for at in range(0, len(data), part)])
         if not self._is_paused:  # If reading is paused, leave the chunks queued so that other clients get served.
             self._pause()
-            self._resume()
+            self._resume_reading()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._is_stalled = True  # Set the flag permanently, because a closed socket never needs to be paused again.
@@ -102,7 +102,7 @@ class ClientConnection(SocketConnection):
             self._part = _PART_OF_REQUESTS if is_pipelined else _PART
             host.turn(Received(self._conn, operations))
             if host.congested:
-                self._stall()
+                self._stall_producer()
             if self._closing == _OVERSIZED and len(data) > _READ_AHEAD:
                 self._reset_on_close()
 
@@ -118,7 +118,7 @@ class ClientConnection(SocketConnection):
             with suppress(OSError):  # the client may have closed the connection already
                 set_option(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
 
-    def _stall(self) -> None:
+    def _stall_producer(self) -> None:
         """Pause reading briefly, because a subscriber cannot keep up with this client's messages."""
         if not self._closing and not self._is_stalled:
             self._host.stalled_clients += 1
@@ -130,20 +130,20 @@ class ClientConnection(SocketConnection):
         self._is_stalled = False
         if not self._closing:
             self._debug(f"Timed out of fast producer stall ({_STALL_MILLISECONDS}ms)")
-            self._resume()
+            self._resume_reading()
 
     def _pause(self) -> None:
         if not self._is_paused:
             self._is_paused = True
             self._transport.pause_reading()
 
-    def _resume(self) -> None:
+    def _resume_reading(self) -> None:
         """Parse the next queued chunk of client data, or resume reading from the socket if no chunk is queued."""
         if self._closing or self._is_stalled:
             return
         if self._ahead:
             self._take(self._ahead.popleft())
-            asyncio.get_running_loop().call_soon(self._resume)
+            asyncio.get_running_loop().call_soon(self._resume_reading)
         else:
             self._is_paused = False
             self._transport.resume_reading()

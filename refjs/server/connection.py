@@ -172,13 +172,13 @@ class SocketConnection(asyncio.Protocol):
         allowed = self._host.limits.max_pending
         part, whole = _CONGESTED_BYTES
         if waiting > allowed and self._excess_watch is None:
-            self._watch_excess(0)
+            self._schedule_pending_check(0)
         if waiting * whole > allowed * part and self._host.stalls:
             self._host.congested = True
         if self._watch is None:
             self._watch_progress()
 
-    def _watch_excess(self, waiting: int) -> None:
+    def _schedule_pending_check(self, waiting: int) -> None:
         """Schedule a timer that checks whether the write buffer still exceeds ``max_pending``.
 
         A large write buffer immediately after a write does not prove that the peer has stopped reading. A single event
@@ -186,41 +186,41 @@ class SocketConnection(asyncio.Protocol):
         buffer until the server has finished handling the event.
         """
         self._excess = waiting
-        self._excess_watch = asyncio.get_running_loop().call_later(_LOOK_SECONDS, self._check_excess)
+        self._excess_watch = asyncio.get_running_loop().call_later(_LOOK_SECONDS, self._check_max_pending)
 
-    def _check_excess(self) -> None:
+    def _check_max_pending(self) -> None:
         """Close the connection if its backlog exceeds ``max_pending`` and has not shrunk since the last check."""
         self._excess_watch = None
         waiting, allowed = self._transport.get_write_buffer_size(), self._host.limits.max_pending
         if waiting <= allowed:
             return
         if self._excess and waiting >= self._excess:
-            self._too_slow("Pending Bytes", f"MaxPending of {allowed} Exceeded")
+            self._close_slow_consumer("Pending Bytes", f"MaxPending of {allowed} Exceeded")
         else:
-            self._watch_excess(waiting)
+            self._schedule_pending_check(waiting)
 
     def _watch_progress(self) -> None:
         """Start a timer that checks whether the currently buffered data is sent within the write deadline."""
-        self._mark = self._handed_over()
+        self._mark = self._total_bytes_written()
         seconds = self._host.limits.write_deadline / SECOND
-        self._watch = asyncio.get_running_loop().call_later(seconds, self._check_progress)
+        self._watch = asyncio.get_running_loop().call_later(seconds, self._check_write_deadline)
 
-    def _check_progress(self) -> None:
+    def _check_write_deadline(self) -> None:
         self._watch = None
         waiting = self._transport.get_write_buffer_size()
-        if self._handed_over() - waiting < self._mark:
+        if self._total_bytes_written() - waiting < self._mark:
             deadline = format_duration(self._host.limits.write_deadline)
             chunks = -(-waiting // _CHUNK)
             detected = f"WriteDeadline of {deadline} exceeded with {chunks} chunks of {waiting} total bytes."
-            self._too_slow("Write Deadline", detected)
+            self._close_slow_consumer("Write Deadline", detected)
         elif waiting:
             self._watch_progress()
 
-    def _handed_over(self) -> int:
+    def _total_bytes_written(self) -> int:
         """Return the total bytes passed to the transport, measured after TLS and WebSocket encoding."""
         return self._written if self._layer is None else self._layer.handed_over()
 
-    def _too_slow(self, reason: str, detected: str) -> None:
+    def _close_slow_consumer(self, reason: str, detected: str) -> None:
         if not self._closing:
             self.log(Level.INFO, f"Slow Consumer Detected: {detected}")
             self._end(f"Slow Consumer ({reason})")

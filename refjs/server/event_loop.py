@@ -194,13 +194,13 @@ class EventLoop:
     def hear(self, event: NodeEvent) -> None:
         """Pass a cluster event to this server's ``Node`` and execute the effects that the ``Node`` returns."""
         assert self.cluster is not None, "only a clustered server receives cluster events"
-        self._do(self.cluster.step, event)
+        self._run_broker_step(self.cluster.step, event)
 
     def turn(self, event: Event) -> None:
         """Pass one event to the broker and execute the resulting effects."""
-        self._do(self.broker.step, event)
+        self._run_broker_step(self.broker.step, event)
 
-    def _do(self, step: Callable[[E, Nanos], Sequence[NodeEffect]], event: E) -> None:
+    def _run_broker_step(self, step: Callable[[E, Nanos], Sequence[NodeEffect]], event: E) -> None:
         if self._failed:
             return
         now = self.clock.now()
@@ -323,7 +323,7 @@ class EventLoop:
             case CheckPassword():
                 self._check_password(effect)
             case Reload():
-                reload = self._loop.create_task(self._reload(effect.ticket))
+                reload = self._loop.create_task(self._reload_config(effect.ticket))
                 self._reloads.add(reload)
                 reload.add_done_callback(self._reloads.discard)
             case LogLine():
@@ -348,7 +348,7 @@ class EventLoop:
             self._loop.call_soon(self.turn, DiskFailed(str(error)))  # Report the failure after the current event.
             return
         self._is_syncing = True
-        self._syncs.finish(pending, partial(self._synced, tickets))
+        self._syncs.finish(pending, partial(self._on_sync_done, tickets))
 
     def _check_password(self, asked: CheckPassword) -> None:
         """Verify a password in a worker thread, because bcrypt would block the event loop for about 0.1 s."""
@@ -359,11 +359,11 @@ class EventLoop:
 
         self.passwords.matches(asked.digest, asked.password).add_done_callback(report)
 
-    async def _reload(self, ticket: int) -> None:
+    async def _reload_config(self, ticket: int) -> None:
         """Reload the configuration while no event is being handled, and report the result to the broker."""
         self.turn(Reloaded(ticket, await self.reload()))
 
-    def _synced(self, tickets: list[int], error: Exception | None) -> None:
+    def _on_sync_done(self, tickets: list[int], error: Exception | None) -> None:
         """Report a completed fsync to the broker and start the next fsync.
 
         After a failed fsync, all queued fsync requests are dropped. Retrying a failed fsync is unsafe, because the

@@ -30,11 +30,11 @@ def facts_of(
     ports = ports or {}
     blocks: list[tuple[str, str]] = []
     if options.leafnodes is not None:
-        blocks.append(("leaf", _leaf(options.leafnodes, ports.get("leaf", options.leafnodes.port))))
+        blocks.append(("leaf", _leaf_json(options.leafnodes, ports.get("leaf", options.leafnodes.port))))
     if options.websocket is not None:
-        blocks.append(("websocket", _websocket(options.websocket, ports.get("websocket", options.websocket.port))))
+        blocks.append(("websocket", _websocket_json(options.websocket, ports.get("websocket", options.websocket.port))))
     if options.cluster is not None:
-        blocks.append(("cluster", _cluster(options.cluster, ports.get("cluster", options.cluster.port))))
+        blocks.append(("cluster", _cluster_json(options.cluster, ports.get("cluster", options.cluster.port))))
     tls = options.tls
     return ServerFacts(
         started=started,
@@ -54,7 +54,7 @@ def facts_of(
         tls_required=tls is not None and not options.allow_non_tls,
         tls_verify=tls is not None and tls.verify,
         tls_timeout=2 * SECOND if tls is None else tls.timeout,
-        certificate_ends=_end_of(tls),
+        certificate_ends=_cert_expiry(tls),
         max_connect_line=options.limits.max_connect_line,
         max_pending=options.limits.max_pending,
         max_subscriptions=options.limits.max_subscriptions,
@@ -67,7 +67,7 @@ def facts_of(
     )
 
 
-def _leaf(config: LeafConfig, port: int) -> str:
+def _leaf_json(config: LeafConfig, port: int) -> str:
     members = Members()
     if config.port:
         members.text("host", config.host)
@@ -77,22 +77,22 @@ def _leaf(config: LeafConfig, port: int) -> str:
         members.number("tls_timeout", tls_timeout)
         members.some_flag("tls_required", value=config.tls is not None)
         members.some_flag("tls_verify", value=config.tls is not None and config.tls.verify)
-        _add_end(members, config.tls)
+        _add_cert_expiry(members, config.tls)
     remotes: list[str] = []
     for remote in config.remotes:
         shown = Members()
         shown.text("local_account", remote.account or "$G")
-        shown.raw("urls", string_array([_without_user(url) for url in remote.urls]))
+        shown.raw("urls", string_array([_strip_scheme_and_user(url) for url in remote.urls]))
         remotes.append(shown.done())
     members.some_raw("remotes", array(remotes) if remotes else "")
     return members.done()
 
 
-def _without_user(url: str) -> str:
+def _strip_scheme_and_user(url: str) -> str:
     return url.rpartition("://")[2].rpartition("@")[2]
 
 
-def _websocket(config: WebSocketConfig, port: int) -> str:
+def _websocket_json(config: WebSocketConfig, port: int) -> str:
     members = Members()
     members.text("host", config.host)
     members.number("port", port)
@@ -103,16 +103,16 @@ def _websocket(config: WebSocketConfig, port: int) -> str:
     members.some_flag("same_origin", value=config.same_origin)
     members.some_texts("allowed_origins", list(config.allowed_origins))
     members.some_flag("compression", value=config.compression)
-    _add_end(members, config.tls)
+    _add_cert_expiry(members, config.tls)
     return members.done()
 
 
-def _add_end(members: Members, tls: TlsConfig | None) -> None:
+def _add_cert_expiry(members: Members, tls: TlsConfig | None) -> None:
     if tls is not None and tls.pairs():
-        members.time("tls_cert_not_after", _end_of(tls))
+        members.time("tls_cert_not_after", _cert_expiry(tls))
 
 
-def _end_of(tls: TlsConfig | None) -> Nanos:
+def _cert_expiry(tls: TlsConfig | None) -> Nanos:
     """Return the expiry time of the first certificate, or 0 if the certificate is missing or unreadable.
 
     This function ignores an unreadable certificate, because creating the TLS context reports the same error.
@@ -125,13 +125,13 @@ def _end_of(tls: TlsConfig | None) -> Nanos:
         return 0
 
 
-def _cluster(config: ClusterConfig, port: int) -> str:
+def _cluster_json(config: ClusterConfig, port: int) -> str:
     members = Members()
     members.some_text("name", config.name)
     members.text("addr", config.host)
     members.number("cluster_port", port)
     members.number("auth_timeout", config.auth_timeout // SECOND)
-    members.some_texts("urls", [_without_user(url) for url in config.routes])
+    members.some_texts("urls", [_strip_scheme_and_user(url) for url in config.routes])
     members.number("tls_timeout", (2 * SECOND if config.tls is None else config.tls.timeout) // SECOND)
     members.some_number("pool_size", config.pool_size)
     return members.done()

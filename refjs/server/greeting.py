@@ -27,7 +27,7 @@ def greetings(options: ServerOptions) -> Iterator[tuple[Level, str]]:
     if options.feature_flags:
         yield Level.INFO, "  Feature flags:"
         flags = sorted(options.feature_flags)
-        known = [f"{name} ({_state(name, on=on)})" for name, on in flags if name in FEATURE_FLAGS]
+        known = [f"{name} ({_feature_flag_state(name, on=on)})" for name, on in flags if name in FEATURE_FLAGS]
         unknown = [name for name, _ in flags if name not in FEATURE_FLAGS]
         yield Level.INFO, f"    Configured:    {', '.join(known) or 'none'}"
         if unknown:
@@ -49,7 +49,7 @@ def greetings(options: ServerOptions) -> Iterator[tuple[Level, str]]:
         )
 
 
-def _state(name: str, *, on: bool) -> str:
+def _feature_flag_state(name: str, *, on: bool) -> str:
     if on == FEATURE_FLAGS[name]:
         return "enabled" if on else "disabled"
     return "opt-in" if on else "opt-out"

@@ -33,18 +33,18 @@ class ServerKeys:
 
     def seal(self, message: bytes, xkey: str) -> bytes:
         """Encrypt ``message`` so that only the owner of the public key ``xkey`` can decrypt it."""
-        return _VERSION + bytes(self._box(xkey).encrypt(message))
+        return _VERSION + bytes(self._make_box(xkey).encrypt(message))
 
     def unseal(self, box: bytes, xkey: str) -> bytes | None:
         """Decrypt a message from the owner of the public key ``xkey``. Return None if decryption fails."""
         if not box.startswith(_VERSION):
             return None
         try:
-            return self._box(xkey).decrypt(box.removeprefix(_VERSION))
+            return self._make_box(xkey).decrypt(box.removeprefix(_VERSION))
         except (CryptoError, ValueError, NkeyError):
             return None
 
-    def _box(self, xkey: str) -> Box:
+    def _make_box(self, xkey: str) -> Box:
         role, key = decode_public(xkey)
         if role is not Role.CURVE:
             raise NkeyError("invalid curve key")

@@ -64,12 +64,12 @@ def listen(host: str, port: int) -> socket.socket:
 
     Accepted connections inherit TCP_NODELAY from the listener, because asyncio does not set that option on them.
     """
-    listener = _listen(host, port)
+    listener = _open_listener(host, port)
     listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return listener
 
 
-def _listen(host: str, port: int) -> socket.socket:
+def _open_listener(host: str, port: int) -> socket.socket:
     wanted = 0 if port == RANDOM_PORT else port
     if not 0 <= wanted <= _PORT_MAX:
         raise ListenError(f"listen tcp: address {wanted}: invalid port")

@@ -68,8 +68,8 @@ class Monitor:
         path, mark, query = target.partition("?")
         if not path.startswith("/"):
             return _not_found()
-        if _cleaned(path) != path:
-            return _redirect(_cleaned(path) + mark + query)
+        if _normalize_path(path) != path:
+            return _redirect(_normalize_path(path) + mark + query)
         path = unquote(path)
         if not f"{path}/".startswith(self._base + "/"):
             return _not_found()
@@ -77,14 +77,18 @@ class Monitor:
         name = _ALIASES.get(name, name)
         if name == "":
             self._gauges.count("/")
-            return Reply(HTTPStatus.OK, "text/html; charset=utf-8", _index(self._base).encode(), shared=False)
+            return Reply(
+                HTTPStatus.OK, "text/html; charset=utf-8", _render_index_page(self._base).encode(), shared=False
+            )
         if name == "stacksz":
-            return Reply(HTTPStatus.OK, _JSON, _stacks().encode())
+            return Reply(HTTPStatus.OK, _JSON, _format_thread_stacks().encode())
         if name == "debug/vars":
-            return Reply(HTTPStatus.OK, "application/json; charset=utf-8", self._variables().encode(), shared=False)
-        return self._page(name, _first_values(query))
+            return Reply(
+                HTTPStatus.OK, "application/json; charset=utf-8", self._render_debug_vars().encode(), shared=False
+            )
+        return self._serve_page(name, _first_values(query))
 
-    def _page(self, name: str, query: Mapping[str, str]) -> Reply:
+    def _serve_page(self, name: str, query: Mapping[str, str]) -> Reply:
         if name in COUNTED:
             self._gauges.count(f"/{name}")  # Count first, so that the page's statistics include this request.
         page = self._look(name, query)
@@ -96,7 +100,7 @@ class Monitor:
             return Reply(page.status, _PLAIN, page.text.encode(), shared=False)
         return Reply(page.status, _JSON, page.text.encode())
 
-    def _variables(self) -> str:
+    def _render_debug_vars(self) -> str:
         """Return the ``/debug/vars`` page, with the closest Python equivalents of Go's runtime statistics."""
         memory = self._gauges.figures().memory
         stats = {
@@ -119,7 +123,7 @@ def _redirect(location: str) -> Reply:
     return Reply(HTTPStatus.TEMPORARY_REDIRECT, kind, link.encode(), shared=False, location=location)
 
 
-def _cleaned(path: str) -> str:
+def _normalize_path(path: str) -> str:
     """Return the path with empty segments removed and dot segments resolved."""
     parts: list[str] = []
     for part in path.split("/"):
@@ -143,12 +147,12 @@ def _first_values(query: str) -> dict[str, str]:
     return values
 
 
-def _index(base: str) -> str:
+def _render_index_page(base: str) -> str:
     links = "".join(f"<p><a href={base}/{name}>/{name}</a></p>\n" for name in (*_LISTED, *_OF_PROCESS))
     return f'<html lang="en">\n<head><title>refjs</title></head>\n<body>\n<h1>refjs</h1>\n{links}</body>\n</html>\n'
 
 
-def _stacks() -> str:
+def _format_thread_stacks() -> str:
     """Return the stack trace of every thread in this process."""
     parts: list[str] = []
     for identity, frame in sys._current_frames().items():  # noqa: SLF001 - documented despite the underscore

@@ -109,18 +109,18 @@ class _HttpConnection:
                 return False
             head, mount = request.head, self._mount_for(request.head)
             if mount is None:
-                reply = self._reply(head)
+                reply = self._build_reply(head)
             else:
                 path, body = head.target.decode("ascii").partition("?")[0], b"".join(request.body or ())
                 reply = await mount.answer(
-                    head.method.decode("ascii"), path, _headers(head), body if is_whole else None
+                    head.method.decode("ascii"), path, _decode_headers(head), body if is_whole else None
                 )
         except Malformed as fault:
-            self._writer.write(_refusal(fault))
+            self._writer.write(_encode_error_response(fault))
             return False
         is_served = bool(reply.kind) or reply.status == HTTPStatus.OK
-        stays = is_whole and is_served and _stays(head)
-        self._writer.write(_encoded(reply, head, stays=stays))
+        stays = is_whole and is_served and _is_keep_alive(head)
+        self._writer.write(_encode_response(reply, head, stays=stays))
         async with asyncio.timeout(TIMEOUT_SECONDS):
             await self._writer.drain()
         self._early = request.rest() if stays else b""
@@ -134,7 +134,7 @@ class _HttpConnection:
         try:
             request.receive(self._early)
             while not request.is_whole:
-                if request.head is not None and not self._admits_body(request, request.head):
+                if request.head is not None and not self._should_read_body(request, request.head):
                     return False
                 data = await self._reader.read(_READ_SIZE)
                 if not data:
@@ -143,7 +143,7 @@ class _HttpConnection:
                 request.receive(data)
         except h11.RemoteProtocolError as error:
             if request.head is None:
-                raise _malformed(error) from error
+                raise _convert_parse_error(error) from error
             return False
         return True
 
@@ -151,16 +151,16 @@ class _HttpConnection:
         mount = self._mount
         return mount if mount is not None and head.target.startswith(mount.prefix.encode()) else None
 
-    def _admits_body(self, request: RequestReader, head: h11.Request) -> bool:
+    def _should_read_body(self, request: RequestReader, head: h11.Request) -> bool:
         """Return whether to read the rest of a request's body. Only a mounted handler asks for a withheld body."""
         mount = self._mount_for(head)
-        if _is_long(request, _BODY_MAX if mount is None else mount.body_max(_headers(head))):
+        if _is_body_too_large(request, _BODY_MAX if mount is None else mount.body_max(_decode_headers(head))):
             return False
         if mount is not None and request.is_withheld:
             self._writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
         return mount is not None or not request.is_withheld
 
-    def _reply(self, head: h11.Request) -> Reply:
+    def _build_reply(self, head: h11.Request) -> Reply:
         """Validate the request line and headers, and return the response."""
         if not head.http_version.startswith(b"1."):
             raise Malformed(HTTPStatus.HTTP_VERSION_NOT_SUPPORTED, ": unsupported protocol version")
@@ -195,22 +195,22 @@ class _HttpConnection:
                     pass
 
 
-def _headers(head: h11.Request) -> dict[str, str]:
+def _decode_headers(head: h11.Request) -> dict[str, str]:
     return {name.decode("ascii"): value.decode("latin-1") for name, value in head.headers}
 
 
-def _is_long(request: RequestReader, limit: int) -> bool:
+def _is_body_too_large(request: RequestReader, limit: int) -> bool:
     declared = [value for name, value in request.head.headers if name == b"content-length"] if request.head else []
     return request.body_size > limit or any(int(size) > limit for size in declared)
 
 
-def _stays(head: h11.Request) -> bool:
+def _is_keep_alive(head: h11.Request) -> bool:
     """Return whether the connection stays open after this request (RFC 9112, section 9.3)."""
     wishes = values(head, b"connection")
     return b"close" not in wishes and (head.http_version != b"1.0" or b"keep-alive" in wishes)
 
 
-def _encoded(reply: Reply, head: h11.Request, *, stays: bool) -> bytes:
+def _encode_response(reply: Reply, head: h11.Request, *, stays: bool) -> bytes:
     """Encode a reply as an HTTP response."""
     is_old = head.http_version == b"1.0"
     lines = [f"HTTP/1.{0 if is_old else 1} {int(reply.status)} {HTTPStatus(reply.status).phrase}"]
@@ -228,7 +228,7 @@ def _encoded(reply: Reply, head: h11.Request, *, stays: bool) -> bytes:
     return "\r\n".join([*lines, "", ""]).encode("latin-1") + (b"" if head.method == b"HEAD" else reply.body)
 
 
-def _malformed(error: h11.RemoteProtocolError) -> Malformed:
+def _convert_parse_error(error: h11.RemoteProtocolError) -> Malformed:
     """Convert an h11 parse error into the error that nats-server would return."""
     if error.error_status_hint == TOO_LARGE:
         return Malformed(HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE)
@@ -237,6 +237,6 @@ def _malformed(error: h11.RemoteProtocolError) -> Malformed:
     return Malformed(HTTPStatus.BAD_REQUEST, _ERROR_TEXTS.get(str(error), ""))
 
 
-def _refusal(fault: Malformed) -> bytes:
+def _encode_error_response(fault: Malformed) -> bytes:
     words = f"{int(fault.status)} {fault.status.phrase}{fault.detail}"
     return f"HTTP/1.1 {words}\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n{words}".encode()

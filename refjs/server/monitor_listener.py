@@ -34,7 +34,7 @@ class MonitorListener:
         if ports.port and ports.tls_port:
             both = f"can't specify both HTTP ({ports.port}) and HTTPs ({ports.tls_port}) ports"
             raise StartError(f"Can't start monitoring: {both}")
-        context = self._context() if ports.tls_port else None
+        context = self._make_tls_context() if ports.tls_port else None
         try:
             listener = sockets.take(self._host, self._wanted)
         except ListenError as error:
@@ -49,7 +49,7 @@ class MonitorListener:
         self._server = await asyncio.start_server(serve, sock=listener, ssl=context, backlog=BACKLOG)
         log.note(f"Starting {self._scheme} monitor on {at(self._host, self.port)}")
 
-    def _context(self) -> ssl.SSLContext:
+    def _make_tls_context(self) -> ssl.SSLContext:
         if self._options.tls is None:
             raise StartError("Can't start monitoring: TLS cert and key required for HTTPS")
         try:

@@ -58,7 +58,7 @@ def trusting(options: ServerOptions, verify: Verify) -> SecurityConfig:
     )
     if not all(is_public(account, Role.ACCOUNT) for account in config.leaf_accounts):
         raise StartError(_NO_LEAF_ACCOUNT)
-    _refuse_contradictions(security, resolver)
+    _reject_conflicts(security, resolver)
     try:
         for token in config.operators:
             _check_operator(read_operator(token, verify), security)
@@ -99,8 +99,8 @@ def why_not_reloadable(old: ResolverConfig, new: ResolverConfig) -> str:
         return "TrustedKeys"
     if len(old.operators) != len(new.operators):
         return "TrustedOperators: operator count changed"
-    after = {each.claims.subject: each for each in map(_parsed, new.operators)}
-    for before in map(_parsed, old.operators):
+    after = {each.claims.subject: each for each in map(_parse_operator_jwt, new.operators)}
+    for before in map(_parse_operator_jwt, old.operators):
         subject = before.claims.subject
         if subject not in after:
             return f'TrustedOperators: operator subject change from "{subject}" requires a server restart'
@@ -109,11 +109,11 @@ def why_not_reloadable(old: ResolverConfig, new: ResolverConfig) -> str:
     return ""
 
 
-def _parsed(token: str) -> OperatorClaims:
-    return read_operator(token, _verified)
+def _parse_operator_jwt(token: str) -> OperatorClaims:
+    return read_operator(token, _accept_signature)
 
 
-def _verified(_key: bytes, _message: bytes, _signature: bytes) -> bool:
+def _accept_signature(_key: bytes, _message: bytes, _signature: bytes) -> bool:
     """Accept a signature that the configuration parser has already verified."""
     return True
 
@@ -135,10 +135,10 @@ def trusted_preload(resolver: ResolverConfig, security: SecurityConfig, log: Log
     """Return the preloaded JWTs that a trusted operator has signed, and log a warning for each of the others."""
     if security.trust is None:
         return resolver.preload
-    trust = Trust(security.trust, _verified)
+    trust = Trust(security.trust, _accept_signature)
     kept: list[tuple[str, str]] = []
     for account, token in resolver.preload:
-        issuer = read_token(token, _verified).issuer
+        issuer = read_token(token, _accept_signature).issuer
         if trust.trusts(issuer) or account == security.system_account:  # The system account gets its own error.
             kept.append((account, token))
         else:
@@ -146,7 +146,7 @@ def trusted_preload(resolver: ResolverConfig, security: SecurityConfig, log: Log
     return tuple(kept)
 
 
-def _refuse_contradictions(security: SecurityConfig, resolver: ResolverConfig) -> None:
+def _reject_conflicts(security: SecurityConfig, resolver: ResolverConfig) -> None:
     """Raise ``StartError`` if settings such as static users or accounts conflict with operator mode."""
     if security.accounts:
         raise StartError("operators do not allow Accounts to be configured directly")
@@ -187,17 +187,17 @@ def greet(security: SecurityConfig, preload: tuple[tuple[str, str], ...], verify
     if security.trust.operators:
         log.note("Trusted Operators")
     for operator in Trust(security.trust, verify).operators:
-        _introduce(operator, log)
+        _log_operator(operator, log)
     _warn_of_expiry(security, log)
     for account, token in preload:
-        _warn(account, token, verify, log)
+        _warn_of_jwt_problems(account, token, verify, log)
     if security.system_account == SYSTEM:
         log.write(Level.WARN, "Trusted Operators should utilize a System Account")
 
 
 def _warn_of_expiry(security: SecurityConfig, log: Log) -> None:
     """Log a warning for each operator JWT that will expire, because the server then refuses all logins."""
-    for operator in map(_parsed, security.trust.operators if security.trust is not None else ()):
+    for operator in map(_parse_operator_jwt, security.trust.operators if security.trust is not None else ()):
         claims = operator.claims
         if claims.expires:
             who, when = f"{go_quote(claims.name)} ({claims.subject})", format_time(claims.expires * SECOND)
@@ -205,7 +205,7 @@ def _warn_of_expiry(security: SecurityConfig, log: Log) -> None:
             log.write(Level.WARN, f"Trusted operator {who} has an expiration at {when}; {advice}")
 
 
-def _warn(account: str, token: str, verify: Verify, log: Log) -> None:
+def _warn_of_jwt_problems(account: str, token: str, verify: Verify, log: Log) -> None:
     """Log a warning for each validation problem in a preloaded account JWT."""
     try:
         found = faults(read_account(token, verify), verify)
@@ -217,13 +217,13 @@ def _warn(account: str, token: str, verify: Verify, log: Log) -> None:
         log.write(Level.WARN, f"  - {fault}")
 
 
-def _introduce(operator: OperatorClaims, log: Log) -> None:
+def _log_operator(operator: OperatorClaims, log: Log) -> None:
     claims = operator.claims
     log.note(f'  System  : "{claims.audience}"')
     log.note(f'  Operator: "{claims.name}"')
-    log.note(f"  Issued  : {_time(claims.issued_at)}")
-    log.note(f"  Expires : {_time(claims.expires) if claims.expires else 'Never'}")
+    log.note(f"  Issued  : {_format_time(claims.issued_at)}")
+    log.note(f"  Expires : {_format_time(claims.expires) if claims.expires else 'Never'}")
 
 
-def _time(seconds: int) -> str:
+def _format_time(seconds: int) -> str:
     return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%d %H:%M:%S} +0000 UTC"

@@ -38,7 +38,7 @@ class _Reloadable(NamedTuple):
     value: Callable[[ServerOptions], str]
 
 
-def _hidden(key: str) -> str:
+def _key_fingerprint(key: str) -> str:
     """Return a short fingerprint of a secret key, which the log shows in place of the key.
 
     nats-server logs the secret key itself in the equivalent log line.
@@ -46,7 +46,7 @@ def _hidden(key: str) -> str:
     return f"[{sha256(key.encode()).hexdigest()[:6]}]" if key else ""
 
 
-def _callout(config: CalloutConfig | None) -> str:
+def _format_auth_callout(config: CalloutConfig | None) -> str:
     if config is None:
         return "<nil>"
     lists = [f"[{' '.join(names)}]" for names in (config.auth_users, config.allowed_accounts)]
@@ -72,10 +72,10 @@ _FIXED: Final = (
     _Fixed("AllowNonTLS", lambda o: go_flag(o.allow_non_tls)),
     _Fixed("NoAuthUser", lambda o: o.security.no_auth_user),
     _Fixed("SystemAccount", lambda o: "" if o.security.system_account == SYSTEM else o.security.system_account),
-    _Fixed("AuthCallout", lambda o: _callout(o.security.callout)),
+    _Fixed("AuthCallout", lambda o: _format_auth_callout(o.security.callout)),
     _Fixed("JetStreamCipher", lambda o: CIPHER_NAMES[o.js.cipher]),
-    _Fixed("JetStreamKey", lambda o: _hidden(o.js.key)),
-    _Fixed("JetStreamOldKey", lambda o: _hidden(o.js.prev_key)),
+    _Fixed("JetStreamKey", lambda o: _key_fingerprint(o.js.key)),
+    _Fixed("JetStreamOldKey", lambda o: _key_fingerprint(o.js.prev_key)),
     _Fixed("JetStreamDomain", lambda o: o.js.domain),
     _Fixed("JetStreamUniqueTag", lambda o: o.js.unique_tag),
     _Fixed("NoJetStreamStrict", lambda o: go_flag(not o.js.strict)),
@@ -117,21 +117,21 @@ _NO_PID_FILE: Final = "Reloaded: pid_file = "
 
 def changes(old: ServerOptions, new: ServerOptions) -> list[str]:
     """Return the log lines for a reload. Raise ``ConfigError`` for the first change that cannot be applied."""
-    for wrong in _refusals(old, new):
+    for wrong in _find_unsupported_changes(old, new):
         raise ConfigError(wrong)
     lines: list[str] = []
     if old.client_advertise != new.client_advertise:
         lines.append(f"Reload: client_advertise = {new.client_advertise}")
     lines += _describe_changes(_LOGGED_FIRST, old, new)
-    lines += ["Reloaded: authorization users", "Reloaded: accounts", *_credentials(old, new)]
+    lines += ["Reloaded: authorization users", "Reloaded: accounts", *_describe_auth_changes(old, new)]
     lines += _describe_changes(_LOGGED_NEXT, old, new)
     if old.no_fast_producer_stall != new.no_fast_producer_stall:
         will = "will not" if new.no_fast_producer_stall else "will"
         lines.append(f"Reloaded: fast producers {will} be stalled")
-    lines += _links(old, new)
-    lines += ["Reloaded: JetStream"] if old.jetstream != new.jetstream else _bounds(old.js, new.js)
+    lines += _describe_link_changes(old, new)
+    lines += ["Reloaded: JetStream"] if old.jetstream != new.jetstream else _describe_limit_changes(old.js, new.js)
     lines += [line for line in _describe_changes(_LOGGED_FILES, old, new) if line != _NO_PID_FILE]
-    if _routes(old.cluster) != _routes(new.cluster):
+    if _route_urls(old.cluster) != _route_urls(new.cluster):
         lines.append("Reloaded: cluster routes")
     lines += _describe_changes(_LOGGED_LAST, old, new)
     before, after = old.tls or TlsConfig(), new.tls or TlsConfig()
@@ -139,15 +139,15 @@ def changes(old: ServerOptions, new: ServerOptions) -> list[str]:
         lines.append(f"Reloaded: tls timeout = {go_seconds(after.timeout)}")
     if _without_timeout(old.tls) != _without_timeout(new.tls):
         lines.append(f"Reloaded: tls = {'enabled' if new.tls is not None else 'disabled'}")
-    lines += _trust(old, new)
+    lines += _describe_trust_changes(old, new)
     if old.tags != new.tags:
         lines.append("Reloaded: tags")
     if old.metadata != new.metadata:
         lines.append("Reloaded: metadata")
-    return lines + _feature_flags(old, new) + _not_served(old, new)
+    return lines + _describe_flag_changes(old, new) + _warn_of_unserved(old, new)
 
 
-def _feature_flags(old: ServerOptions, new: ServerOptions) -> list[str]:
+def _describe_flag_changes(old: ServerOptions, new: ServerOptions) -> list[str]:
     """Return the log lines for changed feature flags (CFG-RLD-008)."""
     if dict(old.feature_flags) == dict(new.feature_flags):
         return []
@@ -166,43 +166,43 @@ def with_known_records(old: ServerOptions, new: ServerOptions) -> ServerOptions:
     unchanged objects are reused, the event loop can recognize an unchanged account or user with a fast ``is`` check.
     """
     known = {account.name: account for account in old.security.accounts}
-    accounts = tuple(_known_account(known.get(account.name), account) for account in new.security.accounts)
-    users = _known_users(old.security.users, new.security.users)
-    default = _known(old.security.default_permissions, new.security.default_permissions)
+    accounts = tuple(_reuse_account(known.get(account.name), account) for account in new.security.accounts)
+    users = _reuse_users(old.security.users, new.security.users)
+    default = _reuse_if_equal(old.security.default_permissions, new.security.default_permissions)
     return replace(new, security=replace(new.security, accounts=accounts, users=users, default_permissions=default))
 
 
-def _known_account(old: AccountConfig | None, new: AccountConfig) -> AccountConfig:
+def _reuse_account(old: AccountConfig | None, new: AccountConfig) -> AccountConfig:
     if old is None:
         return new
-    default = _known(old.default_permissions, new.default_permissions)
-    return _known(old, replace(new, users=_known_users(old.users, new.users), default_permissions=default))
+    default = _reuse_if_equal(old.default_permissions, new.default_permissions)
+    return _reuse_if_equal(old, replace(new, users=_reuse_users(old.users, new.users), default_permissions=default))
 
 
-def _known_users(old: tuple[UserConfig, ...], new: tuple[UserConfig, ...]) -> tuple[UserConfig, ...]:
+def _reuse_users(old: tuple[UserConfig, ...], new: tuple[UserConfig, ...]) -> tuple[UserConfig, ...]:
     known = {user: user for user in old}
     return tuple(known.get(user, user) for user in new)
 
 
-def _known(old: T, new: T) -> T:
+def _reuse_if_equal(old: T, new: T) -> T:
     return old if old == new else new
 
 
-def _trust(old: ServerOptions, new: ServerOptions) -> Iterator[str]:
+def _describe_trust_changes(old: ServerOptions, new: ServerOptions) -> Iterator[str]:
     """Yield the log lines for changes to the settings that decide which JWTs are accepted."""
     if old.security.allowed_algorithms != new.security.allowed_algorithms:
         yield f"Reloaded: allowed_algorithms = [{' '.join(new.security.allowed_algorithms)}]"
     if old.resolver.default_sentinel != new.resolver.default_sentinel:
-        yield f"Reloaded: default_sentinel = {_hidden(new.resolver.default_sentinel)}"
+        yield f"Reloaded: default_sentinel = {_key_fingerprint(new.resolver.default_sentinel)}"
     if old.resolver.operators != new.resolver.operators:
         yield "Reloaded: trusted operators"
 
 
-def _not_served(old: ServerOptions, new: ServerOptions) -> list[str]:
+def _warn_of_unserved(old: ServerOptions, new: ServerOptions) -> list[str]:
     return [warning(new.not_served)] if new.not_served and new.not_served != old.not_served else []
 
 
-def _links(old: ServerOptions, new: ServerOptions) -> Iterator[str]:
+def _describe_link_changes(old: ServerOptions, new: ServerOptions) -> Iterator[str]:
     """Yield the log lines for changes to the cluster and leaf node settings, excluding the route list."""
     before, after = old.cluster, new.cluster
     if before is not None and after is not None and after.name not in ("", before.name):
@@ -215,7 +215,7 @@ def _links(old: ServerOptions, new: ServerOptions) -> Iterator[str]:
         yield from leafnode_reload.changes(old.leafnodes, new.leafnodes)
 
 
-def _routes(cluster: ClusterConfig | None) -> tuple[str, ...]:
+def _route_urls(cluster: ClusterConfig | None) -> tuple[str, ...]:
     return () if cluster is None else cluster.routes
 
 
@@ -232,7 +232,7 @@ def _without_timeout(tls: TlsConfig | None) -> TlsConfig | None:
     return None if tls is None else replace(tls, timeout=0)
 
 
-def _bounds(old: JetStreamConfig, new: JetStreamConfig) -> Iterator[str]:
+def _describe_limit_changes(old: JetStreamConfig, new: JetStreamConfig) -> Iterator[str]:
     if old.max_memory != new.max_memory:
         yield f"Reloaded: JetStream max_mem_store = {friendly_size(new.max_memory)}"
     if old.max_storage != new.max_storage:
@@ -251,7 +251,7 @@ def _describe_changes(fields: tuple[_Reloadable, ...], old: ServerOptions, new: 
             yield f"Reloaded: {field.name} = {field.value(new)}"
 
 
-def _credentials(old: ServerOptions, new: ServerOptions) -> Iterator[str]:
+def _describe_auth_changes(old: ServerOptions, new: ServerOptions) -> Iterator[str]:
     """Yield the log lines for changes to the single user's credentials or to the token."""
     before, after = _single_user(old), _single_user(new)
     if before[0] != after[0]:
@@ -272,15 +272,15 @@ def _single_user(options: ServerOptions) -> tuple[str, str]:
 # -- changes that require a restart --------------------------------------------------------------------------------
 
 
-def _refusals(old: ServerOptions, new: ServerOptions) -> Iterator[str]:
+def _find_unsupported_changes(old: ServerOptions, new: ServerOptions) -> Iterator[str]:
     if old.port != new.port:
         yield f"{_UNSUPPORTED} Port: old={old.port}, new={new.port}"
     for field in _FIXED:
         before, after = field.value(old), field.value(new)
         if before != after:
             yield f"{_UNSUPPORTED} {field.name}: old={before}, new={after}"
-    yield from _jetstream(old, new)
-    if _fixed_part(old.websocket) != _fixed_part(new.websocket):
+    yield from _check_jetstream_changes(old, new)
+    if _fixed_websocket_settings(old.websocket) != _fixed_websocket_settings(new.websocket):
         yield f"{_UNSUPPORTED} Websocket"
     for name, was, now in zip(
         ("host", "port"), _cluster_address(old.cluster), _cluster_address(new.cluster), strict=True
@@ -298,7 +298,7 @@ def _refusals(old: ServerOptions, new: ServerOptions) -> Iterator[str]:
         yield f"{_UNSUPPORTED} {reason}"
 
 
-def _fixed_part(config: WebSocketConfig | None) -> WebSocketConfig | None:
+def _fixed_websocket_settings(config: WebSocketConfig | None) -> WebSocketConfig | None:
     """Return the WebSocket settings without the TLS settings that a reload can change, such as the certificate."""
     if config is None or config.tls is None:
         return config
@@ -307,7 +307,7 @@ def _fixed_part(config: WebSocketConfig | None) -> WebSocketConfig | None:
     )
 
 
-def _jetstream(old: ServerOptions, new: ServerOptions) -> Iterator[str]:
+def _check_jetstream_changes(old: ServerOptions, new: ServerOptions) -> Iterator[str]:
     if old.jetstream != new.jetstream and new.cluster is not None:
         yield "enabling or disabling JetStream by config reload in a cluster is not supported by refjs"
     if not (old.jetstream and new.jetstream):

@@ -132,7 +132,7 @@ class Server:
         self._started = (harness or self._clock).now()
         self._capacity = capacity_of(options.jetstream_dir)
         facts = facts_of(options, self._capacity, started=self._started, loaded=self._started)
-        self._gauges = Gauges(facts, self._pending, self._stalled)
+        self._gauges = Gauges(facts, self._pending, self._stalled_client_count)
         self._node: EventLoop | None = None
         self._disk: FileDisk | None = None
         self._retired = False
@@ -147,14 +147,14 @@ class Server:
     async def start(self) -> None:
         """Start the broker and open all configured listeners. Raise ``StartError`` on failure."""
         self.failure: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        asyncio.get_running_loop().set_exception_handler(self._unhandled)
+        asyncio.get_running_loop().set_exception_handler(self._on_uncaught_exception)
         if self._sockets is None:
             self._sockets = Sockets(self.options.addresses())
         sockets = self._sockets
-        self._greet()
+        self._log_startup()
         if self.options.default_js_domains:
             self.log.write(Level.WARN, _TEMPORARY)
-        security = self._trust()
+        security = self._set_up_security()
         if self.options.jetstream and self._harness is None:
             self._open_store()
         self._listeners = Listeners(self.options, sockets)
@@ -162,8 +162,8 @@ class Server:
         self._gauges.remotes = self._leafnodes.views
         self.port = self._listeners.client.port
         if self.options.cluster is not None and self.options.cluster.port:
-            self._routes = self._join(self.options.cluster, sockets)
-        machine, member = self._new_machine(self._broker_options(self._listeners.announcement(), security))
+            self._routes = self._create_routes(self.options.cluster, sockets)
+        machine, member = self._create_core(self._broker_options(self._listeners.announcement(), security))
         self._node = EventLoop(
             machine,
             clock=self._clock,
@@ -174,9 +174,9 @@ class Server:
         )
         self._node.cluster, self._node.peers = member, self._routes
         self._node.stalls = not self.options.no_fast_producer_stall
-        self._node.reload, self._node.met = self._reread, self.met
-        self._node.tracer = self._tracer()
-        self._update_facts(loaded=self._started)
+        self._node.reload, self._node.met = self._reread_config, self.met
+        self._node.tracer = self._create_tracer()
+        self._update_monitor_info(loaded=self._started)
         self._gauges.closed_listeners = self._listeners.names()
         if self.options.monitor.port or self.options.monitor.tls_port:
             await self._start_monitor(self._node, sockets)
@@ -214,7 +214,7 @@ class Server:
         from refjs.server.reload import changes
 
         try:
-            security = self._secured(options)
+            security = self._build_security_config(options)
             lines = changes(self.options, options)
             if self._leafnodes is not None:
                 self._leafnodes.check(options)
@@ -236,7 +236,7 @@ class Server:
             running = self.broker.options
             running.leaf = replace(running.leaf, tls_verify=self._leafnodes.options().tls_verify)
         limits, node = options.limits, self._node
-        node.reconfigure(limits, stalls=not options.no_fast_producer_stall, tracer=self._tracer())
+        node.reconfigure(limits, stalls=not options.no_fast_producer_stall, tracer=self._create_tracer())
         node.turn(
             LimitsChanged(
                 limits.max_payload,
@@ -251,7 +251,7 @@ class Server:
         if node.cluster is not None:
             _set_placement(node.cluster, options)
         if self._routes is not None and options.cluster is not None:
-            self._routes.reload(options.cluster, *self._reached(options.cluster))
+            self._routes.reload(options.cluster, *self._advertised_addresses(options.cluster))
         # In operator mode, every reload rereads the JWTs. With an auth callout, the server's tags also matter.
         is_always_due = options.resolver.in_use or options.security.callout is not None
         if is_always_due or before.security != options.security:
@@ -260,7 +260,7 @@ class Server:
         reported = (before.client_advertise, before.tls, before.allow_non_tls, before.websocket)
         if reported != (options.client_advertise, options.tls, options.allow_non_tls, options.websocket):
             node.turn(Announced(self._announcement()))
-        self._update_facts(loaded=self._clock.now())
+        self._update_monitor_info(loaded=self._clock.now())
         for line in lines:
             self.log.note(line)
         if before.jetstream != options.jetstream:
@@ -328,16 +328,16 @@ class Server:
             ports["monitoring"] = self._monitor.urls()
         return ports
 
-    async def _reread(self) -> str:
+    async def _reread_config(self) -> str:
         return await self.reread()
 
-    def _tracer(self) -> protocol_trace.Tracer | None:
+    def _create_tracer(self) -> protocol_trace.Tracer | None:
         options = self.options
         if not options.trace:
             return None
         return protocol_trace.Tracer(self.log, shown_max=options.max_traced_size, headers_only=options.trace_headers)
 
-    def _update_facts(self, loaded: Nanos) -> None:
+    def _update_monitor_info(self, loaded: Nanos) -> None:
         """Update the configuration and the bound ports that monitoring reports."""
         ports = {"leaf": self._leafnodes.port} if self._leafnodes is not None else {}
         if self.listeners.websocket is not None:
@@ -351,10 +351,10 @@ class Server:
     def _pending(self, conn: ConnId) -> int:
         return 0 if self._node is None else self._node.pending(conn)
 
-    def _stalled(self) -> int:
+    def _stalled_client_count(self) -> int:
         return 0 if self._node is None else self._node.stalled_clients
 
-    def _greet(self) -> None:
+    def _log_startup(self) -> None:
         self.log.note("Starting nats-server")
         self.log.note(f"  Version:  {VERSION}")
         self.log.note(f"  Engine:   refjs {refjs.__version__}, core {CORE}")
@@ -365,7 +365,7 @@ class Server:
 
     def _open_store(self) -> None:
         self.log.note("Starting JetStream")
-        self._check_shares()
+        self._check_account_limits()
         if Path(self.options.store_dir or "/").is_file():
             raise StartError("Can't start JetStream: storage directory is not a directory")
         from refjs.server.store.opening import open_store
@@ -404,7 +404,7 @@ class Server:
         if not self.options.jetstream:
             self._close_store()
 
-    def _check_shares(self) -> None:
+    def _check_account_limits(self) -> None:
         """Raise ``StartError`` if the account limits add up to more than the server's JetStream limits (CFG-JS-007)."""
         if self.options.cluster is not None and self.options.cluster.port:
             return  # An account's limits cover all servers of the cluster together.
@@ -415,9 +415,9 @@ class Server:
         if 0 <= self.options.js.max_storage < sum(max(each.max_storage, 0) for each in limits):
             raise StartError(f"{failed}: insufficient storage resources available (10047)")
 
-    def _trust(self) -> SecurityConfig:
+    def _set_up_security(self) -> SecurityConfig:
         """Return the security configuration. In operator mode, also set up the storage for account JWTs."""
-        security, resolver = self._secured(self.options), self.options.resolver
+        security, resolver = self._build_security_config(self.options), self.options.resolver
         claims: ClaimStore = MemoryClaims()
         if resolver.in_use:
             operators.greet(security, resolver.preload, self._crypto.signature_matches, self.log)
@@ -426,7 +426,7 @@ class Server:
         self._outside = ExternalServices(claims, self._keys, KnownZones())
         return security
 
-    def _secured(self, options: ServerOptions) -> SecurityConfig:
+    def _build_security_config(self, options: ServerOptions) -> SecurityConfig:
         """Return the security configuration with the server's tags and any trusted operators added.
 
         Raise ``StartError`` if the operator settings are invalid.
@@ -435,11 +435,11 @@ class Server:
         security = operators.trusting(options, self._crypto.signature_matches) if in_use else options.security
         return replace(security, server_tags=options.tags) if options.tags else security
 
-    def _reached(self, config: ClusterConfig) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    def _advertised_addresses(self, config: ClusterConfig) -> tuple[tuple[str, ...], tuple[str, ...]]:
         """Return this server's TCP and WebSocket addresses, which its peers should advertise to clients."""
         return ((), ()) if config.no_advertise or self._retired else self.listeners.connect_urls()
 
-    def _join(self, config: ClusterConfig, sockets: Sockets) -> Routes:
+    def _create_routes(self, config: ClusterConfig, sockets: Sockets) -> Routes:
         """Create the ``Routes`` object for the cluster, without accepting or opening any routes yet."""
         import secrets
 
@@ -449,7 +449,7 @@ class Server:
         if self.options.jetstream and not config.routes:
             needed = "configured routes or solicited leafnode for the system account"
             raise StartError(f"Can't start JetStream: JetStream cluster requires {needed}")
-        urls, ws_urls = self._reached(config)
+        urls, ws_urls = self._advertised_addresses(config)
         routes = Routes(
             config,
             Hello(
@@ -525,7 +525,7 @@ class Server:
             cluster_name=self._cluster_name(),
         )
 
-    def _new_machine(self, options: BrokerOptions) -> tuple[Machine, Node | None]:
+    def _create_core(self, options: BrokerOptions) -> tuple[Machine, Node | None]:
         """Create the core. Return it and its cluster node, which is None for a standalone server."""
         now, seed = self._clock.now(), int.from_bytes(os.urandom(8))
         seams: Dependencies = {"crypto": self._crypto, "outside": self._outside, "process": self._gauges}
@@ -580,7 +580,7 @@ class Server:
         monitor = Monitor(node.look, self._gauges, self.options.monitor.base_path)
         await self._monitor.open(monitor, self.log, sockets, None if self._harness is None else self._harness.mount)
 
-    def _unhandled(self, _loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    def _on_uncaught_exception(self, _loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
         """Handle an uncaught exception from the event loop.
 
         An I/O error or an error in a single connection is logged and does not stop the server. An uncaught exception

@@ -65,7 +65,7 @@ class ArchiveReader:
             at = len(MAGIC)
         records: list[ArchiveRecord] = []
         while not self.ended:
-            record, end = self._record(at)
+            record, end = self._read_record(at)
             if end == 0:
                 break
             at = end
@@ -81,7 +81,7 @@ class ArchiveReader:
         if not self.ended:
             raise CorruptData(_INVALID if self._rest else "EOF")
 
-    def _record(self, at: int) -> tuple[ArchiveRecord | None, int]:
+    def _read_record(self, at: int) -> tuple[ArchiveRecord | None, int]:
         """Return the record at offset ``at`` and its end offset.
 
         At the archive's end marker, None is returned in place of a record. If the record has not arrived completely,
@@ -89,7 +89,7 @@ class ArchiveReader:
         """
         numbers: list[int] = []
         while len(numbers) < len(END):
-            number, at = self._number(at)
+            number, at = self._read_varint(at)
             if at == 0:
                 return None, 0
             numbers.append(number)
@@ -107,7 +107,7 @@ class ArchiveReader:
         timestamp = ts >> 1 if ts & 1 == 0 else -((ts + 1) >> 1)
         return ArchiveRecord(bytes(rest[at:body]), timestamp, seq, bytes(rest[body:data]), bytes(rest[data:end])), end
 
-    def _number(self, at: int) -> tuple[int, int]:
+    def _read_varint(self, at: int) -> tuple[int, int]:
         """Return the varint at offset ``at`` and its end offset. The end offset is 0 if the varint is incomplete."""
         number = shift = 0
         for index in range(at, min(at + _NUMBER_MAX, len(self._rest))):

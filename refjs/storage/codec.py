@@ -121,10 +121,10 @@ def varint(value: int) -> bytes:
     if 0 <= value < len(_SHORT):
         return _SHORT[value]
     assert 0 <= value <= U64_MAX, "an unsigned number must fit into 64 bits"
-    return _long_varint(value)
+    return _encode_long_varint(value)
 
 
-def _long_varint(value: int) -> bytes:
+def _encode_long_varint(value: int) -> bytes:
     """Encode a range-checked number as a varint, with a fast path for nine-byte values such as timestamps."""
     end = value >> 56
     if 0 < end < _MORE:
@@ -139,7 +139,7 @@ def _long_varint(value: int) -> bytes:
             _BEGINNINGS[value >> 49 & 0x7F],
             _SHORT[end],
         )
-    return _SHORT[value] if value < len(_SHORT) else _BEGINNINGS[value & 0x7F] + _long_varint(value >> 7)
+    return _SHORT[value] if value < len(_SHORT) else _BEGINNINGS[value & 0x7F] + _encode_long_varint(value >> 7)
 
 
 @final
@@ -164,9 +164,9 @@ class Reader:
         if byte < _MORE:
             self._at = at + 1
             return byte
-        return self._long_u64()
+        return self._read_long_varint()
 
-    def _long_u64(self) -> int:
+    def _read_long_varint(self) -> int:
         data, at = self._data, self._at
         value = shift = 0
         while shift < _VARINT_BITS:

@@ -78,12 +78,12 @@ class CompactedLog:
         """
         if recovery.damage is not None and recovery.damage.at == 0:
             for name in reversed(list(self._kept)):
-                repaired = log.recover_from(name) if self._resolve(name) else None
+                repaired = log.recover_from(name) if self._resolve_reference(name) else None
                 if repaired is not None:
                     return repaired
         return recovery
 
-    def _resolve(self, name: str) -> bool:
+    def _resolve_reference(self, name: str) -> bool:
         """Replace a reference with a copy of its segment. Return whether ``name`` may hold a log file.
 
         A copy is needed because the repaired log no longer refers to the segment, which is therefore deleted.

@@ -122,9 +122,9 @@ class CompressedDisk:
         blocks, job.blocks = job.blocks, []
         self._disk.append(job.name + SUFFIX, b"".join(blocks))
         if job.table.starts[-1] >= job.size:
-            self._finish(job)
+            self._finish_compression(job)
 
-    def _finish(self, job: Compression) -> None:
+    def _finish_compression(self, job: Compression) -> None:
         writer, position, salt = Writer(), job.table.positions[-1], salt_of(job.name + SUFFIX)
         writer.u64(len(job.table.starts))
         writer.column(job.table.starts)
@@ -161,7 +161,7 @@ class CompressedDisk:
             tag, piece = found.number + 1, data[at + FRAME_SIZE : end - 1]
             if self._cipher is not None:
                 try:
-                    piece = self._cipher.open(piece, _context(job.segment, base + at))
+                    piece = self._cipher.open(piece, _cipher_context(job.segment, base + at))
                 except WrongKey:  # An erased record is not encrypted.
                     tag, piece = _NOT_A_RECORD, data[at:end]
             is_apart = tag == 1 and piece.startswith(job.apart)
@@ -198,17 +198,21 @@ class CompressedDisk:
 
     def read(self, name: str) -> bytes:
         """Return the uncompressed contents of the file ``name``, or empty bytes if the file does not exist."""
-        return self.read_part(name, 0, self._table(name).starts[-1]) if name in self._tables else self._disk.read(name)
+        return (
+            self.read_part(name, 0, self._load_table(name).starts[-1])
+            if name in self._tables
+            else self._disk.read(name)
+        )
 
     def read_part(self, name: str, at: int, size: int) -> bytes:
         """Return up to ``size`` uncompressed bytes of the file ``name``, starting at offset ``at``."""
         if name not in self._tables:
             return self._disk.read_part(name, at, size)
-        table, pieces = self._table(name), list[bytes]()
+        table, pieces = self._load_table(name), list[bytes]()
         end, block = min(at + size, table.starts[-1]), bisect_right(table.starts, at) - 1
         while at < end:
             start = table.starts[block]
-            pieces.append(self._block(name, table, block)[at - start : end - start])
+            pieces.append(self._read_block(name, table, block)[at - start : end - start])
             block += 1
             at = table.starts[block]
         return b"".join(pieces)
@@ -224,14 +228,14 @@ class CompressedDisk:
             at += found.size + OVERHEAD
         return ""
 
-    def _block(self, name: str, table: _Table, block: int) -> bytes:
+    def _read_block(self, name: str, table: _Table, block: int) -> bytes:
         data = self._cached.get((name, block))
         if data is None:
             start, position = table.starts[block], table.positions[block]
             size = table.starts[block + 1] - start
-            stored = self._record(name, position, table.positions[block + 1] - position, start + 1)
+            stored = self._read_record(name, position, table.positions[block + 1] - position, start + 1)
             try:
-                data = self._expand(name, start, stored)
+                data = self._decompress_block(name, start, stored)
             except (CorruptData, WrongKey, zlib.error):
                 data = b""
             if len(data) != size:
@@ -241,14 +245,14 @@ class CompressedDisk:
             self._cached[name, block] = data
         return data
 
-    def _record(self, name: str, position: int, size: int, number: int) -> bytes:
+    def _read_record(self, name: str, position: int, size: int, number: int) -> bytes:
         """Return the data of a record of the compressed file, or empty bytes if the record is damaged."""
         data = self._disk.read_part(name + SUFFIX, position, size)
         found = parse_record(data, 0, len(data), shifted(salt_of(name + SUFFIX), position))
         is_intact = found.size >= 0 and not found.problem and found.number == number
         return data[FRAME_SIZE : FRAME_SIZE + found.size] if is_intact else b""
 
-    def _expand(self, name: str, at: int, block: bytes) -> bytes:
+    def _decompress_block(self, name: str, at: int, block: bytes) -> bytes:
         reader, cipher = Reader(block), self._cipher
         _, method, salt, segment = reader.u64s()
         data = reader.rest() if cipher is None else cipher.open(reader.rest(), _block_context(name, at))
@@ -261,13 +265,13 @@ class CompressedDisk:
             begin += len(piece)
             if tag != _NOT_A_RECORD:
                 number = 0 if tag == 1 else tag - count + position - 1
-                piece = piece if cipher is None else cipher.seal(piece, _context(segment, at))
+                piece = piece if cipher is None else cipher.seal(piece, _cipher_context(segment, at))
                 piece = pack(number, piece, shifted(salt, at))
             records.append(piece)
             at += len(piece)
         return b"".join(records)
 
-    def _table(self, name: str) -> _Table:
+    def _load_table(self, name: str) -> _Table:
         table = self._tables[name]
         if table is None:
             try:
@@ -279,11 +283,11 @@ class CompressedDisk:
 
     def _read_table(self, name: str) -> _Table:
         """Read the table of a compressed file. Raise ``CorruptData`` if the table is damaged."""
-        pointer = self._record(name, 0, _POINTER_SIZE, 0)
+        pointer = self._read_record(name, 0, _POINTER_SIZE, 0)
         if len(pointer) != _POINTER.size:
             raise CorruptData("the offset of the table is damaged")
         position, size = _POINTER.unpack(pointer)
-        reader = Reader(self._record(name, position, size, 0))
+        reader = Reader(self._read_record(name, position, size, 0))
         count = reader.u64()
         return _Table(reader.column(count), reader.column(count))
 
@@ -365,7 +369,7 @@ class CompressedDisk:
         return sorted(found)
 
 
-def _context(segment: int, at: int) -> bytes:
+def _cipher_context(segment: int, at: int) -> bytes:
     return CONTEXT.pack(segment, at) if segment else RECORD
 
 

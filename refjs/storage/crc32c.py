@@ -20,7 +20,7 @@ _SHORT: Final = 32
 """The largest input, in bytes, for which a lookup table computes the CRC faster than big-integer arithmetic."""
 
 
-def _table() -> list[int]:
+def _build_table() -> list[int]:
     table: list[int] = []
     for byte in range(256):
         value = byte
@@ -30,7 +30,7 @@ def _table() -> list[int]:
     return table
 
 
-def _times(one: int, other: int) -> int:
+def _multiply_polynomials(one: int, other: int) -> int:
     """Multiply two polynomials modulo the CRC-32C polynomial."""
     product = 0
     for bit in range(_DEGREE, -1, -1):
@@ -40,32 +40,32 @@ def _times(one: int, other: int) -> int:
     return product
 
 
-def _shifts() -> list[list[int]]:
+def _build_shift_table() -> list[list[int]]:
     """Return, for each power of two ``n``, the bit shifts that multiply by x^(8n) modulo the CRC polynomial."""
     shifts: list[list[int]] = []
     power = 1 << _DEGREE - 8  # x^8
     for _ in range(_SIZE_BITS):
         shifts.append([shift for shift in range(_DEGREE + 1) if power >> shift & 1])
-        power = _times(power, power)
+        power = _multiply_polynomials(power, power)
     return shifts
 
 
-_TABLE: Final = _table()
-_SHIFTS: Final = _shifts()
+_TABLE: Final = _build_table()
+_SHIFTS: Final = _build_shift_table()
 
 
 def crc32c(data: bytes) -> int:
     """Return the checksum of ``data``."""
     size = len(data)
     if size <= _SHORT:
-        return _by_table(data, _ALL) ^ _ALL
+        return _crc_by_table(data, _ALL) ^ _ALL
     number = int.from_bytes(data, "little") ^ _ALL
     while size > _SHORT:
         back = 1 << (size - 1).bit_length() - 1  # The largest power of two below the size.
         if size - back < size >> 3:
             back >>= 1
         number, size = _fold(number, size, back)
-    return _by_table(number.to_bytes(size, "little"), 0) ^ _ALL
+    return _crc_by_table(number.to_bytes(size, "little"), 0) ^ _ALL
 
 
 def _fold(number: int, size: int, back: int) -> tuple[int, int]:
@@ -86,7 +86,7 @@ def _fold(number: int, size: int, back: int) -> tuple[int, int]:
     return product << length - front_bits - _DEGREE ^ rest << length - back * 8, length // 8
 
 
-def _by_table(data: bytes, register: int) -> int:
+def _crc_by_table(data: bytes, register: int) -> int:
     for byte in data:
         register = _TABLE[(register ^ byte) & 0xFF] ^ register >> 8
     return register

@@ -30,12 +30,12 @@ class EncryptedFile:
         self._suffix = suffix
         self._moved = moved
 
-    def _name(self, key: str) -> str:
+    def _file_name(self, key: str) -> str:
         return f"{self._stem}~{key}{self._suffix}" if key else f"{self._stem}{self._suffix}"
 
-    def _is_there(self, key: str) -> bool:
+    def _has_file(self, key: str) -> bool:
         try:
-            return bool(self._disk.read_part(self._name(key), 0, 1))
+            return bool(self._disk.read_part(self._file_name(key), 0, 1))
         except Unreadable:  # The file exists but is damaged.
             return True
 
@@ -46,10 +46,10 @@ class EncryptedFile:
         raised.
         """
         known = (self._keys.current, *self._keys.former)
-        if not any(self._is_there(key) for key in known):
-            others = set(self._disk.list(self._stem)) - {self._name(key) for key in known}
+        if not any(self._has_file(key) for key in known):
+            others = set(self._disk.list(self._stem)) - {self._file_name(key) for key in known}
             others = {file for file in others if "/" not in file.removeprefix(self._stem)}
-            if any(file == self._name("") or file.startswith(f"{self._stem}~") for file in others):
+            if any(file == self._file_name("") or file.startswith(f"{self._stem}~") for file in others):
                 problem = "the configured key does not match" if self._keys.current else "its key is not configured"
                 raise WrongKey(f"the stored data is encrypted, and {problem}")
 
@@ -61,22 +61,22 @@ class EncryptedFile:
         """
         self.check()
         current = self._keys.current
-        known = [key for key in self._keys.former if self._is_there(key)]
-        if known and not self._is_there(current) and not self._rewrite(known[0]):
-            return self._locate(known[0])
+        known = [key for key in self._keys.former if self._has_file(key)]
+        if known and not self._has_file(current) and not self._reencrypt_log(known[0]):
+            return self._file_and_cipher(known[0])
         for key in known:
-            self._disk.remove(self._name(key))
-        return self._locate(current)
+            self._disk.remove(self._file_name(key))
+        return self._file_and_cipher(current)
 
-    def _locate(self, key: str) -> tuple[str, Cipher | None]:
-        return self._name(key), self._keys.cipher(key, self._purpose)
+    def _file_and_cipher(self, key: str) -> tuple[str, Cipher | None]:
+        return self._file_name(key), self._keys.cipher(key, self._purpose)
 
-    def _rewrite(self, key: str) -> bool:
+    def _reencrypt_log(self, key: str) -> bool:
         """Rewrite the log with the current key. Return False, without rewriting the log, if any of it is unreadable."""
-        held, current = Wal(self._disk, *self._locate(key)).recover(), self._keys.current
+        held, current = Wal(self._disk, *self._file_and_cipher(key)).recover(), self._keys.current
         checkpoint = held.checkpoint if self._moved is None else self._moved(key, current, held.checkpoint)
         if held.damage is not None or checkpoint is None:
             return False
-        Wal(self._disk, *self._locate(current)).reset(held.first_index, checkpoint, held.records)
+        Wal(self._disk, *self._file_and_cipher(current)).reset(held.first_index, checkpoint, held.records)
         self._disk.sync_now()
         return True

@@ -33,36 +33,36 @@ def erase_range(segments: Segments, number: int, strays: tuple[int, int], live: 
     starts = [each - base for each in live[max(position - 1, 0) : stop]]
     salt, patches = shifted(salt, base), list[tuple[int, bytes]]()
     for start, limit in zip([-1, *starts], [*starts, len(data)], strict=True):
-        at, until = 0 if start < 0 else _end_of(data, start, limit, salt), min(limit, len(data))
+        at, until = 0 if start < 0 else _record_end(data, start, limit, salt), min(limit, len(data))
         if first < begin and at < min(until, begin - base):
             patches.append((at, bytes(min(until, begin - base) - at)))
         at = max(at, begin - base)
         # An offset that is not the start of a record comes from damage or an earlier format. It selects the whole gap.
-        if at < first - base < until and _size_at(data, first - base, salt) >= 0:
+        if at < first - base < until and _record_size_at(data, first - base, salt) >= 0:
             at = first - base
-        if at <= last - base < until and _size_at(data, last - base, salt) >= 0:
-            until = min(until, _end_of(data, last - base, until, salt))
+        if at <= last - base < until and _record_size_at(data, last - base, salt) >= 0:
+            until = min(until, _record_end(data, last - base, until, salt))
         if at < until and at <= last - base:
-            patches.append((at, _zeros(until - at, shifted(salt, at))))
+            patches.append((at, _build_zero_records(until - at, shifted(salt, at))))
     changes = [(base + at, zeros) for at, zeros in patches if data[at : at + len(zeros)] != zeros]
     if changes:
         segments.overwrite(number, changes)
 
 
-def _size_at(data: bytes, at: int, salt: int) -> int:
+def _record_size_at(data: bytes, at: int, salt: int) -> int:
     """Return the data size of the record at offset ``at``, or -1 if its frame is damaged."""
     frame = data[at : at + FRAME_SIZE]
     size = length(frame, shifted(salt, at))
     return size if size >= 0 else length(frame, UNSALTED)
 
 
-def _end_of(data: bytes, at: int, limit: int, salt: int) -> int:
+def _record_end(data: bytes, at: int, limit: int, salt: int) -> int:
     """Return the end of the record at offset ``at``. A damaged record extends to the next intact one."""
-    size = _size_at(data, at, salt)
+    size = _record_size_at(data, at, salt)
     return at + size + OVERHEAD if size >= 0 else next_record(data, at + 1, min(limit, len(data)), salt)
 
 
-def _zeros(size: int, salt: int) -> bytes:
+def _build_zero_records(size: int, salt: int) -> bytes:
     """Return records of zeros that are ``size`` bytes long in total."""
     records: list[bytes] = []
     while size >= OVERHEAD:

@@ -128,10 +128,10 @@ class HeadroomDisk:
         """Measure the free space, and refill the reserve as far as possible."""
         self.measure()
         if self._reserve_max and (self._reserve < self._reserve_max or self._is_over_quota):
-            self._refill()
+            self._refill_reserve()
             self.measure()
 
-    def _refill(self) -> None:
+    def _refill_reserve(self) -> None:
         try:
             size = min(self._reserve_max - self._read_reserve(), self._reported - 2 * _BLOCKS)
             if size > 0:

@@ -23,23 +23,23 @@ _CHECK_SIZE: Final = 4
 
 def guard(data: bytes) -> bytes:
     """Return the parity data for ``data``, which is ``guard_size(len(data))`` bytes long."""
-    width = _width(len(data))
-    return b"".join(_checks(data)) + _sum(data, width).to_bytes(width, "little") + bytes(_BLOCK)
+    width = _row_width(len(data))
+    return b"".join(_block_checksums(data)) + _xor_rows(data, width).to_bytes(width, "little") + bytes(_BLOCK)
 
 
 def guard_size(size: int) -> int:
     """Return the size of the parity data that protects ``size`` bytes."""
-    return _CHECK_SIZE * _blocks(size) + _width(size) + _BLOCK
+    return _CHECK_SIZE * _block_count(size) + _row_width(size) + _BLOCK
 
 
 def repair(data: bytes, guarded: bytes) -> bytes:
     """Repair ``data`` from its parity data as far as possible. The caller must verify the result with a checksum."""
-    width = _width(len(data))
+    width = _row_width(len(data))
     repaired = bytearray(data)
-    damaged = _damaged(data, guarded)
+    damaged = _find_damaged_blocks(data, guarded)
     for at in damaged:
         repaired[at : at + _BLOCK] = bytes(min(_BLOCK, len(data) - at))
-    total = _sum(repaired, width) ^ int.from_bytes(guarded[-_BLOCK - width : -_BLOCK], "little")
+    total = _xor_rows(repaired, width) ^ int.from_bytes(guarded[-_BLOCK - width : -_BLOCK], "little")
     missing = total.to_bytes(width, "little")
     for at in damaged:
         size = min(_BLOCK, len(data) - at)
@@ -49,33 +49,33 @@ def repair(data: bytes, guarded: bytes) -> bytes:
 
 def intact_size(data: bytes, guarded: bytes) -> int:
     """Return the length of the longest prefix of ``data`` that is known to be intact."""
-    damaged = _damaged(data, guarded)
+    damaged = _find_damaged_blocks(data, guarded)
     return damaged[0] if damaged else len(data)
 
 
-def _damaged(data: bytes, guarded: bytes) -> list[int]:
+def _find_damaged_blocks(data: bytes, guarded: bytes) -> list[int]:
     """Return the offsets of the blocks that fail their checksums."""
-    known = [guarded[at : at + _CHECK_SIZE] for at in range(0, _CHECK_SIZE * _blocks(len(data)), _CHECK_SIZE)]
-    return [number * _BLOCK for number, check in enumerate(_checks(data)) if check != known[number]]
+    known = [guarded[at : at + _CHECK_SIZE] for at in range(0, _CHECK_SIZE * _block_count(len(data)), _CHECK_SIZE)]
+    return [number * _BLOCK for number, check in enumerate(_block_checksums(data)) if check != known[number]]
 
 
-def _checks(data: bytes) -> list[bytes]:
+def _block_checksums(data: bytes) -> list[bytes]:
     return [crc32(data[at : at + _BLOCK]).to_bytes(_CHECK_SIZE, "little") for at in range(0, len(data), _BLOCK)]
 
 
-def _blocks(size: int) -> int:
+def _block_count(size: int) -> int:
     return -(-size // _BLOCK)
 
 
-def _width(size: int) -> int:
+def _row_width(size: int) -> int:
     """Return the width in bytes of the rows that are XORed to compute the parity of ``size`` bytes.
 
     Data shorter than the minimum row width forms a single row.
     """
-    return min(size, _BLOCK * max(2, -(-_blocks(size) // _ROWS_MAX)))
+    return min(size, _BLOCK * max(2, -(-_block_count(size) // _ROWS_MAX)))
 
 
-def _sum(data: bytes | bytearray, width: int) -> int:
+def _xor_rows(data: bytes | bytearray, width: int) -> int:
     total = 0
     for at in range(0, len(data), width):
         total ^= int.from_bytes(data[at : at + width], "little")

@@ -110,22 +110,22 @@ class _Block:
 
     def read(self) -> bytes:
         """Return the decompressed block. Raise ``IndexError`` if the block is truncated."""
-        size = self._size()
+        size = self._read_decoded_size()
         data, out = self._data, self._out
         while self._at < len(data):
             tag = data[self._at]
             self._at += 1
             if tag & 3 == 0:
-                self._take(self._text_length(tag >> 2))
+                self._copy_literal(self._read_literal_length(tag >> 2))
             else:
-                self._copy(self._copy_length(tag))
+                self._copy_match(self._read_copy_length(tag))
             if len(out) > size:
                 break
         if len(out) != size:
             raise CorruptData(_CORRUPT)
         return bytes(out)
 
-    def _size(self) -> int:
+    def _read_decoded_size(self) -> int:
         size = shift = 0
         while shift < 32:  # noqa: PLR2004 - sizes have 32 bits
             byte = self._data[self._at]
@@ -138,42 +138,42 @@ class _Block:
             raise CorruptData(_CORRUPT)
         return size
 
-    def _number(self, size: int) -> int:
+    def _read_uint(self, size: int) -> int:
         begin = self._at
         self._at += size
         if self._at > len(self._data):
             raise IndexError
         return int.from_bytes(self._data[begin : self._at], "little")
 
-    def _text_length(self, length: int) -> int:
-        return (length if length < 60 else self._number(length - 59)) + 1  # noqa: PLR2004 - defined by the format
+    def _read_literal_length(self, length: int) -> int:
+        return (length if length < 60 else self._read_uint(length - 59)) + 1  # noqa: PLR2004 - defined by the format
 
-    def _take(self, length: int) -> None:
+    def _copy_literal(self, length: int) -> None:
         begin = self._at
         self._at += length
         if self._at > len(self._data):
             raise IndexError
         self._out += self._data[begin : self._at]
 
-    def _copy_length(self, tag: int) -> int:
+    def _read_copy_length(self, tag: int) -> int:
         """Parse a back-reference, store its distance, and return its length."""
         kind, length = tag & 3, tag >> 2
         if kind == 1:
-            distance = (tag >> 5) << 8 | self._number(1)
+            distance = (tag >> 5) << 8 | self._read_uint(1)
             if distance == 0:
-                return self._repeat_length(length & 7)
+                return self._read_repeat_length(length & 7)
             self._distance = distance
             return (length & 7) + 4
-        self._distance = self._number(2 if kind == 2 else 4)  # noqa: PLR2004 - defined by the format
+        self._distance = self._read_uint(2 if kind == 2 else 4)  # noqa: PLR2004 - defined by the format
         return length + 1
 
-    def _repeat_length(self, code: int) -> int:
+    def _read_repeat_length(self, code: int) -> int:
         """Return the length of an S2 repeat, which is a back-reference that reuses the previous distance."""
         if code < 5:  # noqa: PLR2004 - defined by the format
             return code + 4
-        return self._number(code - 4) + (8, 260, 65_540)[code - 5]
+        return self._read_uint(code - 4) + (8, 260, 65_540)[code - 5]
 
-    def _copy(self, length: int) -> None:
+    def _copy_match(self, length: int) -> None:
         out, distance = self._out, self._distance
         if not 0 < distance <= len(out) or length > _READ_MAX:
             raise CorruptData(_CORRUPT)

@@ -187,7 +187,7 @@ class Segments:
             data = self.disk.read(self.name(number))
             begin, problem = self._read_checkpoint(number, data, found)
             self.former = numbers[position - 1] if position else 0
-            if not problem and self._is_cut_short(self.former):
+            if not problem and self._is_truncated(self.former):
                 problem = f"the checkpoint refers to data in {self.name(self.former)} that was never synced"
                 self.usage, self.next_index, found.checkpoint, found.first_index = SegmentUsage(), 1, b"", 1
             if problem and written_size(data) <= begin:  # The checkpoint was never completely written.
@@ -195,7 +195,7 @@ class Segments:
                 found.unwritten.append(self.name(number))
                 # It may have been damaged instead, after the segments that an older checkpoint needs were deleted.
                 found.lacks_fallback |= written_size(data) > 0
-                self._remove(number)
+                self._remove_segment(number)
                 continue
             after.append((number, data, begin))
             if not problem:
@@ -235,7 +235,7 @@ class Segments:
             checkpoint = checkpoint[start : -_SIZE.size] if start >= 0 else b""
         return checkpoint if crc32(checkpoint, self._salt_in(number, data)) == checksum else None
 
-    def _is_cut_short(self, number: int) -> bool:
+    def _is_truncated(self, number: int) -> bool:
         """Return whether a segment that holds live data exists, but lacks its end."""
         name, size = self.name(number), 0 if self.usage.is_unused(number) else self.usage.size(number)
         if self.disk.is_compressed(name):  # A file is fsynced before it is compressed, so this would be damage.
@@ -265,7 +265,7 @@ class Segments:
         self._uncompressed = dict.fromkeys([number for number in numbers if number in self.usage])
         for number in self._uncompressed:
             self.trim(number)
-        self._forget()
+        self._clear_caches()
         self.logs.abandon()
         self.logs.reserve(0)
         self.number = 0
@@ -284,7 +284,7 @@ class Segments:
             if self.disk.read_part(name, size, 1):
                 self.disk.truncate(name, size)
 
-    def _forget(self) -> None:
+    def _clear_caches(self) -> None:
         self._windows.forget()
         self.logs.forget()
         self._salts = {}
@@ -294,7 +294,7 @@ class Segments:
         damage: dict[int, str] = {}
         for number, size in self.usage.in_use():
             try:
-                problem = self._check(number, size)
+                problem = self._check_segment(number, size)
             except Unreadable as error:
                 problem = str(error)
             if problem:
@@ -305,7 +305,7 @@ class Segments:
         """Verify the older segments that hold live data. Return the first problem found, or an empty string."""
         return next(iter(self.find_damage().values()), "")
 
-    def _check(self, number: int, size: int) -> str:
+    def _check_segment(self, number: int, size: int) -> str:
         name = self.name(number)
         if self.disk.is_compressed(name):
             return self.disk.check(name, size)
@@ -356,7 +356,7 @@ class Segments:
         checkpoint = self._find_checkpoint(number, data)
         if checkpoint is None:
             return begin, "the checkpoint fails its checksum"
-        reader = Reader(self._open_sealed(checkpoint, number, 0))
+        reader = Reader(self._decrypt_record(checkpoint, number, 0))
         try:
             self.usage.read(reader)
         except CorruptData as error:
@@ -389,7 +389,7 @@ class Segments:
             begin = at + FRAME_SIZE
             if record.number:
                 location = (number << SEGMENT_SHIFT) | at
-                content = self._open_sealed(data[begin : begin + record.size], number, at)
+                content = self._decrypt_record(data[begin : begin + record.size], number, at)
                 found.entries.append((record.number, content, location))
                 self.next_index = record.number + 1
             else:  # The checkpoint does not refer to this record, and the replay will write it again.
@@ -419,13 +419,13 @@ class Segments:
         """Remove the unused segments among ``numbers``, which remain if the server stopped before deleting them."""
         for number in numbers:
             if number not in self.usage:
-                self._remove(number)
+                self._remove_segment(number)
 
-    def _remove(self, number: int) -> None:
+    def _remove_segment(self, number: int) -> None:
         self.disk.remove(self.name(number))
         self.names.release(number)
         self._uncompressed.pop(number, None)
-        self._forget()
+        self._clear_caches()
 
     # -- writing ------------------------------------------------------------------------------------------------
 
@@ -433,23 +433,23 @@ class Segments:
         """Buffer the entry ``index``, which must be the next entry, and return its location."""
         assert index == self.next_index, f"{self._directory}: entry {index} cannot follow {self.next_index - 1}"
         self.next_index = index + 1
-        return self._gather(index, data)
+        return self._buffer_record(index, data)
 
     def put(self, data: bytes) -> int:
         """Buffer a record that is not a log entry, and return its location on disk."""
-        return self._gather(0, data)
+        return self._buffer_record(0, data)
 
     def put_all(self, pieces: list[bytes], beginning: bytes = b"") -> list[int]:
         """Buffer ``beginning + piece`` as an unnumbered record for each piece, and return the disk locations."""
         if self._cipher is not None:
-            return [self._gather(0, beginning + data) for data in pieces]
+            return [self._buffer_record(0, beginning + data) for data in pieces]
         records = pack_loose(pieces, beginning, shifted(self.salt, self.size))
         locations = list(accumulate(map(len, records), initial=(self.number << SEGMENT_SHIFT) | self.size))
         self._gathered += records
         self.size = locations.pop() & _OFFSET
         return locations
 
-    def _gather(self, index: int, data: bytes) -> int:
+    def _buffer_record(self, index: int, data: bytes) -> int:
         at = self.size
         if self._cipher is not None:
             data = self._cipher.seal(data, CONTEXT.pack(self.names.serial(self.number), at))
@@ -477,9 +477,9 @@ class Segments:
             self.usage.close(self.number, self.size)
             self._uncompressed[self.number] = None
         self.former, self._is_advanced = self.number, True
-        self._allocate()
+        self._allocate_segment()
 
-    def _allocate(self) -> None:
+    def _allocate_segment(self) -> None:
         self.number = self.names.allocate(self.usage)
         self._file, self.salt = self.name(self.number), self._salt_of(self.number)
         self.size = self._written = HEADER_SIZE
@@ -499,12 +499,12 @@ class Segments:
             self.advance()
         self._is_advanced = False
         if beside_log:
-            self._gathered, self._written, self.former = [self._header(0, b"")], 0, 0
+            self._gathered, self._written, self.former = [self._encode_header(0, b"")], 0, 0
             return
-        content = b"" if self.names.serial(self.number) == 1 else self._checkpoint(checkpoint)
+        content = b"" if self.names.serial(self.number) == 1 else self._encode_checkpoint(checkpoint)
         before = b"".join([*self._gathered, content, _SIZE.pack(len(content)) if content else b""])
         self._gathered, self._locations = [], []
-        self.disk.append(self._file, self._header(len(before), content) + before)
+        self.disk.append(self._file, self._encode_header(len(before), content) + before)
         self.size = self._written = HEADER_SIZE + len(before)
 
     def split(self) -> None:
@@ -512,8 +512,8 @@ class Segments:
         self.flush()
         self.usage.complete(self.number, self.size)
         self._uncompressed[self.number] = None
-        self._allocate()
-        self._gathered, self._written = [self._header(0, b"")], 0
+        self._allocate_segment()
+        self._gathered, self._written = [self._encode_header(0, b"")], 0
 
     def write_usage(self, writer: Writer) -> None:
         """Encode the usage counts for ``resume``, which will treat the current segment as complete."""
@@ -525,12 +525,12 @@ class Segments:
         self.usage.write(writer)
         self.usage.reopen(self.number)
 
-    def _header(self, size: int, checkpoint: bytes) -> bytes:
+    def _encode_header(self, size: int, checkpoint: bytes) -> bytes:
         serial, is_sealed = self.names.serial(self.number), self._cipher is not None
         head = _HEADER.pack(_MAGIC, VERSION, is_sealed, serial, self.next_index, size, crc32(checkpoint, self.salt))
         return head + _CHECK.pack(crc32(head))
 
-    def _checkpoint(self, state: bytes) -> bytes:
+    def _encode_checkpoint(self, state: bytes) -> bytes:
         writer = Writer()
         self.usage.write(writer)
         content, context = writer.done() + state, CONTEXT.pack(self.names.serial(self.number), 0)
@@ -543,7 +543,7 @@ class Segments:
         written during the fsync, set ``among`` to the segments that were marked for deletion when the fsync began.
         """
         for number in self.usage.take_dead(among):
-            self._remove(number)
+            self._remove_segment(number)
 
     def remove_unused(self) -> None:
         """Delete the unused segment files now. They may still hold copies of moved messages."""
@@ -567,7 +567,7 @@ class Segments:
             while self.disk.job is None and self._uncompressed:
                 number = next(iter(self._uncompressed))
                 del self._uncompressed[number]
-                self.disk.job = self._compression(number, apart)
+                self.disk.job = self._plan_compression(number, apart)
             if self.disk.job is not None:
                 self.disk.compress()
         except (CorruptData, Unreadable, DiskFull):
@@ -577,7 +577,7 @@ class Segments:
         """Compress the segment ``number`` in one call. ``compress`` must not be working on the same segment."""
         paused, self.disk.job = self.disk.job, None
         try:
-            self.disk.job = self._compression(number, apart)
+            self.disk.job = self._plan_compression(number, apart)
             while self.disk.job is not None:
                 self.disk.compress()
         except (CorruptData, Unreadable, DiskFull):
@@ -592,7 +592,7 @@ class Segments:
         """Remove the partly compressed file, if there is one. Its segment stays uncompressed until the next start."""
         self.disk.abandon()
 
-    def _compression(self, number: int, apart: bytes) -> Compression | None:
+    def _plan_compression(self, number: int, apart: bytes) -> Compression | None:
         """Return the job that compresses a segment, or None if the segment is not worth compressing."""
         name, size, layout = self.name(number), self.usage.size(number), self.usage.log_layout(number)
         if size < _COMPRESSED_MIN or self.usage.is_unused(number) or self.disk.is_compressed(name):
@@ -615,12 +615,12 @@ class Segments:
         number, at = location >> SEGMENT_SHIFT, location & _OFFSET
         if number != self.number or at < self._written:
             index, data = self._windows.record(number, at, self._salt_of(number))
-            return index, self._open_sealed(data, number, at)
-        data = self._find_gathered(at)
+            return index, self._decrypt_record(data, number, at)
+        data = self._find_buffered_record(at)
         record = parse_record(data, 0, len(data), shifted(self.salt, at))
         if record.size < 0 or record.problem:
             raise LostBodyError(f"{self.name(number)} is damaged at byte {at}")
-        return record.number, self._open_sealed(data[FRAME_SIZE : FRAME_SIZE + record.size], number, at)
+        return record.number, self._decrypt_record(data[FRAME_SIZE : FRAME_SIZE + record.size], number, at)
 
     def read_combined(self, location: int, other: int) -> bytes:
         """Return the data of two loose records that were equal, by taking each differing byte from one of them.
@@ -640,7 +640,7 @@ class Segments:
                     return data
         raise LostBodyError(f"{self.name(positions[0][0])} is damaged at byte {positions[0][1]}, and so is its copy")
 
-    def _find_gathered(self, at: int) -> bytes:
+    def _find_buffered_record(self, at: int) -> bytes:
         """Return the buffered record that will be written at offset ``at``, or empty bytes if there is none."""
         locations, gathered = self._locations, self._gathered
         location = locations[-1] + len(gathered[len(locations) - 1]) if locations else self._written
@@ -650,7 +650,7 @@ class Segments:
         found = bisect_left(locations, at)
         return gathered[found] if found < len(locations) and locations[found] == at else b""
 
-    def _open_sealed(self, data: bytes, number: int, at: int) -> bytes:
+    def _decrypt_record(self, data: bytes, number: int, at: int) -> bytes:
         return data if self._cipher is None else self._cipher.open(data, CONTEXT.pack(self.names.serial(number), at))
 
     def records(self, number: int) -> list[tuple[int, int, bytes]]:
@@ -671,7 +671,7 @@ class Segments:
                 if not record.number and not written_size(content):
                     content = b""
                 else:
-                    content = self.logs.decrypt(content) if is_log else self._open_sealed(content, number, at)
+                    content = self.logs.decrypt(content) if is_log else self._decrypt_record(content, number, at)
                 found.append((number << SEGMENT_SHIFT | at, record.number, content))
             at += record.size + OVERHEAD
         return found
@@ -700,7 +700,7 @@ class Segments:
         assert number != self.number, "the newest segment cannot be overwritten, because a restart replays it"
         self.disk.overwrite_all(self.name(number), patches)
         self._uncompressed[number] = None
-        self._forget()
+        self._clear_caches()
 
 
 def _has_header(data: bytes) -> bool:

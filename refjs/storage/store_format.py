@@ -48,10 +48,10 @@ def mark_format(disk: Disk, *, is_new: bool) -> None:
 
 def has_standalone_meta(disk: Disk) -> bool:
     """Return whether the store has a standalone server's metadata log, in any format and under any key."""
-    return any(name.startswith(STANDALONE_META) or _is_former(name) for name in disk.list(_PURPOSE))
+    return any(name.startswith(STANDALONE_META) or _is_legacy_log(name) for name in disk.list(_PURPOSE))
 
 
-def _is_former(name: str) -> bool:
+def _is_legacy_log(name: str) -> bool:
     return "/" not in name and name.endswith(".log")
 
 
@@ -61,18 +61,18 @@ def standalone_meta(disk: Disk, keys: Keyring) -> tuple[str, Cipher | None]:
     Raise ``WrongKey``, without changing any file, if the store needs another key or a later version.
     """
     files = disk.list(_PURPOSE)
-    former = [name for name in files if _is_former(name)]
+    former = [name for name in files if _is_legacy_log(name)]
     log = EncryptedFile(disk, keys, _PURPOSE, stem=f"{STANDALONE_META}log")
     log.check()
     if former and not any(name.startswith(STANDALONE_META) for name in files):
         EncryptedFile(disk, keys, _PURPOSE, stem=_PURPOSE, suffix=".log").check()
     mark_format(disk, is_new=all(name.startswith(MARKERS) for name in files))
     for name in former:
-        _move(disk, name, f"{STANDALONE_META}log{name.removeprefix(_PURPOSE).removesuffix('.log')}", files)
+        _move_legacy_log(disk, name, f"{STANDALONE_META}log{name.removeprefix(_PURPOSE).removesuffix('.log')}", files)
     return log.open_with_current_key()
 
 
-def _move(disk: Disk, old: str, new: str, files: list[str]) -> None:
+def _move_legacy_log(disk: Disk, old: str, new: str, files: list[str]) -> None:
     """Move a metadata log of formats 1 to 4. If ``new`` exists and differs from ``old``, both files are kept."""
     try:
         if new not in files:

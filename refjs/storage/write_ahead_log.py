@@ -105,7 +105,7 @@ def _salt(log: str, first_index: int) -> int:
     return salt_of(f"{log}#{first_index}")
 
 
-def _read_head(data: bytes, log: str) -> _Head | str:
+def _parse_header(data: bytes, log: str) -> _Head | str:
     """Parse the header of a file of the log ``log``. If the header is invalid, return a description of the problem.
 
     Raise ``WrongKey`` if the file has a later format, so that the file is not mistaken for a damaged one.
@@ -217,13 +217,13 @@ class Wal:
         try:
             data = self._disk.read(self.name)
         except Unreadable:
-            return self._damaged(0, "the disk cannot read it", 1, b"", [])
+            return self._record_damage(0, "the disk cannot read it", 1, b"", [])
         written = written_size(data)
         if written == 0:
             return Recovery(1, b"", [], None, len(data), missing=True)
         problem = self._read_header(data)
         if problem:
-            return self._damaged(0, problem, 1, b"", [])
+            return self._record_damage(0, problem, 1, b"", [])
         checkpoint, self._checkpoint = self._checkpoint, b""  # Only the caller keeps the checkpoint.
         return self._read_records(data, checkpoint)
 
@@ -248,9 +248,9 @@ class Wal:
             if not problem and found.number != self.next_index:
                 problem = f"record {found.number} stands in the place of {self.next_index}"
             if problem:
-                return self._damaged(at, problem, self.next_index, checkpoint, records)
+                return self._record_damage(at, problem, self.next_index, checkpoint, records)
             begin = at + FRAME_SIZE
-            records.append(self._opened(data[begin : begin + found.size], RECORD))
+            records.append(self._decrypt(data[begin : begin + found.size], RECORD))
             self._offsets.append(at)
             at += found.size + OVERHEAD
         self._size = at
@@ -264,9 +264,9 @@ class Wal:
 
         Return None if ``former`` does not hold the records that immediately precede this log.
         """
-        data = self._readable(self.name)
+        data = self._read_or_empty(self.name)
         head, before = (
-            _read_head(data, self._log),
+            _parse_header(data, self._log),
             Wal(self._disk, former, self._cipher, written_as=self._log).recover(),
         )
         if isinstance(head, str):
@@ -282,8 +282,8 @@ class Wal:
 
         Return None if the file belongs to another checkpoint, as far as that can be told.
         """
-        data, salt = self._readable(self.name), self.salt_for(first_index)
-        head, at = _read_head(data, self._log), next_record(data, 0, written_size(data), salt)
+        data, salt = self._read_or_empty(self.name), self.salt_for(first_index)
+        head, at = _parse_header(data, self._log), next_record(data, 0, written_size(data), salt)
         is_found = at < written_size(data)
         if (not is_found and not checkpoint) if isinstance(head, str) else head.salt != salt:
             return None
@@ -316,20 +316,20 @@ class Wal:
 
     def _read_header(self, data: bytes) -> str:
         """Read the header and the checkpoint. Return a description of any problem, or an empty string."""
-        head = _read_head(data, self._log)
+        head = _parse_header(data, self._log)
         if isinstance(head, str):
             return head
-        checkpoint = self._checkpoint_in(head, data[head.begin : head.begin + head.length])
+        checkpoint = self._load_checkpoint(head, data[head.begin : head.begin + head.length])
         if checkpoint is None:
             return _BAD_CHECKPOINT
         self.first_index, self._checkpoint, self.salt = head.first_index, checkpoint, head.salt
         self._size = self.begin = head.begin + head.length
         return ""
 
-    def _checkpoint_in(self, head: _Head, stored: bytes) -> bytes | None:
+    def _load_checkpoint(self, head: _Head, stored: bytes) -> bytes | None:
         """Return the decrypted checkpoint that ``stored`` holds or names, or None if it is damaged beyond repair."""
-        whole = self._whole(head, stored)
-        checkpoint = self._opened(whole, _CHECKPOINT) if whole else whole
+        whole = self._verify_checkpoint(head, stored)
+        checkpoint = self._decrypt(whole, _CHECKPOINT) if whole else whole
         if checkpoint is None or not head.is_apart:
             return checkpoint
         file = checkpoint.decode("utf-8", "surrogatepass")
@@ -339,7 +339,7 @@ class Wal:
         self.checkpoint_file, self._repaired = file, self._repaired or found.repaired
         return found.checkpoint
 
-    def _whole(self, head: _Head, checkpoint: bytes) -> bytes | None:
+    def _verify_checkpoint(self, head: _Head, checkpoint: bytes) -> bytes | None:
         """Return the verified checkpoint, or None if the checkpoint is damaged beyond repair.
 
         A damaged checkpoint is repaired from its parity data, and the repair is written back to the file.
@@ -357,21 +357,21 @@ class Wal:
 
     def read_checkpoint(self) -> bytes:
         """Read the current checkpoint from the file. Raise ``DiskError`` if the checkpoint is damaged."""
-        head = _read_head(self._disk.read_part(self.name, 0, HEADER_SIZE), self._log)
+        head = _parse_header(self._disk.read_part(self.name, 0, HEADER_SIZE), self._log)
         if isinstance(head, str):
             raise DiskError(f"{self.name}: {head}")
-        checkpoint = self._checkpoint_in(head, self._disk.read_part(self.name, head.begin, head.length))
+        checkpoint = self._load_checkpoint(head, self._disk.read_part(self.name, head.begin, head.length))
         if checkpoint is None:
             raise DiskError(f"{self.name}: {_BAD_CHECKPOINT}")
         return checkpoint
 
-    def _opened(self, data: bytes, context: bytes) -> bytes:
+    def _decrypt(self, data: bytes, context: bytes) -> bytes:
         return data if self._cipher is None else self._cipher.open(data, context)
 
-    def _sealed(self, data: bytes, context: bytes) -> bytes:
+    def _encrypt(self, data: bytes, context: bytes) -> bytes:
         return data if self._cipher is None else self._cipher.seal(data, context)
 
-    def _damaged(self, at: int, reason: str, index: int, checkpoint: bytes, records: list[bytes]) -> Recovery:
+    def _record_damage(self, at: int, reason: str, index: int, checkpoint: bytes, records: list[bytes]) -> Recovery:
         self._size = at
         self.damage = Damage(self.name, at, index, reason)
         return Recovery(self.first_index, checkpoint, records, self.damage, 0, missing=False, repaired=self._repaired)
@@ -382,14 +382,14 @@ class Wal:
 
     def read(self, stretch: RecordReader, disk: Disk, first: int, size: int) -> list[bytes]:
         """Read and decrypt records from this log or an earlier version of its file. See ``RecordReader.read``."""
-        return [self._opened(data, RECORD) for data in stretch.read(disk, first, size)]
+        return [self._decrypt(data, RECORD) for data in stretch.read(disk, first, size)]
 
     def salt_in(self, data: bytes) -> int:
         """Return the salt of the records in ``data``, which is the content of a file of this log.
 
         If the header is damaged, the salt is found only if the damage has spared the first index.
         """
-        head = _read_head(data, self._log)
+        head = _parse_header(data, self._log)
         if not isinstance(head, str):
             return head.salt
         salt = _salt(self._log, _HEADER.unpack_from(data.ljust(_HEADER.size, b"\0"))[2])
@@ -397,7 +397,7 @@ class Wal:
 
     def last_found(self) -> int:
         """Return the highest record index in this log or in the preserved copy of its damaged file."""
-        data, last = self._readable(f"{self.name}{_ASIDE}"), self.next_index - 1
+        data, last = self._read_or_empty(f"{self.name}{_ASIDE}"), self.next_index - 1
         written = written_size(data)
         salt = self.salt_in(data)
         at = next_record(data, 0, written, salt)
@@ -413,14 +413,14 @@ class Wal:
         Also return the number of damaged bytes, whether the file ends with an intact record, and the records' salt.
         The salt is 0 if neither the header nor any record is readable.
         """
-        data, records = self._readable(f"{self.name}{_ASIDE}"), dict[int, bytes]()
-        head, written = _read_head(data, self._log), written_size(data)
+        data, records = self._read_or_empty(f"{self.name}{_ASIDE}"), dict[int, bytes]()
+        head, written = _parse_header(data, self._log), written_size(data)
         end, salt = (0, self.salt) if isinstance(head, str) else (head.begin + head.length, head.salt)
         damaged = 0
         while (at := next_record(data, end, written, salt)) < written:
             found = parse_record(data, at, written, salt)
             with suppress(WrongKey):  # The copy is not rewritten when the key changes.
-                records[found.number] = self._opened(data[at + FRAME_SIZE : at + FRAME_SIZE + found.size], RECORD)
+                records[found.number] = self._decrypt(data[at + FRAME_SIZE : at + FRAME_SIZE + found.size], RECORD)
             damaged, end = damaged + at - end, at + found.size + OVERHEAD
         is_known = bool(records) or not isinstance(head, str)
         return records, damaged + max(written - end, 0), 0 < written <= end, salt if is_known else 0
@@ -436,8 +436,8 @@ class Wal:
         The checkpoint and the records are read from the saved copy of the damaged log file. Nothing can be salvaged
         from a log file that is encrypted or has no parity data.
         """
-        data = self._readable(f"{self.name}{_ASIDE}")
-        head = _read_head(data, self._log)
+        data = self._read_or_empty(f"{self.name}{_ASIDE}")
+        head = _parse_header(data, self._log)
         if isinstance(head, str) or head.begin == HEADER_SIZE or head.is_apart or self._cipher is not None:
             return b"", []
         end, written = head.begin + head.length, written_size(data)
@@ -463,7 +463,7 @@ class Wal:
         assert index == self.next_index, f"{self.name}: record {index} cannot follow {self.next_index - 1}"
         if self._size == 0:
             self.reset(*self._beginning)
-        frame = pack(index, self._sealed(data, RECORD), shifted(self.salt, self._size))
+        frame = pack(index, self._encrypt(data, RECORD), shifted(self.salt, self._size))
         self._gathered.append(frame)
         self._offsets.append(self._size)
         self._size += len(frame)
@@ -499,7 +499,7 @@ class Wal:
         if self.damage is None:
             self._disk.truncate(self.name, size)
         else:
-            self._put_aside()
+            self._back_up_damaged_file()
             whole = self._disk.read_part(self.name, 0, size)
             # Replace the log file instead of truncating it, because the saved copy of the damaged file may be a hard
             # link to the same data.
@@ -514,18 +514,18 @@ class Wal:
         """
         self.link()
         self._gathered = []
-        self._put_aside()
+        self._back_up_damaged_file()
         salt, file, self.checkpoint_as = _salt(self._log, first_index), self.checkpoint_as, ""
         if file:
             Wal(self._disk, file, self._cipher).reset(first_index, checkpoint, [])
             checkpoint = file.encode("utf-8", "surrogatepass")
-        kept = self._sealed(checkpoint, _CHECKPOINT) if checkpoint else b""
+        kept = self._encrypt(checkpoint, _CHECKPOINT) if checkpoint else b""
         head = _HEADER.pack(_MAGIC_APART if file else _MAGIC, VERSION, first_index, len(kept), crc32(kept, salt))
         parts = [head, _CHECK.pack(crc32(head)), guard(kept) if kept else b"", kept]
         size = begin = sum(map(len, parts))
         offsets: list[int] = []
         for number, data in enumerate(records):
-            frame = pack(first_index + number, self._sealed(data, RECORD), shifted(salt, size))
+            frame = pack(first_index + number, self._encrypt(data, RECORD), shifted(salt, size))
             parts.append(frame)
             offsets.append(size)
             size += len(frame)
@@ -542,7 +542,7 @@ class Wal:
             self._disk.link(self.name, self.keep_as)
             self._is_linked = True
 
-    def _put_aside(self) -> None:
+    def _back_up_damaged_file(self) -> None:
         """Preserve a copy of a damaged file, because unreadable data is never deleted."""
         if self.damage is None:
             return
@@ -553,7 +553,7 @@ class Wal:
             self._disk.link(self.name, aside)
         self.damage = None
 
-    def _readable(self, name: str) -> bytes:
+    def _read_or_empty(self, name: str) -> bytes:
         """Return the contents of a file, or empty bytes if the disk cannot read the file."""
         try:
             return self._disk.read(name)

@@ -100,10 +100,10 @@ def choose_fast_outcome(stream: Stream, message: Publish, outcome: Refused | Dup
 def check_terms(stream: Stream, message: Publish) -> ApiError | None:
     """Return an error if a batch message's headers contradict the stream's configuration, whatever the stream holds."""
     conditions = read_conditions(message.body[: message.header_size])
-    return None if conditions is None else _check_terms(stream, conditions)
+    return None if conditions is None else _check_stream_and_ttl(stream, conditions)
 
 
-def _check_terms(stream: Stream, conditions: Conditions) -> ApiError | None:
+def _check_stream_and_ttl(stream: Stream, conditions: Conditions) -> ApiError | None:
     """Check the expected stream name and the TTL of a batch message against the stream's configuration.
 
     If the stream does not allow per-message TTLs, a message with any TTL gets the "TTL disabled" error, even if the
@@ -133,13 +133,13 @@ class _BatchChecker:
 
     def check(self, message: Publish) -> ApiError | None:
         """Return the error that prevents ``message`` from following the earlier messages of the batch, or None."""
-        error = self._check(message, read_conditions(message.body[: message.header_size]))
+        error = self._check_message(message, read_conditions(message.body[: message.header_size]))
         self._count += 1
         self._written[message.subject] = self._written.get(message.subject, 0) + 1
-        self._bytes += self._size(message)
+        self._bytes += self._stored_size(message)
         return error
 
-    def _check(self, message: Publish, conditions: Conditions | None) -> ApiError | None:
+    def _check_message(self, message: Publish, conditions: Conditions | None) -> ApiError | None:
         """Validate one message of an atomic batch.
 
         The checks run in the order of rule STR-BAT-015, which differs from the order of the checks for a single
@@ -148,19 +148,19 @@ class _BatchChecker:
         stream = self._stream
         if conditions is not None and conditions.expected_last_msg_id:
             return table.ATOMIC_PUBLISH_UNSUPPORTED_HEADER_BATCH.filled(_LAST_MSG_ID)
-        error = self._check_size(message) or _error(stream.check_increment(message, conditions))
+        error = self._check_size(message) or _error_of(stream.check_increment(message, conditions))
         if error is None and conditions is not None:
             error = (
-                _check_terms(stream, conditions)
+                _check_stream_and_ttl(stream, conditions)
                 or self._check_id(message, conditions)
                 or self._check_source(conditions)
-                or _error(stream.check_missing_increment(conditions))
+                or _error_of(stream.check_missing_increment(conditions))
                 or self._check_sequences(message, conditions)
                 or self._check_schedule(message, conditions)
                 or self._check_rollup(message, conditions)
             )
         rolls_up = stream.passes_full_subject(conditions)
-        error = error or _error(stream.check_room(message, rolls_up=rolls_up, in_batch=True))
+        error = error or _error_of(stream.check_room(message, rolls_up=rolls_up, in_batch=True))
         return error or self._check_room(message, is_exempt=rolls_up and self._admits_rollups)
 
     def _check_size(self, message: Publish) -> ApiError | None:
@@ -198,7 +198,7 @@ class _BatchChecker:
         compared = conditions.expected_subject or message.subject
         if conditions.expected_last_subject_seq != ABSENT and compared in self._written:
             return table.STREAM_WRONG_LAST_SEQUENCE_CONSTANT
-        return _error(self._stream.check_sequences(message, conditions))
+        return _error_of(self._stream.check_sequences(message, conditions))
 
     def _check_schedule(self, message: Publish, conditions: Conditions) -> ApiError | None:
         if not conditions.scheduled or not self._stream.profile.schedules:
@@ -225,15 +225,15 @@ class _BatchChecker:
         held = (0 if chain is None else chain.count) + self._written.get(message.subject, 0)
         if 0 < config.max_msgs <= len(store) + self._count:
             return table.STREAM_STORE_FAILED.filled("maximum messages exceeded")
-        if 0 < config.max_bytes < store.bytes + self._bytes + self._size(message):
+        if 0 < config.max_bytes < store.bytes + self._bytes + self._stored_size(message):
             return table.STREAM_STORE_FAILED.filled("maximum bytes exceeded")
         if config.discard_new_per_subject and held >= config.max_msgs_per_subject and not is_exempt:
             return table.STREAM_STORE_FAILED.filled("maximum messages per subject exceeded")
         return None
 
-    def _size(self, message: Publish) -> int:
+    def _stored_size(self, message: Publish) -> int:
         return stored_size(self._stream.config.storage, message.subject, message.header_size, message.body)
 
 
-def _error(refused: Refused | None) -> ApiError | None:
+def _error_of(refused: Refused | None) -> ApiError | None:
     return None if refused is None else refused.error

@@ -69,7 +69,7 @@ def move_body(store: MessageStore, seq: Seq) -> bool:
             return False
         replace_body(store, seq, b"")
     else:
-        _relocate(store, message, location)
+        _relocate_message(store, message, location)
     return True
 
 
@@ -77,10 +77,10 @@ def replace_body(store: MessageStore, seq: Seq, body: bytes | None) -> None:
     """Store ``body`` in place of the unreadable body of a message on disk. None marks the body as missing."""
     body_store, message = store.body_store, store.must_get(seq)
     assert body_store is not None
-    _relocate(store, message, 0 if body is None else body_store.put(body, 0, label_of(message, body_store)))
+    _relocate_message(store, message, 0 if body is None else body_store.put(body, 0, label_of(message, body_store)))
 
 
-def _relocate(store: MessageStore, message: StoredMessage, location: int) -> None:
+def _relocate_message(store: MessageStore, message: StoredMessage, location: int) -> None:
     assert store.pages is not None
     assert store.body_store is not None
     if message.location:

@@ -80,28 +80,30 @@ def with_defaults(
     In pedantic mode, the server rejects a configuration value that it would otherwise correct silently (STR-CFG-039).
     ``others`` holds the configurations of the streams that this stream could mirror or source.
     """
-    refused = _check_texts(config) or _check_replicas(config)
+    refused = _check_text_fields(config) or _check_replicas(config)
     if refused is None and pedantic:
         refused = _check_pedantic_limits(config)
     if refused is not None:
         return refused
-    filled = _with_limits(config, profile)
-    refused = _check_start(filled) or _check_age(filled) or _fill_duplicate_window(filled, profile, pedantic=pedantic)
+    filled = _with_defaults(config, profile)
+    refused = (
+        _check_first_seq(filled) or _check_max_age(filled) or _fill_duplicate_window(filled, profile, pedantic=pedantic)
+    )
     refused = refused or _check_rollup(filled) or check_counter(filled) or _check_discard(filled)
     refused = refused or check_functions(filled, profile, pedantic=pedantic)
     refused = refused or check_mirror(filled, others, pedantic=pedantic) or check_sources(filled, others, profile)
     refused = refused or check_cycle(filled, others) or _check_subjects(filled)
-    refused = refused or _check_renaming(filled, pedantic=pedantic) or _check_placement(filled)
+    refused = refused or _check_transform_and_republish(filled, pedantic=pedantic) or _check_placement(filled)
     if refused is None and profile.versioned_assets:
         filled.metadata["_nats.req.level"] = str(required_api_level(filled))
     return refused or filled
 
 
-def _check_start(config: StreamConfig) -> ApiError | None:
+def _check_first_seq(config: StreamConfig) -> ApiError | None:
     return _invalid(START_TOO_FAR) if config.first_seq > LAST_START else None
 
 
-def _check_renaming(config: StreamConfig, *, pedantic: bool) -> ApiError | None:
+def _check_transform_and_republish(config: StreamConfig, *, pedantic: bool) -> ApiError | None:
     """Check the stream's subject transform and its republish configuration."""
     refused = None if config.subject_transform is None else check_transform(config.subject_transform)
     if refused is None and config.republish is not None:
@@ -140,14 +142,14 @@ def with_update(old: StreamConfig, new: StreamConfig, profile: Profile = DEFAULT
     refused = check_update(old, new)
     if refused is not None:
         return refused
-    return _sealed(new) if new.sealed else new
+    return _with_sealed_settings(new) if new.sealed else new
 
 
 def _invalid(reason: str) -> ApiError:
     return STREAM_INVALID_CONFIG.filled(reason)
 
 
-def _check_texts(config: StreamConfig) -> ApiError | None:
+def _check_text_fields(config: StreamConfig) -> ApiError | None:
     """Check the stream's name, description and metadata (STR-CFG-001, STR-CFG-002, STR-CFG-036)."""
     if not config.name or any(char in config.name for char in NOT_IN_NAME):
         return _invalid(r"stream name is required and can not contain '.', '*', '>', '\', '/'")
@@ -181,35 +183,35 @@ def _check_pedantic_limits(config: StreamConfig) -> ApiError | None:
     return None
 
 
-def _with_limits(config: StreamConfig, profile: Profile) -> StreamConfig:
+def _with_defaults(config: StreamConfig, profile: Profile) -> StreamConfig:
     """Return a copy of ``config`` with the defaults that need no validation filled in."""
     ours = SERVER_METADATA if profile.versioned_assets else ()
     metadata = {key: value for key, value in config.metadata.items() if key not in ours}
     return replace(
         config,
-        subjects=config.subjects or ([] if _copies(config) else [config.name]),
+        subjects=config.subjects or ([] if _has_mirror_or_sources(config) else [config.name]),
         num_replicas=config.num_replicas or 1,
-        max_msgs=_limit(config.max_msgs),
-        max_msgs_per_subject=_limit(config.max_msgs_per_subject),
-        max_bytes=_limit(config.max_bytes),
-        max_msg_size=_limit(config.max_msg_size),
-        max_consumers=_limit(config.max_consumers),
+        max_msgs=_normalize_limit(config.max_msgs),
+        max_msgs_per_subject=_normalize_limit(config.max_msgs_per_subject),
+        max_bytes=_normalize_limit(config.max_bytes),
+        max_msg_size=_normalize_limit(config.max_msg_size),
+        max_consumers=_normalize_limit(config.max_consumers),
         placement=None if config.placement == Placement() else config.placement,
         metadata=metadata,
     )
 
 
-def _copies(config: StreamConfig) -> bool:
+def _has_mirror_or_sources(config: StreamConfig) -> bool:
     """Return whether the stream is a mirror or has sources."""
     return config.mirror is not None or bool(config.sources)
 
 
-def _limit(value: int) -> int:
+def _normalize_limit(value: int) -> int:
     """Normalize a limit: 0 and all negative values become -1, which means unlimited (STR-CFG-008)."""
     return max(value, -1) or -1
 
 
-def _check_age(config: StreamConfig) -> ApiError | None:
+def _check_max_age(config: StreamConfig) -> ApiError | None:
     if config.max_age < 0:
         return _invalid("max age can not be negative")
     if 0 < config.max_age < SHORTEST_AGE_NS:
@@ -219,7 +221,11 @@ def _check_age(config: StreamConfig) -> ApiError | None:
 
 def _fill_duplicate_window(config: StreamConfig, profile: Profile, *, pedantic: bool) -> ApiError | None:
     """Set the default duplicate window if ``config`` has none, and validate the window (STR-CFG-018)."""
-    if config.duplicate_window == 0 and _copies(config) and not (config.sources and profile.window_of_sources):
+    if (
+        config.duplicate_window == 0
+        and _has_mirror_or_sources(config)
+        and not (config.sources and profile.window_of_sources)
+    ):
         # A mirror or sourcing stream has no duplicate window by default, so it copies every message regardless of the
         # message ID (STR-DUP-005).
         return None
@@ -305,6 +311,6 @@ def _check_placement(config: StreamConfig) -> ApiError | None:
     return None
 
 
-def _sealed(config: StreamConfig) -> StreamConfig:
+def _with_sealed_settings(config: StreamConfig) -> StreamConfig:
     """Return a copy of ``config`` with the settings that every sealed stream must have (STR-UPD-004)."""
     return replace(config, max_age=0, discard=Discard.NEW, deny_delete=True, deny_purge=True, allow_rollup_hdrs=False)

@@ -22,7 +22,7 @@ def refusal(stream: Stream, entry: Publish, *, mirrored: bool) -> ApiError | Non
     # A rollup message can be accepted even if a ``discard: new`` stream is full.
     full = stream.config.discard is Discard.NEW
     rollup = _rollup_of(stream, _conditions_of(entry)) if full else b""
-    return _refusal(stream, entry, rollup, mirrored=mirrored)
+    return _check_copied_message(stream, entry, rollup, mirrored=mirrored)
 
 
 def copy(stream: Stream, entry: Publish, seq: Seq, *, wanted: bool) -> PublishOutcome:
@@ -39,7 +39,7 @@ def copy(stream: Stream, entry: Publish, seq: Seq, *, wanted: bool) -> PublishOu
         known = stream.window.find(msg_id, entry.timestamp) if msg_id else 0
         if known:
             return Duplicate(known)
-    error = _refusal(stream, entry, rollup, mirrored=seq != 0) if wanted else None
+    error = _check_copied_message(stream, entry, rollup, mirrored=seq != 0) if wanted else None
     if error is not None:
         return Refused(error)
     if stream.config.allow_msg_counter and wanted:
@@ -72,7 +72,7 @@ def _rollup_of(stream: Stream, conditions: Conditions | None) -> bytes:
     return conditions.rollup if conditions.rollup in (b"sub", b"all") else b""
 
 
-def _refusal(stream: Stream, entry: Publish, rollup: bytes, *, mirrored: bool) -> ApiError | None:
+def _check_copied_message(stream: Stream, entry: Publish, rollup: bytes, *, mirrored: bool) -> ApiError | None:
     config = stream.config
     if config.sealed:
         return table.STREAM_SEALED

@@ -59,21 +59,21 @@ class Cron:
         end = at + _YEARS * 366 * _DAY
         while at < end:
             ahead = offset(at * SECOND)
-            change = _change_within(at, ahead, offset)
-            found = self._next_local(at + ahead, change + ahead)
+            change = _find_offset_change(at, ahead, offset)
+            found = self._next_local_time(at + ahead, change + ahead)
             if found is not None:
                 return (found - ahead) * SECOND
             at = change
             at = max(at, self._next_day(at + offset(at * SECOND)) - _DAY)
         return None
 
-    def _next_local(self, at: int, end: int) -> int | None:
+    def _next_local_time(self, at: int, end: int) -> int | None:
         """Return the first matching local time in ``[at, end)``, in seconds, or None."""
         day = at // _DAY
         within = at % _DAY
         while day * _DAY < end:
-            if self._is_day(day):
-                second = self._next_within(within)
+            if self._is_matching_day(day):
+                second = self._next_time_of_day(within)
                 if second is not None:
                     found = day * _DAY + second
                     return found if found < end else None
@@ -81,7 +81,7 @@ class Cron:
             within = 0
         return None
 
-    def _next_within(self, at: int) -> int | None:
+    def _next_time_of_day(self, at: int) -> int | None:
         """Return the first time of day, in seconds, at or after ``at`` whose hour, minute and second match."""
         for hour in self._hours:
             if (hour + 1) * 3600 <= at:
@@ -102,11 +102,11 @@ class Cron:
         """
         first = at // _DAY
         for day in range(first, first + _YEARS * 366):
-            if self._is_day(day):
+            if self._is_matching_day(day):
                 return day * _DAY
         return at + _YEARS * 366 * _DAY
 
-    def _is_day(self, day: int) -> bool:
+    def _is_matching_day(self, day: int) -> bool:
         _, month, number = civil_from_days(day)
         if month not in self._months:
             return False
@@ -117,7 +117,7 @@ class Cron:
         return by_number or by_weekday
 
 
-def _change_within(at: int, ahead: int, offset: Offset) -> int:
+def _find_offset_change(at: int, ahead: int, offset: Offset) -> int:
     """Return the time at which the UTC offset changes within the 24 hours after ``at``.
 
     If the UTC offset stays the same, return the time 24 hours after ``at``.
@@ -162,23 +162,23 @@ def _parse_part(text: str, low: int, high: int, names: tuple[str, ...]) -> tuple
     """Return the values of one list element in a cron field, and whether the element is a plain wildcard."""
     span, slash, step_text = text.partition("/")
     first_text, dash, last_text = span.partition("-")
-    step = _number(step_text) if slash else 1
+    step = _parse_number(step_text) if slash else 1
     if step is None or step < 1:
         return None
     if first_text in ("*", "?"):
         return list(range(low, high + 1, step)), step == 1
-    first = _named(first_text, low, names)
-    last = _named(last_text, low, names) if dash else (high if slash else first)
+    first = _parse_name_or_number(first_text, low, names)
+    last = _parse_name_or_number(last_text, low, names) if dash else (high if slash else first)
     if first is None or last is None or not low <= first <= last <= high:
         return None
     return list(range(first, last + 1, step)), False
 
 
-def _named(text: str, low: int, names: tuple[str, ...]) -> int | None:
+def _parse_name_or_number(text: str, low: int, names: tuple[str, ...]) -> int | None:
     name = text.lower()
-    return names.index(name) + low if name in names else _number(text)
+    return names.index(name) + low if name in names else _parse_number(text)
 
 
-def _number(text: str) -> int | None:
+def _parse_number(text: str) -> int | None:
     digits = text.removeprefix("+")
     return int(digits) if digits.isascii() and digits.isdigit() and len(digits) <= 9 else None  # noqa: PLR2004

@@ -28,7 +28,7 @@ class DuplicateWindow:
         self.window = window
         self._known: KnownIds = {}
         self.ages: deque[bytes] = deque()
-        """The message IDs, oldest first. Restoring a backup can leave the IDs unsorted until ``_put_in_order`` runs."""
+        """The message IDs, oldest first. A restore can leave them unsorted until ``_sort_by_timestamp`` runs."""
         self._newest: Nanos = 0
         self._is_ordered = True
         self._is_monotonic = True
@@ -79,11 +79,11 @@ class DuplicateWindow:
 
     def forget(self, now: Nanos) -> None:
         """Drop the message IDs that are older than the duplicate window at the time ``now``."""
-        self._put_in_order()
+        self._sort_by_timestamp()
         while self.ages and now - self._known[self.ages[0]][0] >= self.window:
             del self._known[self.ages.popleft()]
 
-    def _put_in_order(self) -> None:
+    def _sort_by_timestamp(self) -> None:
         """Sort the message IDs by timestamp.
 
         Message IDs expire from the front of the queue, so an old ID that is queued after a newer ID would expire too

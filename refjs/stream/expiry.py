@@ -100,20 +100,20 @@ class Expiry:
             message = self._store.get(seq)
             if message is not None:
                 return message
-        first = self._first_that_ages() if max_age else None
+        first = self._oldest_expirable_message() if max_age else None
         return first if first is not None and now - first.ts >= max_age else None
 
     def next_deadline(self, max_age: Nanos) -> Nanos | None:
         """Return the time at which the next message expires, or None."""
         while self._own and self._store.get(self._own[0][1]) is None:
             heappop(self._own)
-        first = self._first_that_ages() if max_age else None
+        first = self._oldest_expirable_message() if max_age else None
         deadlines = [self._own[0][0]] if self._own else []
         if first is not None:
             deadlines.append(first.ts + max_age)
         return min(deadlines) if deadlines else None
 
-    def _first_that_ages(self) -> StoredMessage | None:
+    def _oldest_expirable_message(self) -> StoredMessage | None:
         message = self._store.next_from(self.aged)
         while message is not None and message.seq in self._forever:
             self.aged = message.seq + 1

@@ -53,7 +53,7 @@ def check_functions(config: StreamConfig, profile: Profile, *, pedantic: bool) -
     )
 
 
-def _invalid(reason: str) -> ApiError:
+def _invalid_config_error(reason: str) -> ApiError:
     return STREAM_INVALID_CONFIG.filled(reason)
 
 
@@ -62,13 +62,13 @@ def check_counter(config: StreamConfig) -> ApiError | None:
     if not config.allow_msg_counter:
         return None
     if config.discard is Discard.NEW:
-        return _invalid("counter stream cannot use discard new")
+        return _invalid_config_error("counter stream cannot use discard new")
     if config.allow_msg_ttl:
-        return _invalid("counter stream cannot use message TTLs")
+        return _invalid_config_error("counter stream cannot use message TTLs")
     if config.allow_msg_schedules:
-        return _invalid("counter stream cannot use message schedules")
+        return _invalid_config_error("counter stream cannot use message schedules")
     if config.retention is not Retention.LIMITS:
-        return _invalid("counter stream can only use limits retention")
+        return _invalid_config_error("counter stream can only use limits retention")
     return None
 
 
@@ -76,13 +76,13 @@ def _fill_delete_marker(config: StreamConfig, profile: Profile, *, pedantic: boo
     """Validate the delete marker TTL, and enable the TTLs and rollups that delete markers need (STR-CFG-030)."""
     ttl = config.subject_delete_marker_ttl
     if ttl < 0:
-        return _invalid("subject delete marker TTL must not be negative")
+        return _invalid_config_error("subject delete marker TTL must not be negative")
     if ttl == 0:
         return None
     if ttl < SECOND:
-        return _invalid("subject delete marker TTL must be at least 1 second")
+        return _invalid_config_error("subject delete marker TTL must be at least 1 second")
     if not config.allow_msg_ttl and (pedantic or not profile.switches_ttl_on):
-        return _invalid("subject delete marker cannot be set if message TTLs are disabled")
+        return _invalid_config_error("subject delete marker cannot be set if message TTLs are disabled")
     config.allow_msg_ttl = True
     return _fill_rollup(config, "subject delete marker", pedantic=pedantic)
 
@@ -95,15 +95,15 @@ def _fill_schedules(config: StreamConfig, *, pedantic: bool) -> ApiError | None:
     if not config.allow_msg_schedules:
         return None
     if config.discard is Discard.NEW:
-        return _invalid("message scheduling cannot use discard new")
+        return _invalid_config_error("message scheduling cannot use discard new")
     return _fill_rollup(config, "message scheduling", pedantic=pedantic)
 
 
 def _fill_rollup(config: StreamConfig, function: str, *, pedantic: bool) -> ApiError | None:
     if pedantic and not config.allow_rollup_hdrs:
-        return _invalid(f"{function} cannot be set if roll-ups are disabled")
+        return _invalid_config_error(f"{function} cannot be set if roll-ups are disabled")
     if pedantic and config.deny_purge:
-        return _invalid(f"{function} cannot be set if purge is denied")
+        return _invalid_config_error(f"{function} cannot be set if purge is denied")
     config.allow_rollup_hdrs, config.deny_purge = True, False
     return None
 
@@ -112,11 +112,11 @@ def _check_persist_mode(config: StreamConfig) -> ApiError | None:
     if config.persist_mode is not PersistMode.ASYNC:
         return None
     if config.storage is not StorageKind.FILE:
-        return _invalid("async persist mode is only supported on file storage")
+        return _invalid_config_error("async persist mode is only supported on file storage")
     if config.num_replicas > 1:
-        return _invalid("async persist mode is not supported on replicated streams")
+        return _invalid_config_error("async persist mode is not supported on replicated streams")
     if config.allow_atomic:
-        return _invalid("async persist mode is not supported with atomic batch publish")
+        return _invalid_config_error("async persist mode is not supported with atomic batch publish")
     return None
 
 
@@ -155,19 +155,19 @@ def fill_republish(
         return None
     source, destination = republish.src.encode(), republish.dest.encode()
     if any(collides(destination, subject.encode()) for subject in subjects):
-        return _invalid("stream configuration for republish destination forms a cycle")
+        return _invalid_config_error("stream configuration for republish destination forms a cycle")
     if isinstance(parse_transform(source, destination), str):
         pair = f"from '{republish.src}' to '{republish.dest}'"
-        return _invalid(f"stream configuration for republish with transform {pair} not valid")
+        return _invalid_config_error(f"stream configuration for republish with transform {pair} not valid")
     return None
 
 
 def check_update(old: StreamConfig, new: StreamConfig) -> ApiError | None:
     """Reject forbidden changes to counters, schedules and the persist mode (STR-CFG-031, STR-CFG-034, STR-CFG-035)."""
     if old.allow_msg_counter is not new.allow_msg_counter:
-        return _invalid("stream configuration update can not change message counter setting")
+        return _invalid_config_error("stream configuration update can not change message counter setting")
     if old.allow_msg_schedules and not new.allow_msg_schedules:
-        return _invalid("message schedules can not be disabled")
+        return _invalid_config_error("message schedules can not be disabled")
     if old.persist_mode is not new.persist_mode:
-        return _invalid("stream configuration update can not change persist mode")
+        return _invalid_config_error("stream configuration update can not change persist mode")
     return None

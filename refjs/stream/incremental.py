@@ -97,9 +97,9 @@ class MissingSeqs:
     """
 
     def __init__(self, store: MessageStore) -> None:
-        removals = Removals(store.first_seq, store.last_seq + 1, self._find_rest)
+        removals = Removals(store.first_seq, store.last_seq + 1, self._find_remaining_seqs)
         store.removals.append(removals)
-        self._parts: Iterator[list[Seq]] = _find(store, removals, store.num_deleted)
+        self._parts: Iterator[list[Seq]] = _find_missing_seqs(store, removals, store.num_deleted)
 
     def parts(self) -> Iterator[list[Seq]]:
         """Yield the deleted sequences in lists that each cover about one index page.
@@ -110,15 +110,15 @@ class MissingSeqs:
         while (part := next(self._parts, None)) is not None:
             yield part
 
-    def _find_rest(self) -> None:
+    def _find_remaining_seqs(self) -> None:
         self._parts = iter(list(self._parts))
 
 
-def _find(store: MessageStore, removals: Removals, left: int) -> Iterator[list[Seq]]:
+def _find_missing_seqs(store: MessageStore, removals: Removals, left: int) -> Iterator[list[Seq]]:
     expected, count = removals.next, 0
     while left and count < _MISSING_MAX:
         missing: list[Seq] = []
-        for seq in _next_stored(store, removals):
+        for seq in _next_page_seqs(store, removals):
             if seq != expected:
                 gap = range(expected, min(seq, expected + _MISSING_MAX))
                 left -= seq - expected
@@ -134,7 +134,7 @@ def _find(store: MessageStore, removals: Removals, left: int) -> Iterator[list[S
     store.removals = [each for each in store.removals if each is not removals]
 
 
-def _next_stored(store: MessageStore, removals: Removals) -> list[Seq]:
+def _next_page_seqs(store: MessageStore, removals: Removals) -> list[Seq]:
     """Return the sequences that the next index page held when the scan for deleted messages began.
 
     For the last index page, the result also includes the sequence at which the scan ends, so that the caller detects

@@ -47,9 +47,11 @@ def rebuild_pages(store: MessageStore, lost: list[LostPage], *, derives: bool) -
         messages, numbers = list[StoredMessage](), list[int]()
         for seq in filter(is_wanted, range(page.number * ROWS, (page.number + 1) * ROWS)):
             survivor = found.get(seq)
-            chain = None if survivor is None else _chain_of(store, by_checksum, seq, survivor, derives=derives)
+            chain = (
+                None if survivor is None else _find_subject_chain(store, by_checksum, seq, survivor, derives=derives)
+            )
             if survivor is not None and chain is not None:
-                messages.append(_message_of(seq, survivor, chain))
+                messages.append(_rebuild_message(seq, survivor, chain))
                 numbers.append(chain.number)
             elif survivor is None or page.present != UNKNOWN:
                 store.lost.append(seq)
@@ -57,14 +59,14 @@ def rebuild_pages(store: MessageStore, lost: list[LostPage], *, derives: bool) -
     store.rebuilt = len(lost)
     for seq in store.lost:
         pages.missing.pop(seq, None)
-    _relink(store, pages)
+    _rebuild_subject_chains(store, pages)
     locations = pages.locations()  # Reading all pages moves some, which must be counted before the release.
     body_store.release_all()
     for location, size in locations:
         body_store.claim(location, size)
 
 
-def _chain_of(
+def _find_subject_chain(
     store: MessageStore, by_checksum: dict[int, list[SubjectChain]], seq: Seq, survivor: Survivor, *, derives: bool
 ) -> SubjectChain | None:
     """Return the subject of a message that was found, or None if the checkpoint contradicts the record."""
@@ -78,13 +80,13 @@ def _chain_of(
     return matching[0] if len(matching) == 1 else None
 
 
-def _message_of(seq: Seq, survivor: Survivor, chain: SubjectChain) -> StoredMessage:
+def _rebuild_message(seq: Seq, survivor: Survivor, chain: SubjectChain) -> StoredMessage:
     message = StoredMessage(seq, survivor.ts, chain.subject, survivor.header_size, b"")
     message.size, message.location = survivor.size, survivor.location
     return message
 
 
-def _relink(store: MessageStore, pages: MessageIndex) -> None:
+def _rebuild_subject_chains(store: MessageStore, pages: MessageIndex) -> None:
     """Recompute the message list of each subject, the counts and the byte total."""
     chains, store.bytes = store.chains, 0
     ahead: dict[SubjectChain, Seq] = {}

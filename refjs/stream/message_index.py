@@ -127,7 +127,7 @@ class _Page:
 
     def survey(self) -> None:
         """Recompute ``absent`` and the bounds from the loaded rows."""
-        chains, ends = _chains_in(self.rows, 0), _location_ends_in(self.rows)
+        chains, ends = _subject_ids_in(self.rows, 0), _location_high_bits_in(self.rows)
         self.absent = int("".join(["0" if chain else "1" for chain in reversed(chains)]), 2)
         self.lowest = self.highest = 0
         for end in sorted({end for chain, end in zip(chains, ends, strict=True) if chain}):
@@ -165,8 +165,8 @@ class MessageIndex:
         if page.count == ROWS:
             return True
         at = seq % ROWS * _ROW_SIZE
-        rows = self._rows(seq // ROWS, page)
-        return at < len(rows) and _chain_at(rows, at) != 0
+        rows = self._load_rows(seq // ROWS, page)
+        return at < len(rows) and _subject_id_at(rows, at) != 0
 
     def get(self, seq: Seq) -> IndexRow | None:
         """Return the row of ``seq``, or None if there is none."""
@@ -174,7 +174,7 @@ class MessageIndex:
         if page is None:
             return None
         at = seq % ROWS * _ROW_SIZE
-        rows = self._rows(seq // ROWS, page)
+        rows = self._load_rows(seq // ROWS, page)
         if at >= len(rows):
             return None
         row = IndexRow(_unpack_row(rows, at))
@@ -191,7 +191,7 @@ class MessageIndex:
             if seq >= above:
                 assert seq >= self.end
                 page = self._begin_page(seq // ROWS)
-                rows, above, last = self._rows(seq // ROWS, page), (seq // ROWS + 1) * ROWS, -1
+                rows, above, last = self._load_rows(seq // ROWS, page), (seq // ROWS + 1) * ROWS, -1
             at = seq % ROWS * _ROW_SIZE
             if at > len(rows):
                 page.absent |= (1 << seq % ROWS) - (1 << len(rows) // _ROW_SIZE)
@@ -212,7 +212,7 @@ class MessageIndex:
         page = self._pages.get(number)
         if page is None:
             page = self._pages[number] = _Page()
-            self._keep(number, page)
+            self._cache_page(number, page)
         page.changes += _FEW_CHANGES
         return page
 
@@ -225,13 +225,13 @@ class MessageIndex:
         if self.missing:
             self.missing.pop(seq, None)
         if page.count:
-            _CHAIN.pack_into(self._rows(number, page), seq % ROWS * _ROW_SIZE, 0)
+            _CHAIN.pack_into(self._load_rows(number, page), seq % ROWS * _ROW_SIZE, 0)
             page.absent |= 1 << seq % ROWS
             page.changes += 1
             return
         del self._pages[number]
         self._loaded.pop(number, None)
-        self._release(page)
+        self._release_page(page)
 
     def clear(self) -> None:
         """Remove all index rows. The caller must free the disk space of the messages and index pages."""
@@ -241,13 +241,13 @@ class MessageIndex:
     def link(self, seq: Seq, *, older: Seq | None = None, newer: Seq | None = None) -> None:
         """Set the sequence of the previous or next message on the same subject as ``seq``."""
         if older is not None:
-            self._write(seq, _OLDER_AT, older)
+            self._write_field(seq, _OLDER_AT, older)
         if newer is not None:
-            self._write(seq, _NEWER_AT, newer)
+            self._write_field(seq, _NEWER_AT, newer)
 
-    def _write(self, seq: Seq, field: int, value: int) -> None:
+    def _write_field(self, seq: Seq, field: int, value: int) -> None:
         page = self._pages[seq // ROWS]
-        _LINK.pack_into(self._rows(seq // ROWS, page), seq % ROWS * _ROW_SIZE + field, value)
+        _LINK.pack_into(self._load_rows(seq // ROWS, page), seq % ROWS * _ROW_SIZE + field, value)
         page.changes += 1
 
     def next_from(self, seq: Seq) -> Seq:
@@ -258,9 +258,9 @@ class MessageIndex:
             if page is not None:
                 if page.count == ROWS:
                     return seq
-                rows = self._rows(number, page)
+                rows = self._load_rows(number, page)
                 for at in range(seq % ROWS * _ROW_SIZE, len(rows), _ROW_SIZE):
-                    if _chain_at(rows, at):
+                    if _subject_id_at(rows, at):
                         return number * ROWS + at // _ROW_SIZE
             seq = self._page_after(number) * ROWS
         return 0
@@ -284,7 +284,9 @@ class MessageIndex:
         count = sum([page.count for number, page in self._pages.items() if number > first])
         page = self._pages.get(first)
         return (
-            count if page is None else count + len(list(filter(None, _chains_in(self._rows(first, page), seq % ROWS))))
+            count
+            if page is None
+            else count + len(list(filter(None, _subject_ids_in(self._load_rows(first, page), seq % ROWS))))
         )
 
     def chains_from(self, seq: Seq, end: Seq = 0) -> Iterator[tuple[Seq, list[int]]]:
@@ -297,7 +299,7 @@ class MessageIndex:
         end = end or self.end
         for number in [each for each in self._pages if (each + 1) * ROWS > seq and each * ROWS < end]:
             first = max(seq, number * ROWS)
-            yield first, _chains_in(self._rows(number, self._pages[number]), first % ROWS)
+            yield first, _subject_ids_in(self._load_rows(number, self._pages[number]), first % ROWS)
 
     def stored_in(self, number: int) -> list[Seq]:
         """Return the sequences of the messages in the index page ``number``.
@@ -309,7 +311,7 @@ class MessageIndex:
             return []
         if page.count == ROWS:
             return list(range(start, start + ROWS))
-        return [seq for seq, chain in enumerate(_chains_in(self._rows(number, page), 0), start) if chain]
+        return [seq for seq, chain in enumerate(_subject_ids_in(self._load_rows(number, page), 0), start) if chain]
 
     def chains_between(self, start: Seq, end: Seq) -> Iterator[tuple[Seq, int]]:
         """Yield the sequence and the numeric subject ID of each indexed message in ``[start, end)``."""
@@ -323,9 +325,9 @@ class MessageIndex:
         bodies = [
             (row.location, row.size) for _, row in self.all()
         ]  # List the bodies first, because loading one page can write another page to a new location.
-        return [each for each in bodies + self._copies() if each[0]]
+        return [each for each in bodies + self._page_copy_locations() if each[0]]
 
-    def _copies(self) -> list[tuple[int, int]]:
+    def _page_copy_locations(self) -> list[tuple[int, int]]:
         copies = [(location, page.size) for page in self._pages.values() for location in (page.location, page.twin)]
         return copies + self._superseded
 
@@ -341,25 +343,25 @@ class MessageIndex:
 
     def inside(self, segment: int, number: int) -> list[Seq]:
         """Return the sequences of the messages in index page ``number`` whose bodies are in the file ``segment``."""
-        rows = self._rows(number, self._pages[number])
-        locations, shift = _location_ends_in(rows), SEGMENT_SHIFT - 32
+        rows = self._load_rows(number, self._pages[number])
+        locations, shift = _location_high_bits_in(rows), SEGMENT_SHIFT - 32
         # Return early, because most index pages refer to no message body in this segment file.
         if not any(each >> shift == segment for each in dict.fromkeys(locations)):
             return []
-        chains = _chains_in(rows, 0)
+        chains = _subject_ids_in(rows, 0)
         return [number * ROWS + at for at, each in enumerate(locations) if each >> shift == segment and chains[at]]
 
     def rows_in(self, segment: int, *, trusts_bounds: bool = True) -> list[tuple[Seq, int, int]]:
         """Return the sequence, the location and the size of each message whose body is in the file ``segment``."""
         found: list[tuple[Seq, int, int]] = []
         for number in self.around(segment) if trusts_bounds else list(self._pages):
-            rows = enumerate(_ROW.iter_unpack(self._rows(number, self._pages[number])), number * ROWS)
+            rows = enumerate(_ROW.iter_unpack(self._load_rows(number, self._pages[number])), number * ROWS)
             found += [(seq, row[4], row[2]) for seq, row in rows if row[0] and row[4] >> SEGMENT_SHIFT == segment]
         return found
 
     def copies_in(self, segment: int) -> list[tuple[int, int]]:
         """Return the location and the size of each copy of an index page in the file ``segment``."""
-        return [each for each in self._copies() if each[0] >> SEGMENT_SHIFT == segment]
+        return [each for each in self._page_copy_locations() if each[0] >> SEGMENT_SHIFT == segment]
 
     def presence(self, start: Seq, end: Seq, most: int) -> dict[int, int]:
         """Return up to ``most`` pages that overlap ``[start, end)``, each as a bitmap of its stored messages."""
@@ -372,13 +374,13 @@ class MessageIndex:
             yield from self._rows_of(number, page)
 
     def _rows_of(self, number: int, page: _Page) -> list[tuple[Seq, IndexRow]]:
-        rows = enumerate(_ROW.iter_unpack(self._rows(number, page)), number * ROWS)
+        rows = enumerate(_ROW.iter_unpack(self._load_rows(number, page)), number * ROWS)
         return [(seq, IndexRow(values)) for seq, values in rows if values[0]]
 
     def move(self, seq: Seq, location: int) -> None:
         """Record that the body of ``seq`` has moved to ``location``, or that it is missing if ``location`` is 0."""
         self.has_moved = True
-        self._write(seq, _LOCATION_AT, location)
+        self._write_field(seq, _LOCATION_AT, location)
         self._pages[seq // ROWS].include(location >> SEGMENT_SHIFT)
         if location:
             self.missing.pop(seq, None)
@@ -387,7 +389,7 @@ class MessageIndex:
 
     def narrow(self, number: int) -> None:
         """Make the segment bounds of the page ``number`` exact, after bodies have moved."""
-        self._rows(number, self._pages[number])
+        self._load_rows(number, self._pages[number])
         self._pages[number].survey()
 
     def take_lost(self, *, is_old: bool) -> list[LostPage]:
@@ -403,7 +405,7 @@ class MessageIndex:
                 if is_old:
                     self.narrow(number)
                 elif page.changes:  # Only a loaded page is written again.
-                    self._rows(number, page)
+                    self._load_rows(number, page)
             except LostBodyError:
                 lost.append(
                     LostPage(number, UNKNOWN if is_old else page.present(), page.lowest * (not is_old), page.highest)
@@ -421,7 +423,7 @@ class MessageIndex:
         """Add the rows of one rebuilt page, in the same way as ``add_all``. The caller must restore the links."""
         end, self.end = self.end, 0
         self.add_all(messages, chains)
-        self._pages, self.end = dict(sorted(self._pages.items(), key=_first)), end
+        self._pages, self.end = dict(sorted(self._pages.items(), key=_first_element)), end
 
     def forget_segment(self, segment: int, most: int) -> bool:
         """Move the copies of at most ``most`` index pages out of the file ``segment``. Return whether none is left."""
@@ -436,15 +438,15 @@ class MessageIndex:
                 continue
             data = self._read(page)
             if page.location >> SEGMENT_SHIFT == segment:
-                page.location = self._write_again(page.location, data)
+                page.location = self._rewrite_page_copy(page.location, data)
             if page.twin >> SEGMENT_SHIFT == segment:
-                page.twin = self._write_again(page.twin, data)
+                page.twin = self._rewrite_page_copy(page.twin, data)
             if page.changes:
-                self._rows(number, page)
+                self._load_rows(number, page)
         self._release_superseded()  # The caller writes a checkpoint before it deletes the file.
         return True
 
-    def _write_again(self, location: int, data: bytes) -> int:
+    def _rewrite_page_copy(self, location: int, data: bytes) -> int:
         if location:
             self._body_store.release(location, len(data))
         return self._body_store.put(data)
@@ -459,21 +461,21 @@ class MessageIndex:
 
     # -- pages in the body store --------------------------------------------------------------------------------------
 
-    def _rows(self, number: int, page: _Page) -> bytearray:
+    def _load_rows(self, number: int, page: _Page) -> bytearray:
         if not page.is_loaded:
             page.rows = decode_page(self._read(page), _ROW_SIZE)
             page.is_loaded = True
-            self._keep(number, page)
+            self._cache_page(number, page)
         return page.rows
 
-    def _keep(self, number: int, page: _Page) -> None:
+    def _cache_page(self, number: int, page: _Page) -> None:
         """Keep ``page`` in memory. If too many pages are loaded, evict the page that was loaded first."""
         self._loaded[number] = page
         if len(self._loaded) > _LOADED_MAX:
             oldest = next(iter(self._loaded))
-            self._save(self._loaded.pop(oldest))
+            self._unload_page(self._loaded.pop(oldest))
 
-    def _save(self, page: _Page) -> None:
+    def _unload_page(self, page: _Page) -> None:
         """Write a page if it has changed, and free the memory of its rows."""
         if page.changes >= _FEW_CHANGES:
             oldest = islice(self._loaded.values(), _LOADED_MAX // _EVICTED_SHARE)
@@ -499,7 +501,7 @@ class MessageIndex:
             if twice and page.is_saved:
                 self._superseded += [(location, page.size) for location in (page.location, page.twin) if location]
             else:
-                self._release(page)
+                self._release_page(page)
             page.size, page.location, page.twin, page.changes = sizes[at], self._body_store.put(encoded[at]), 0, 0
             page.is_saved = False
         if not twice:
@@ -529,7 +531,7 @@ class MessageIndex:
             raise LostBodyError("an index page was replaced by other data")
         return data
 
-    def _release(self, page: _Page) -> None:
+    def _release_page(self, page: _Page) -> None:
         if page.location:
             self._body_store.release(page.location, page.size)
         if page.twin:
@@ -568,7 +570,7 @@ class MessageIndex:
             if not page.twin or (left > 0 and page.twin >> SEGMENT_SHIFT == page.location >> SEGMENT_SHIFT):
                 left -= page.size
                 try:
-                    page.twin = self._write_again(page.twin, self._read(page))
+                    page.twin = self._rewrite_page_copy(page.twin, self._read(page))
                 except LostBodyError as error:  # The page is rebuilt at the next start.
                     self.damage = str(error)
             page.is_saved = True
@@ -611,11 +613,11 @@ class MessageIndex:
             self.missing = dict.fromkeys(reader.u64s())
 
 
-def _first(item: tuple[int, _Page]) -> int:
+def _first_element(item: tuple[int, _Page]) -> int:
     return item[0]
 
 
-def _chains_in(rows: bytearray, first: int) -> list[int]:
+def _subject_ids_in(rows: bytearray, first: int) -> list[int]:
     """Return the subject IDs in the index rows from ``first`` onwards, with 0 for each row without a message.
 
     Slicing an array of integers is much faster than unpacking the index rows one by one.
@@ -626,7 +628,7 @@ def _chains_in(rows: bytearray, first: int) -> list[int]:
     return numbers.tolist()
 
 
-def _location_ends_in(rows: bytearray) -> list[int]:
+def _location_high_bits_in(rows: bytearray) -> list[int]:
     """Return the upper 32 bits of the body location in every row, including the rows of removed messages."""
     locations = array("I", rows)[_LOCATION_END::_ROW_NUMBERS]
     if byteorder == "big":
@@ -634,6 +636,6 @@ def _location_ends_in(rows: bytearray) -> list[int]:
     return locations.tolist()
 
 
-def _chain_at(rows: bytearray, at: int) -> int:
+def _subject_id_at(rows: bytearray, at: int) -> int:
     chain: int = _CHAIN.unpack_from(rows, at)[0]
     return chain

@@ -33,18 +33,18 @@ def check_mirror(config: StreamConfig, others: Others, *, pedantic: bool) -> Api
     mirror = config.mirror
     if mirror is None:
         return None
-    refused = _check_options(config) or _check_mirror_filters(config, mirror)
+    refused = _check_mirror_options(config) or _check_mirror_filters(config, mirror)
     if refused is None and mirror.external is not None:
-        refused = _check_deliver(mirror.external) or _check_api(mirror.external)
+        refused = _check_deliver_prefix(mirror.external) or _check_api_prefix(mirror.external)
     if refused is not None:
         return refused
-    if _is_no_name(mirror.name):
+    if _is_invalid_name(mirror.name):
         return table.MIRROR_INVALID_STREAM_NAME
     origin = None if mirror.external is not None else others.get(mirror.name)
-    return None if origin is None else _fit(config, origin, pedantic=pedantic)
+    return None if origin is None else _align_with_origin(config, origin, pedantic=pedantic)
 
 
-def _check_options(config: StreamConfig) -> ApiError | None:
+def _check_mirror_options(config: StreamConfig) -> ApiError | None:
     """Return the error for the first option that is not allowed on a mirror, or None."""
     conflicts = (
         (config.first_seq > 0, table.MIRROR_WITH_FIRST_SEQ),
@@ -59,21 +59,25 @@ def _check_options(config: StreamConfig) -> ApiError | None:
 
 
 def _check_mirror_filters(config: StreamConfig, mirror: StreamSource) -> ApiError | None:
-    if mirror.consumer is not None and not _is_consumer(mirror, mirror.consumer):
+    if mirror.consumer is not None and not _is_valid_consumer(mirror, mirror.consumer):
         return table.MIRROR_DURABLE_CONSUMER_CFG_INVALID
     if mirror.filter_subject and mirror.subject_transforms:
         return table.MIRROR_MULTIPLE_FILTERS_NOT_ALLOWED
     if config.subject_delete_marker_ttl:
         return table.STREAM_INVALID_CONFIG.filled("subject delete markers forbidden on mirrors")
     for transform in mirror.subject_transforms:
-        if not _is_filter(transform.src):
+        if not _is_valid_filter(transform.src):
             return table.MIRROR_INVALID_SUBJECT_FILTER.filled(f"invalid subject {transform.src}")
         if fault := transform_fault(transform):
             return table.MIRROR_INVALID_TRANSFORM_DESTINATION.filled(fault)
-    return table.MIRROR_OVERLAPPING_SUBJECT_FILTERS if _overlap(mirror.subject_transforms, partly=True) else None
+    return (
+        table.MIRROR_OVERLAPPING_SUBJECT_FILTERS
+        if _has_overlapping_filters(mirror.subject_transforms, partly=True)
+        else None
+    )
 
 
-def _fit(config: StreamConfig, origin: StreamConfig, *, pedantic: bool) -> ApiError | None:
+def _align_with_origin(config: StreamConfig, origin: StreamConfig, *, pedantic: bool) -> ApiError | None:
     """Check a mirror against its origin, and enable direct gets if the origin allows them (STR-CFG-025)."""
     if 0 < config.max_msg_size < origin.max_msg_size:
         return table.MIRROR_MAX_MESSAGE_SIZE_TOO_BIG
@@ -90,34 +94,40 @@ def check_sources(config: StreamConfig, others: Others, profile: Profile = DEFAU
     seen: set[str] = set()
     consumers: set[str] = set()
     for source in config.sources:
-        refused = _check_source(source, profile) or _check_repeated(source_key(source), source, seen, consumers)
-        refused = refused or _check_size(config, source, others)
+        refused = _check_source(source, profile) or _check_duplicate_source(source_key(source), source, seen, consumers)
+        refused = refused or _check_max_msg_size(config, source, others)
         if refused is not None:
             return refused
     elsewhere = [source.external for source in config.sources if source.external is not None]
-    return _first(_check_deliver(external) for external in elsewhere) or _first(map(_check_api, elsewhere))
+    return _first_error(_check_deliver_prefix(external) for external in elsewhere) or _first_error(
+        map(_check_api_prefix, elsewhere)
+    )
 
 
-def _first(errors: Iterable[ApiError | None]) -> ApiError | None:
+def _first_error(errors: Iterable[ApiError | None]) -> ApiError | None:
     return next((error for error in errors if error is not None), None)
 
 
 def _check_source(source: StreamSource, profile: Profile) -> ApiError | None:
-    if _is_no_name(source.name):
+    if _is_invalid_name(source.name):
         return table.SOURCE_INVALID_STREAM_NAME
     if source.filter_subject and source.subject_transforms:
         return table.SOURCE_MULTIPLE_FILTERS_NOT_ALLOWED
-    if profile.checks_source_filter_early and not _is_filter(source.filter_subject):
+    if profile.checks_source_filter_early and not _is_valid_filter(source.filter_subject):
         return table.SOURCE_INVALID_SUBJECT_FILTER.filled(f"invalid subject {source.filter_subject}")
     for transform in source.subject_transforms:
-        if not _is_filter(transform.src):
+        if not _is_valid_filter(transform.src):
             return table.SOURCE_INVALID_SUBJECT_FILTER.filled(f"invalid subject {transform.src}")
         if fault := transform_fault(transform):
             return table.SOURCE_INVALID_TRANSFORM_DESTINATION.filled(fault)
-    return table.SOURCE_OVERLAPPING_SUBJECT_FILTERS if _overlap(source.subject_transforms, partly=False) else None
+    return (
+        table.SOURCE_OVERLAPPING_SUBJECT_FILTERS
+        if _has_overlapping_filters(source.subject_transforms, partly=False)
+        else None
+    )
 
 
-def _check_repeated(key: str, source: StreamSource, seen: set[str], consumers: set[str]) -> ApiError | None:
+def _check_duplicate_source(key: str, source: StreamSource, seen: set[str], consumers: set[str]) -> ApiError | None:
     """Return an error if a source duplicates an earlier source of the stream or uses the same durable consumer.
 
     Two sources count as duplicates even if their start positions differ.
@@ -127,7 +137,7 @@ def _check_repeated(key: str, source: StreamSource, seen: set[str], consumers: s
     seen.add(key)
     if source.consumer is None:
         return None
-    if not _is_consumer(source, source.consumer):
+    if not _is_valid_consumer(source, source.consumer):
         return table.SOURCE_DURABLE_CONSUMER_CFG_INVALID
     consumer = key.partition(" ")[0]
     if consumer in consumers:
@@ -136,7 +146,7 @@ def _check_repeated(key: str, source: StreamSource, seen: set[str], consumers: s
     return None
 
 
-def _check_size(config: StreamConfig, source: StreamSource, others: Others) -> ApiError | None:
+def _check_max_msg_size(config: StreamConfig, source: StreamSource, others: Others) -> ApiError | None:
     origin = None if source.external is not None else others.get(source.name)
     if origin is not None and 0 < config.max_msg_size < origin.max_msg_size:
         return table.SOURCE_MAX_MESSAGE_SIZE_TOO_BIG
@@ -150,20 +160,20 @@ def check_filters(config: StreamConfig) -> ApiError | None:
     Releases up to 2.15.3 do the same for a source.
     """
     mirror = config.mirror
-    if mirror is not None and not _is_filter(mirror.filter_subject):
+    if mirror is not None and not _is_valid_filter(mirror.filter_subject):
         return table.STREAM_CREATE.filled(f"subject filter '{mirror.filter_subject}' for the mirror invalid subject")
     for source in config.sources:
-        if not _is_filter(source.filter_subject):
+        if not _is_valid_filter(source.filter_subject):
             text = f"subject filter '{source.filter_subject}' for the source: invalid subject"
             return table.STREAM_CREATE.filled(text)
     return None
 
 
-def _is_no_name(name: str) -> bool:
+def _is_invalid_name(name: str) -> bool:
     return not name or any(char in name for char in NOT_IN_NAME)
 
 
-def _is_filter(subject: str) -> bool:
+def _is_valid_filter(subject: str) -> bool:
     return not subject or is_valid_config_subject(subject.encode())
 
 
@@ -171,18 +181,18 @@ def _is_literal_subject(subject: str) -> bool:
     return is_valid_literal(subject.encode()) and is_valid_config_subject(subject.encode())
 
 
-def _is_consumer(source: StreamSource, consumer: SourceConsumer) -> bool:
+def _is_valid_consumer(source: StreamSource, consumer: SourceConsumer) -> bool:
     """Return whether the durable consumer of a mirror or source is configured correctly.
 
     The durable consumer of a mirror or source needs a valid name and deliver subject. A source that uses a durable
     consumer must not have its own filter or start position, because the consumer determines both.
     """
-    if _is_no_name(consumer.name) or not _is_literal_subject(consumer.deliver_subject):
+    if _is_invalid_name(consumer.name) or not _is_literal_subject(consumer.deliver_subject):
         return False
     return not (source.filter_subject or source.opt_start_seq or source.opt_start_time is not None)
 
 
-def _overlap(transforms: list[SubjectTransform], *, partly: bool) -> bool:
+def _has_overlapping_filters(transforms: list[SubjectTransform], *, partly: bool) -> bool:
     """Return whether one filter covers another. With ``partly``, one common subject is enough."""
     sources = [(transform.src or ">").encode() for transform in transforms]
     patterns: Interest[int] = Interest()
@@ -196,14 +206,14 @@ def _overlap(transforms: list[SubjectTransform], *, partly: bool) -> bool:
     )
 
 
-def _check_deliver(external: ExternalStream) -> ApiError | None:
+def _check_deliver_prefix(external: ExternalStream) -> ApiError | None:
     """Check the delivery prefix of an external origin stream (STR-MIR-013)."""
     if external.deliver and not _is_literal_subject(external.deliver):
         return table.STREAM_INVALID_EXTERNAL_DELIVERY_SUBJ.filled(external.deliver)
     return None
 
 
-def _check_api(external: ExternalStream) -> ApiError | None:
+def _check_api_prefix(external: ExternalStream) -> ApiError | None:
     """Check the API prefix of an external origin stream (STR-MIR-013)."""
     if external.api and not _is_literal_subject(external.api):
         reason = f'stream external api prefix "{external.api}" must be a valid subject without wildcards'

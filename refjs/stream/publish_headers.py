@@ -72,9 +72,9 @@ class Conditions:
         elif name == b"Expected-Stream":
             self.expected_stream = value
         elif name == b"Expected-Last-Sequence":
-            self.expected_last_seq = _sequence(value)
+            self.expected_last_seq = _parse_sequence(value)
         elif name == b"Expected-Last-Subject-Sequence":
-            self.expected_last_subject_seq = _sequence(value)
+            self.expected_last_subject_seq = _parse_sequence(value)
         elif name == b"Expected-Last-Subject-Sequence-Subject":
             self.expected_subject = value
         elif name == b"Expected-Last-Msg-Id":
@@ -112,7 +112,7 @@ def read_conditions(block: bytes) -> Conditions | None:
     return Conditions(stated) if stated else None
 
 
-def _sequence(value: bytes) -> Seq:
+def _parse_sequence(value: bytes) -> Seq:
     if not value:
         return ABSENT
     seq = read_u64(value)

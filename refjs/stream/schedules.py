@@ -55,7 +55,7 @@ class Pattern:
         """Return the first firing time of a schedule that was stored at the time ``stored``."""
         if self.at is not None:
             return self.at
-        return _whole(stored) + self.every if self.cron is None else self.cron.next_after(stored, offset)
+        return _round_to_second(stored) + self.every if self.cron is None else self.cron.next_after(stored, offset)
 
     def next_after(self, fired: Nanos, offset: Offset) -> Nanos | None:
         """Return the next time at which the schedule fires after ``fired``, or None if it never fires again.
@@ -64,10 +64,14 @@ class Pattern:
         """
         if self.at is not None:
             return None
-        return _whole(fired) + self.every if self.cron is None else self.cron.next_after(_whole(fired), offset)
+        return (
+            _round_to_second(fired) + self.every
+            if self.cron is None
+            else self.cron.next_after(_round_to_second(fired), offset)
+        )
 
 
-def _whole(time: Nanos) -> Nanos:
+def _round_to_second(time: Nanos) -> Nanos:
     """Round ``time`` to the nearest second."""
     return (time + SECOND // 2) // SECOND * SECOND
 
@@ -121,7 +125,7 @@ def check(config: StreamConfig, store: MessageStore, entry: Publish) -> ApiError
         if error is not None:
             return error
     if get(block, _NEXT) or get(block, _SCHEDULER):
-        if not _names_another(entry.subject, block):
+        if not _is_valid_cancellation(entry.subject, block):
             return table.MESSAGE_SCHEDULES_SCHEDULER_INVALID
         if not config.allow_msg_schedules:
             return table.MESSAGE_SCHEDULES_DISABLED
@@ -171,7 +175,7 @@ def _is_captured(config: StreamConfig, subject: Subject) -> bool:
     return is_valid_config_subject(subject) and any(matches(each.encode(), subject) for each in config.subjects)
 
 
-def _names_another(subject: Subject, block: bytes) -> bool:
+def _is_valid_cancellation(subject: Subject, block: bytes) -> bool:
     """Return whether the headers are a valid request to cancel the schedule of another subject (STR-SCH-008)."""
     scheduler = get(block, _SCHEDULER) or b""
     return get(block, _NEXT) == ONCE and scheduler != subject and is_publishable(scheduler)
@@ -243,7 +247,7 @@ def find_loss(store: MessageStore, schedule: StoredMessage) -> LostMessage | Non
 def fired(store: MessageStore, schedule: StoredMessage, entry: Fire) -> Publish:
     """Build the message that ``schedule`` publishes when it fires."""
     block, origin = schedule.headers(), _origin_of(store, schedule)
-    kept = CRLF.join([line for line in origin.headers().split(CRLF) if not _is_left_out(line.partition(b":")[0])])
+    kept = CRLF.join([line for line in origin.headers().split(CRLF) if not _is_omitted_header(line.partition(b":")[0])])
     pairs = [(_SCHEDULER, schedule.subject), (_NEXT, entry.following)]
     ttl, rollup = get(block, _TTL), get(block, _ROLLUP)
     if ttl:
@@ -254,7 +258,7 @@ def fired(store: MessageStore, schedule: StoredMessage, entry: Fire) -> Publish:
     return Publish(entry.target or target_of(schedule), len(made), made + origin.payload(), entry.timestamp)
 
 
-def _is_left_out(name: bytes) -> bool:
+def _is_omitted_header(name: bytes) -> bool:
     return name.startswith(_LEFT_OUT) or name in _LEFT_OUT_WHOLE
 
 

@@ -26,24 +26,24 @@ def next_matching(store: MessageStore, patterns: list[Subject], seq: Seq) -> Sto
     if not patterns:
         return store.next_from(seq)
     if len(patterns) == 1 and not has_wildcards(patterns[0]):
-        return _next_of_subject(store, patterns[0], seq)
+        return _find_next_on_subject(store, patterns[0], seq)
     beginning = common_beginning(patterns[0]) if len(patterns) == 1 else b""
 
     def is_wanted(subject: Subject) -> bool:
         return subject.startswith(beginning) and any(matches(pattern, subject) for pattern in patterns)
 
     if seq > store.first_seq:
-        return _next_wanted(store, is_wanted, seq)
+        return _find_next_matching(store, is_wanted, seq)
     # Try the stream's first message before searching up to a million subjects, because the first message usually
     # matches.
     first = store.first()
     if first is None or is_wanted(first.subject):
         return first
-    oldest = min([chain.oldest_seq for chain in _chains(store, patterns)], default=0)
+    oldest = min([chain.oldest_seq for chain in _find_matching_chains(store, patterns)], default=0)
     return store.get(oldest) if oldest else None
 
 
-def _next_wanted(store: MessageStore, is_wanted: Callable[[Subject], bool], seq: Seq) -> StoredMessage | None:
+def _find_next_matching(store: MessageStore, is_wanted: Callable[[Subject], bool], seq: Seq) -> StoredMessage | None:
     """Return the first message at or after ``seq`` whose subject satisfies ``is_wanted``.
 
     The next few messages are checked one by one before a bulk scan, because a matching message is usually nearby.
@@ -62,7 +62,7 @@ def common_beginning(pattern: Subject) -> bytes:
     return pattern[: min(ends)] if ends else pattern
 
 
-def _next_of_subject(store: MessageStore, subject: Subject, seq: Seq) -> StoredMessage | None:
+def _find_next_on_subject(store: MessageStore, subject: Subject, seq: Seq) -> StoredMessage | None:
     chain = store.subjects.get(subject)
     if chain is None or chain.newest_seq < seq:
         return None
@@ -72,7 +72,7 @@ def _next_of_subject(store: MessageStore, subject: Subject, seq: Seq) -> StoredM
     # A consumer that reads in order usually asks for the message that follows one on the same subject.
     if before is not None and before.subject == subject:
         return store.newer_than(before)
-    return _next_wanted(store, lambda each: each == subject, seq)
+    return _find_next_matching(store, lambda each: each == subject, seq)
 
 
 def last_matching(store: MessageStore, pattern: Subject) -> StoredMessage | None:
@@ -104,10 +104,10 @@ def last_per_subject(store: MessageStore, patterns: list[Subject]) -> list[Seq]:
 
     An empty list of patterns matches every subject.
     """
-    return sorted([chain.newest_seq for chain in _chains(store, patterns or [b">"])])
+    return sorted([chain.newest_seq for chain in _find_matching_chains(store, patterns or [b">"])])
 
 
-def _chains(store: MessageStore, patterns: list[Subject]) -> list[SubjectChain]:
+def _find_matching_chains(store: MessageStore, patterns: list[Subject]) -> list[SubjectChain]:
     """Return the per-subject message list of each subject that matches one of ``patterns``, without duplicates.
 
     A subject with an empty token matches no pattern.
@@ -143,7 +143,7 @@ def count_from(store: MessageStore, patterns: list[Subject], seq: Seq, *, use_ta
         return store.count_from(seq)
     if ANY_REST not in patterns:
         tally = take_tally(store, patterns, seq) if use_tally else None
-        chains = _chains(store, patterns)
+        chains = _find_matching_chains(store, patterns)
         return store.count_from(seq, chains) if tally is None else tally.count + store.count_from(tally.next, chains)
     others = [chain for subject, chain in store.subjects.values.items() if not is_concrete(subject)]
     return store.count_from(seq) - store.count_from(seq, others)
@@ -161,7 +161,12 @@ def new_tally(store: MessageStore, patterns: list[Subject], seq: Seq) -> Tally:
 
     The count is not registered with the message store, so the caller must subtract any messages that are removed.
     """
-    return Tally(patterns, seq, store.last_seq + 1, {each.subject: each.number for each in _chains(store, patterns)})
+    return Tally(
+        patterns,
+        seq,
+        store.last_seq + 1,
+        {each.subject: each.number for each in _find_matching_chains(store, patterns)},
+    )
 
 
 def begin_tally(store: MessageStore, patterns: list[Subject], seq: Seq) -> Tally:

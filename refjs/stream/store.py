@@ -170,7 +170,7 @@ class MessageStore(Home):
             if newest is not None and newest.seq == chain.newest_seq:
                 newest.newer_seq = seq
             else:
-                self._link(chain.newest_seq, newer=seq)
+                self._set_subject_link(chain.newest_seq, newer=seq)
             chain.newest_seq = seq
             chain.count += 1
         self.newest = message
@@ -184,7 +184,7 @@ class MessageStore(Home):
             self.chains[number] = chain
         self.subjects.set(subject, chain)
 
-    def _link(self, seq: Seq, *, older: Seq | None = None, newer: Seq | None = None) -> None:
+    def _set_subject_link(self, seq: Seq, *, older: Seq | None = None, newer: Seq | None = None) -> None:
         """Set the sequence of the previous or next message on the same subject as ``seq``."""
         message = self.cached.get(seq)
         if message is None:
@@ -224,14 +224,14 @@ class MessageStore(Home):
         seq = message.seq
         cached = self.cached.pop(seq, None)
         if cached is not None:
-            self._unlink(message.subject, cached.older_seq, cached.newer_seq)
+            self._unlink_from_subject(message.subject, cached.older_seq, cached.newer_seq)
         else:
             assert self.pages is not None, "a message that is not cached must be in the on-disk index"
             row = self.pages.get(seq)
             assert row is not None, "only a stored message can be removed"
             self.pages.remove(seq)
-            self._release(row.location, row.size)
-            self._unlink(message.subject, row.older, row.newer)
+            self._release_body(row.location, row.size)
+            self._unlink_from_subject(message.subject, row.older, row.newer)
         self.bytes -= size_of(self.storage, message.subject, message.header_size, message.size)
         for tally in self.tallies:
             tally.removed(seq, message.subject)
@@ -240,7 +240,7 @@ class MessageStore(Home):
         if seq == self.first_seq and not more:
             self.find_first()
 
-    def _unlink(self, subject: Subject, older: Seq, newer: Seq) -> None:
+    def _unlink_from_subject(self, subject: Subject, older: Seq, newer: Seq) -> None:
         chain = self.subjects.get(subject)
         assert chain is not None
         chain.count -= 1
@@ -248,11 +248,11 @@ class MessageStore(Home):
             self.end_chain(chain)
             return
         if older:
-            self._link(older, newer=newer)
+            self._set_subject_link(older, newer=newer)
         else:
             chain.oldest_seq = newer
         if newer:
-            self._link(newer, older=older)
+            self._set_subject_link(newer, older=older)
         else:
             chain.newest_seq = older
 
@@ -262,7 +262,7 @@ class MessageStore(Home):
         self.chains[chain.number] = None
         self.free_numbers.append(chain.number)
 
-    def _release(self, location: int, size: int) -> None:
+    def _release_body(self, location: int, size: int) -> None:
         if location and self.body_store is not None:
             self.body_store.release(location, size)
 
@@ -287,13 +287,13 @@ class MessageStore(Home):
         if self.pages is not None and self.body_store is not None:
             self.pages.clear()
             self.body_store.release_all()
-        self._discard()
+        self._discard_all_messages()
         self.bytes = 0
         self.last_seq = max(self.last_seq, next_seq - 1)
         self.first_seq, self.first_ts = self.last_seq + 1, None
         return count
 
-    def _discard(self) -> None:
+    def _discard_all_messages(self) -> None:
         self.discarded.add(self.cached, self.subjects)
         self.cached, self.newest, self.subjects = {}, None, SubjectTree()
         self.chains, self.free_numbers = [None], []
@@ -304,7 +304,7 @@ class MessageStore(Home):
         The messages are released explicitly because the server runs Python's garbage collector only rarely.
         """
         self.is_gone = True
-        self._discard()
+        self._discard_all_messages()
 
     def finish_removals(self) -> None:
         """Complete every ongoing scan for deleted sequences, before the store's messages are dropped."""
@@ -318,10 +318,10 @@ class MessageStore(Home):
         message = self.cached.get(seq)
         if message is None and self.pages is not None and self.pages.count:
             row = self.pages.get(seq)
-            return None if row is None else self._revive(seq, row)
+            return None if row is None else self._message_from_row(seq, row)
         return message
 
-    def _revive(self, seq: Seq, row: IndexRow) -> StoredMessage:
+    def _message_from_row(self, seq: Seq, row: IndexRow) -> StoredMessage:
         """Build the message for an index row. The message body is read from disk on first access."""
         chain = self.chains[row.chain]
         assert chain is not None, "a subject chain exists as long as it has messages"
@@ -356,15 +356,15 @@ class MessageStore(Home):
 
     def older_than(self, message: StoredMessage) -> StoredMessage | None:
         """Return the message before ``message`` on the same subject."""
-        seq = self._neighbour(message, newer=False)
+        seq = self._neighbour_seq(message, newer=False)
         return self.get(seq) if seq else None
 
     def newer_than(self, message: StoredMessage) -> StoredMessage | None:
         """Return the message after ``message`` on the same subject."""
-        seq = self._neighbour(message, newer=True)
+        seq = self._neighbour_seq(message, newer=True)
         return self.get(seq) if seq else None
 
-    def _neighbour(self, message: StoredMessage, *, newer: bool) -> Seq:
+    def _neighbour_seq(self, message: StoredMessage, *, newer: bool) -> Seq:
         """Return the sequence of the previous or next message on the same subject.
 
         Return 0 if there is no such message, or if ``message`` has been removed.
@@ -389,7 +389,7 @@ class MessageStore(Home):
         """Yield the messages, oldest first."""
         if self.pages is not None and self.pages.count:
             for seq, row in self.pages.all():
-                yield self._revive(seq, row)
+                yield self._message_from_row(seq, row)
         yield from self.cached.values()
 
     def next_from(self, seq: Seq) -> StoredMessage | None:

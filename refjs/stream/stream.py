@@ -99,9 +99,9 @@ class Stream:
         message.
         """
         conditions = _conditions_of(entry)
-        return self._check_offer(entry, conditions) or self._check_store(entry, conditions)
+        return self._check_publish(entry, conditions) or self._check_storable(entry, conditions)
 
-    def _check_offer(self, entry: Publish, conditions: Conditions | None) -> PublishOutcome | None:
+    def _check_publish(self, entry: Publish, conditions: Conditions | None) -> PublishOutcome | None:
         """Run the checks that apply to every publish, whether or not a consumer is interested in the message."""
         refused = self.check_size(entry) or self.check_increment(entry, conditions)
         if refused is not None or conditions is None:
@@ -121,7 +121,7 @@ class Stream:
     def check_stored_form(self, entry: Publish) -> ApiError | None:
         """Return an error if an otherwise valid message has no counter total, or is too large as it would be stored."""
         conditions = _conditions_of(entry)
-        if conditions is None or self._check_offer(entry, conditions) is not None:
+        if conditions is None or self._check_publish(entry, conditions) is not None:
             return None
         stored = self._as_stored(entry, conditions)
         if isinstance(stored, Refused):
@@ -147,7 +147,7 @@ class Stream:
             return Refused(table.MESSAGE_INCR_MISSING)
         return None
 
-    def _check_store(self, entry: Publish, conditions: Conditions | None) -> Refused | None:
+    def _check_storable(self, entry: Publish, conditions: Conditions | None) -> Refused | None:
         """Run the publish checks that apply only if the message will be stored.
 
         The size limit applies to the message as it will be stored, including any headers or payload that the server
@@ -225,7 +225,7 @@ class Stream:
     def takes_all(self, count: int, size: int) -> bool:
         """Return whether the stream is certain to accept ``count`` plain messages of ``size`` bytes in total."""
         config = self.config
-        if self.takes_any or _checks_each(config) or config.discard_new_per_subject:
+        if self.takes_any or _has_per_message_checks(config) or config.discard_new_per_subject:
             return self.takes_any
         return not (0 < config.max_msgs < len(self.store) + count or 0 < config.max_bytes < self.store.bytes + size)
 
@@ -244,7 +244,7 @@ class Stream:
             case Publish():
                 return self.publish(entry, wanted=True)
             case Expire():
-                return self._expire(entry.timestamp)
+                return self._expire_messages(entry.timestamp)
             case Purge():
                 return self._purge(entry)
             case PurgeRange():
@@ -256,7 +256,7 @@ class Stream:
             case TrimPerSubject():
                 return self._trim_per_subject(entry)
             case DeleteMessage():
-                return self._delete(entry)
+                return self._delete_message(entry)
             case Configure():
                 return self._configure(entry)
             case Fire():
@@ -277,7 +277,7 @@ class Stream:
         if self.takes_any and wanted and not entry.header_size:
             return self._keep(entry, None)
         conditions = _conditions_of(entry)
-        outcome = None if checked else self._check_offer(entry, conditions)
+        outcome = None if checked else self._check_publish(entry, conditions)
         if outcome is not None:
             return outcome
         if not wanted:
@@ -286,7 +286,7 @@ class Stream:
         entry_stored = entry if conditions is None else self._as_stored(entry, conditions)
         if isinstance(entry_stored, Refused):
             return entry_stored
-        refused = None if checked else self._check_store(entry_stored, conditions)
+        refused = None if checked else self._check_storable(entry_stored, conditions)
         return self._keep(entry_stored, conditions) if refused is None else refused
 
     def skip(self, timestamp: Nanos, rollup: bytes) -> Skipped:
@@ -296,7 +296,7 @@ class Stream:
         """
         seq = self.store.skip(timestamp)
         for message in list(self.store.messages()) if rollup == b"all" else ():
-            self._remove(message)
+            self._remove_message(message)
         return Skipped(seq, empties=rollup == b"all")
 
     def _keep(self, entry: Publish, conditions: Conditions | None) -> Stored:
@@ -307,7 +307,7 @@ class Stream:
         rollup = b"" if conditions is None else conditions.rollup
         self.enforce_limits(message, rollup)
         if conditions is not None and conditions.scheduled and self.config.allow_msg_schedules:
-            self._end_schedule(schedules.ended_by(message.headers()))
+            self._remove_schedule(schedules.ended_by(message.headers()))
         return Stored(message, rollup, previous)
 
     def enforce_limits(self, message: StoredMessage, rollup: bytes) -> None:
@@ -327,10 +327,10 @@ class Stream:
         chain = self.store.subjects.get(subject)
         return None if chain is None else chain.newest
 
-    def _end_schedule(self, subject: Subject) -> None:
+    def _remove_schedule(self, subject: Subject) -> None:
         """Remove the schedule on ``subject``. Do nothing if ``subject`` is empty (STR-SCH-006, STR-SCH-008)."""
         for message in self._matching(subject) if subject else ():
-            self._remove(message)
+            self._remove_message(message)
 
     def fire(self, entry: Fire, *, wanted: bool) -> PublishOutcome | Removed:
         """Publish the message of the schedule at ``entry.seq``, unless the schedule has been removed.
@@ -346,7 +346,7 @@ class Stream:
             made = schedules.fired(self.store, schedule, entry)
             return self._keep(made, _conditions_of(made))
         if entry.following == schedules.ONCE:
-            self._remove(schedule)
+            self._remove_message(schedule)
         return Skipped(self.store.skip(entry.timestamp))
 
     def _as_stored(self, entry: Publish, conditions: Conditions) -> Publish | Refused:
@@ -357,7 +357,7 @@ class Stream:
         TTL.
         """
         if conditions.increment and self.profile.counters:
-            return self._counted(entry, conditions.increment)
+            return self._apply_counter_increment(entry, conditions.increment)
         if conditions.scheduled and self.config.allow_msg_schedules and not conditions.rollup:
             entry = schedules.rolled_up(entry, conditions)
         marker_ttl = self.config.subject_delete_marker_ttl
@@ -365,7 +365,7 @@ class Stream:
             return _with_header(entry, b"Nats-TTL", b"%d" % (marker_ttl // SECOND))
         return entry
 
-    def _counted(self, entry: Publish, increment: bytes) -> Publish | Refused:
+    def _apply_counter_increment(self, entry: Publish, increment: bytes) -> Publish | Refused:
         last = self.last_of(entry.subject)
         payload = counter.add(last, increment) if last is None or last.find_loss() is None else None
         if payload is None:
@@ -386,12 +386,12 @@ class Stream:
         if scope == b"sub" and has_wildcards(message.subject):
             for matched in self._matching(message.subject):
                 if matched is not message:
-                    self._remove(matched)
+                    self._remove_message(matched)
             return
         older = self.store.older_than(message) if scope == b"sub" else self.store.first()
         while older is not None and older is not message:
             following = self.store.older_than(older) if scope == b"sub" else self.store.next_from(older.seq + 1)
-            self._remove(older)
+            self._remove_message(older)
             older = following
 
     def _enforce_subject_limit(self, subject: Subject) -> None:
@@ -401,7 +401,7 @@ class Stream:
         """
         limit, chain = self.config.max_msgs_per_subject, self.store.subjects.get(subject)
         while chain is not None and 0 < limit < chain.count:
-            self._remove(chain.oldest)
+            self._remove_message(chain.oldest)
 
     def _enforce_subject_limits(self) -> None:
         """Enforce a new per-subject limit on every subject.
@@ -421,15 +421,15 @@ class Stream:
         while 0 < config.max_msgs < len(store) or 0 < config.max_bytes < store.bytes:
             first = store.first()
             assert first is not None
-            self._remove(first)
+            self._remove_message(first)
 
-    def _expire(self, timestamp: Nanos) -> Removed:
+    def _expire_messages(self, timestamp: Nanos) -> Removed:
         self.timestamp = max(self.timestamp, timestamp)
         self.window.forget(timestamp)
         count, message = 0, self.expiry.next_too_old(timestamp, self.config.max_age)
         markers: list[Stored] = []
         while message is not None:
-            self._remove(message)
+            self._remove_message(message)
             count += 1
             if self.config.subject_delete_marker_ttl:
                 self._mark(message, timestamp, markers)
@@ -438,7 +438,7 @@ class Stream:
 
     def _mark(self, gone: StoredMessage, timestamp: Nanos, markers: list[Stored]) -> None:
         """Store a delete marker if the expired message was the last message on its subject (STR-SDM-001)."""
-        if gone.subject in self.store.subjects or gone.find_loss() is not None or _ends_a_subject(gone.headers()):
+        if gone.subject in self.store.subjects or gone.find_loss() is not None or _is_delete_marker(gone.headers()):
             return
         ttl = format_duration(self.config.subject_delete_marker_ttl).encode()
         block = build(b"", [(b"Nats-Marker-Reason", b"MaxAge"), (b"Nats-TTL", ttl), (b"Nats-Rollup", b"sub")])
@@ -465,13 +465,13 @@ class Stream:
             self.schedules = Schedules()
             return Removed(self.store.clear(seq))
         if entry.subject in _EVERY_SUBJECT and seq and not entry.keep:
-            return self._remove_all(self._between(0, seq, entry.subject))
+            return self._remove_all(self._messages_in_range(0, seq, entry.subject))
         to_remove = self._matching(entry.subject, seq)
         return self._remove_all(to_remove[: max(len(to_remove) - entry.keep, 0)])
 
     def _purge_range(self, entry: PurgeRange) -> Outcome:
         self.timestamp = max(self.timestamp, entry.timestamp)
-        return self._check_purge() or self._remove_all(self._between(entry.start, entry.end, entry.subject))
+        return self._check_purge() or self._remove_all(self._messages_in_range(entry.start, entry.end, entry.subject))
 
     def _remove_lost(self, entry: MessageLost) -> Removed:
         self.timestamp = max(self.timestamp, entry.timestamp)
@@ -489,14 +489,14 @@ class Stream:
 
     def _trim_range(self, entry: TrimRange) -> Removed:
         self.timestamp = max(self.timestamp, entry.timestamp)
-        return self._remove_all(self._between(entry.start, entry.end, b""))
+        return self._remove_all(self._messages_in_range(entry.start, entry.end, b""))
 
     def _trim_per_subject(self, entry: TrimPerSubject) -> Removed:
         self.timestamp = max(self.timestamp, entry.timestamp)
         count = 0
         for chain in self.store.chains_of(entry.start, entry.end):
             if chain.count > entry.limit:
-                self._remove(chain.oldest)
+                self._remove_message(chain.oldest)
                 count += 1
         return Removed(count)
 
@@ -507,12 +507,12 @@ class Stream:
         """
         is_first_among = bool(messages) and messages[0].seq == self.store.first_seq
         for message in messages:
-            self._remove(message, more=True)
+            self._remove_message(message, more=True)
         if is_first_among:
             self.store.find_first()
         return Removed(len(messages))
 
-    def _between(self, start: Seq, end: Seq, pattern: Subject) -> list[StoredMessage]:
+    def _messages_in_range(self, start: Seq, end: Seq, pattern: Subject) -> list[StoredMessage]:
         """Return the messages in ``[start, end)`` whose subject matches ``pattern``. An empty pattern matches all."""
         if pattern in _EVERY_SUBJECT:
             return self.store.between(start, end, lambda _subject: True)
@@ -540,9 +540,9 @@ class Stream:
             while message is not None and message.seq < end:
                 found.append(message)
                 message = self.store.newer_than(message)
-        return sorted(found, key=_by_seq)
+        return sorted(found, key=_seq_of)
 
-    def _delete(self, entry: DeleteMessage) -> Outcome:
+    def _delete_message(self, entry: DeleteMessage) -> Outcome:
         self.timestamp = max(self.timestamp, entry.timestamp)
         seq = entry.seq
         if self.config.sealed:
@@ -551,13 +551,13 @@ class Stream:
             return Refused(table.STREAM_MSG_DELETE_FAILED.filled("message delete not permitted"))
         message = self.store.get(seq)
         if message is None:
-            return Refused(self._why_missing(seq))
-        self._remove(message)
+            return Refused(self._missing_message_error(seq))
+        self._remove_message(message)
         if entry.conceals_id and message.header_size:
-            self._conceal_id(seq)
+            self._hash_erased_msg_id(seq)
         return Removed(1)
 
-    def _conceal_id(self, seq: Seq) -> None:
+    def _hash_erased_msg_id(self, seq: Seq) -> None:
         """Replace the ID of an erased message with its hash, which still detects duplicates (STR-MDEL-001)."""
         msg_id, last = self.window.conceal(seq), self.last_msg_id
         if last and not is_concealed(last) and (last == msg_id or seq == self.store.last_seq):
@@ -574,7 +574,7 @@ class Stream:
         config = self.config
         return config.allow_msg_counter or config.allow_msg_schedules or config.allow_msg_ttl
 
-    def _why_missing(self, seq: Seq) -> ApiError:
+    def _missing_message_error(self, seq: Seq) -> ApiError:
         """Return the error for deleting a missing message, which depends on the storage type (STR-MDEL-002)."""
         if self.config.storage is StorageKind.FILE and seq > self.store.last_seq:
             return table.STREAM_MSG_DELETE_FAILED.filled("stream store EOF")
@@ -594,10 +594,10 @@ class Stream:
         markers: list[Stored] = []
         for limit in ENFORCEMENT_ORDER:
             if is_enforced(limit, old, self.config):
-                markers += self._enforce(limit, entry.timestamp)
+                markers += self._enforce_limit(limit, entry.timestamp)
         return Removed(before - len(self.store), markers)
 
-    def _enforce(self, limit: Limit, timestamp: Nanos) -> list[Stored]:
+    def _enforce_limit(self, limit: Limit, timestamp: Nanos) -> list[Stored]:
         """Remove the messages that exceed one limit, and return the delete markers that replace them."""
         match limit:
             case Limit.SIZE:
@@ -605,7 +605,7 @@ class Stream:
             case Limit.PER_SUBJECT:
                 self._enforce_subject_limits()
             case Limit.AGE:
-                return self._expire(timestamp).markers
+                return self._expire_messages(timestamp).markers
             case _:
                 assert_never(limit)
         return []
@@ -614,7 +614,7 @@ class Stream:
         """Remove the message at ``seq`` if it exists, for example after its last acknowledgement (STR-RET)."""
         message = self.store.get(seq)
         if message is not None:
-            self._remove(message)
+            self._remove_message(message)
 
     def empty(self) -> None:
         """Remove all messages in constant time, after the last consumer of an interest stream is deleted."""
@@ -622,7 +622,7 @@ class Stream:
         self.expiry.clear()
         self.schedules = Schedules()
 
-    def _remove(self, message: StoredMessage, *, more: bool = False) -> None:
+    def _remove_message(self, message: StoredMessage, *, more: bool = False) -> None:
         self.store.remove(message, more=more)
         self.expiry.forget(message.seq)
         if self.schedules.fired:
@@ -688,10 +688,10 @@ class Stream:
 
 def _takes_any(config: StreamConfig) -> bool:
     """Return whether a stream with ``config`` accepts every message that has no headers."""
-    return not _checks_each(config) and config.discard is not Discard.NEW
+    return not _has_per_message_checks(config) and config.discard is not Discard.NEW
 
 
-def _checks_each(config: StreamConfig) -> bool:
+def _has_per_message_checks(config: StreamConfig) -> bool:
     """Return whether a stream with ``config`` can reject a message without headers even if it has room."""
     return config.sealed or config.allow_msg_counter or config.max_msg_size >= 0
 
@@ -700,7 +700,7 @@ def _conditions_of(entry: Publish) -> Conditions | None:
     return read_conditions(entry.body[: entry.header_size]) if entry.header_size else None
 
 
-def _ends_a_subject(block: bytes) -> bool:
+def _is_delete_marker(block: bytes) -> bool:
     """Return whether the headers belong to a delete marker or a key-value purge marker (STR-SDM-003)."""
     return has(block, b"Nats-Marker-Reason") or get(block, b"KV-Operation") == b"PURGE"
 
@@ -711,7 +711,7 @@ def _with_header(entry: Publish, name: bytes, value: bytes) -> Publish:
     return made_from(entry, len(block), block + entry.body[entry.header_size :])
 
 
-def _by_seq(message: StoredMessage) -> Seq:
+def _seq_of(message: StoredMessage) -> Seq:
     return message.seq
 
 

@@ -105,7 +105,7 @@ def _read_wildcard(arguments: list[bytes], positions: WildcardPositions) -> Part
         return TOO_MANY
     if arguments == [b""]:
         return TOO_FEW
-    position = _position(arguments[0], positions)
+    position = _parse_wildcard_position(arguments[0], positions)
     return position if isinstance(position, Fault) else Wildcard(position)
 
 
@@ -137,7 +137,7 @@ def _read_random(arguments: list[bytes], _positions: WildcardPositions) -> Part 
 def _read_split(arguments: list[bytes], positions: WildcardPositions) -> Part | Fault:
     if len(arguments) != _INDEX_AND_HOW:
         return TOO_FEW if len(arguments) < _INDEX_AND_HOW else TOO_MANY
-    position = _position(arguments[0], positions)
+    position = _parse_wildcard_position(arguments[0], positions)
     if position is BAD_ARGUMENT or b" " in arguments[1]:
         return BAD_ARGUMENT
     return position if isinstance(position, Fault) else Split(position, arguments[1])
@@ -153,14 +153,14 @@ class _CutReader:
     def read(self, arguments: list[bytes], positions: WildcardPositions) -> Part | Fault:
         if len(arguments) != _INDEX_AND_HOW:
             return TOO_FEW if len(arguments) < _INDEX_AND_HOW else TOO_MANY
-        position = _position(arguments[0], positions)
+        position = _parse_wildcard_position(arguments[0], positions)
         size = parse_integer(arguments[1].strip(b" "))
         if position is BAD_ARGUMENT or size is None or not _INT32_MIN <= size <= _INT32_MAX:
             return BAD_ARGUMENT
         return position if isinstance(position, Fault) else Cut(self._cutter, position, size)
 
 
-def _position(argument: bytes, positions: WildcardPositions) -> int | Fault:
+def _parse_wildcard_position(argument: bytes, positions: WildcardPositions) -> int | Fault:
     index = parse_integer(argument.strip(b" "))
     return BAD_ARGUMENT if index is None else positions.find(index)
 

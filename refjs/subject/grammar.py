@@ -109,7 +109,7 @@ def matches(pattern: Subject, literal: Subject) -> bool:
 def collides(first: Subject, second: Subject) -> bool:
     """Return whether at least one literal subject matches both patterns (PRO-SUB-009)."""
     left, right = first.split(DOT), second.split(DOT)
-    if not _lengths_meet(left, right):
+    if not _has_compatible_length(left, right):
         return False
     for one, other in zip(left, right, strict=False):
         if ANY_REST in (one, other):
@@ -132,7 +132,7 @@ def is_subset(inner: Subject, outer: Subject) -> bool:
     return len(narrow) == len(wide)
 
 
-def _lengths_meet(left: list[bytes], right: list[bytes]) -> bool:
+def _has_compatible_length(left: list[bytes], right: list[bytes]) -> bool:
     """Return whether two patterns can match subjects with the same number of tokens."""
     if left[-1] == ANY_REST:
         return right[-1] == ANY_REST or len(right) >= len(left)

@@ -23,7 +23,7 @@ _REFERENCE: Final = re.compile(rb"\$([0-9]+)|\{\{[\t\n\f\r ]*[wW]ildcard[\t\n\f\
 
 def as_pattern(subject: Subject) -> Subject:
     """Return ``subject`` with each wildcard reference, such as ``$1``, replaced by ``*``."""
-    return b".".join([ANY_TOKEN if _reference(token) else token for token in subject.split(b".")])
+    return b".".join([ANY_TOKEN if _parse_wildcard_reference(token) else token for token in subject.split(b".")])
 
 
 def parse_stream_import(subject: Subject, to: Subject) -> Transform | str:
@@ -35,7 +35,7 @@ def parse_stream_import(subject: Subject, to: Subject) -> Transform | str:
         return Transform(subject, to, [Literal(to)])
     if not is_valid_pattern(to):
         return INVALID_SUBJECT
-    transform = parse_transform(subject, _numbered(to))
+    transform = parse_transform(subject, _number_wildcards(to))
     if isinstance(transform, str):
         return transform
     used = 0
@@ -62,17 +62,17 @@ def parse_service_import(to: Subject, subject: Subject) -> Transform | str:
     there = parse_stream_import(subject, to)
     if isinstance(there, str):
         return there
-    return parse_transform(pattern, _inverted(subject, to))
+    return parse_transform(pattern, _invert_transform(subject, to))
 
 
-def _inverted(subject: Subject, to: Subject) -> Subject:
+def _invert_transform(subject: Subject, to: Subject) -> Subject:
     """Return ``subject`` with each wildcard replaced by a reference to the corresponding wildcard in ``to``."""
     named: dict[int, int] = {}
     index = 0
     for token in to.split(b"."):
-        if token == ANY_TOKEN or _reference(token):
+        if token == ANY_TOKEN or _parse_wildcard_reference(token):
             index += 1
-            named.setdefault(_reference(token) or index, index)
+            named.setdefault(_parse_wildcard_reference(token) or index, index)
     count = 0
     tokens: list[bytes] = []
     for token in subject.split(b"."):
@@ -81,7 +81,7 @@ def _inverted(subject: Subject, to: Subject) -> Subject:
     return b".".join(tokens)
 
 
-def _numbered(subject: Subject) -> Subject:
+def _number_wildcards(subject: Subject) -> Subject:
     """Return ``subject`` with its ``*`` wildcards replaced by ``$1``, ``$2`` and so on."""
     index = 0
     tokens: list[bytes] = []
@@ -91,7 +91,7 @@ def _numbered(subject: Subject) -> Subject:
     return b".".join(tokens)
 
 
-def _reference(token: bytes) -> int:
+def _parse_wildcard_reference(token: bytes) -> int:
     """Return the index of the wildcard that ``token`` refers to, or 0 if the token is not a wildcard reference."""
     found = _REFERENCE.fullmatch(token)
     if found is None:
@@ -118,14 +118,14 @@ def interest_there(subject: Subject, to: Subject, wanted: Subject) -> Subject:
     The import maps the exporting account's ``subject`` to the importing account's subject ``to``. The patterns
     ``wanted`` and ``to`` must overlap.
     """
-    met = _meet(as_pattern(to).split(b"."), wanted.split(b"."))
+    met = _intersect_patterns(as_pattern(to).split(b"."), wanted.split(b"."))
     positions = to.split(b".")
     named: dict[int, bytes] = {}
     index = 0
     for position, token in enumerate(positions):
-        if token == ANY_TOKEN or _reference(token):
+        if token == ANY_TOKEN or _parse_wildcard_reference(token):
             index += 1
-            named.setdefault(_reference(token) or index, met[position])
+            named.setdefault(_parse_wildcard_reference(token) or index, met[position])
     rest = met[len(positions) - 1 :] if positions[-1] == ANY_REST else []
     count = 0
     tokens: list[bytes] = []
@@ -138,7 +138,7 @@ def interest_there(subject: Subject, to: Subject, wanted: Subject) -> Subject:
     return b".".join(tokens)
 
 
-def _meet(one: list[bytes], other: list[bytes]) -> list[bytes]:
+def _intersect_patterns(one: list[bytes], other: list[bytes]) -> list[bytes]:
     """Return the intersection of two overlapping subject patterns."""
     tokens: list[bytes] = []
     for position, token in enumerate(one):

@@ -63,7 +63,7 @@ class SubjectTree(Generic[V]):
         """Set the value for the literal ``subject``."""
         if subject not in self.values:
             parts = subject.split(DOT)
-            self._reach(parts[:-1]).leaves[parts[-1]] = subject
+            self._find_or_create_node(parts[:-1]).leaves[parts[-1]] = subject
             self.odd += b"" in parts
         self.values[subject] = value
 
@@ -79,12 +79,12 @@ class SubjectTree(Generic[V]):
             parent, dot, last = subject.rpartition(DOT)
             if parent != known or not parent:
                 tokens = parent.split(DOT) if dot else []
-                leaves, known, is_odd = self._reach(tokens).leaves, parent, b"" in tokens
+                leaves, known, is_odd = self._find_or_create_node(tokens).leaves, parent, b"" in tokens
             leaves[last] = subject
             if is_odd or not last:
                 self.odd += 1
 
-    def _reach(self, tokens: list[bytes]) -> _Node:
+    def _find_or_create_node(self, tokens: list[bytes]) -> _Node:
         """Return the node below ``tokens``, creating it if necessary."""
         node = self._root
         for token in tokens:

@@ -133,7 +133,7 @@ class Interest(Generic[T]):
         before = len(node.items)
         node.items[item] = None
         self._size += len(node.items) - before
-        self._forget(pattern)
+        self._invalidate_cache(pattern)
 
     def remove(self, pattern: Subject, item: T) -> bool:
         """Remove ``item`` from ``pattern``, and return whether the pair was present."""
@@ -145,11 +145,11 @@ class Interest(Generic[T]):
         if not node.items:
             del self._ends[pattern]
             if node.is_bare():
-                self._cut(pattern)
-        self._forget(pattern)
+                self._prune_branch(pattern)
+        self._invalidate_cache(pattern)
         return True
 
-    def _cut(self, pattern: Subject) -> None:
+    def _prune_branch(self, pattern: Subject) -> None:
         """Remove the final node of ``pattern`` and all ancestors that lead only to that node."""
         parts = pattern.split(DOT)
         node = last_fork = self._root
@@ -169,7 +169,7 @@ class Interest(Generic[T]):
             found = self._old.get(literal)
             if found is None:
                 found, _ = self.find(literal)
-            self._remember(literal, found)
+            self._cache_result(literal, found)
         return found
 
     def has_interest(self, literal: Subject) -> bool:
@@ -244,7 +244,7 @@ class Interest(Generic[T]):
             level = following + [node.any_token for node in level if node.any_token is not None]
         return not any(node.literals for node in level)
 
-    def _remember(self, literal: Subject, answer: tuple[T, ...]) -> None:
+    def _cache_result(self, literal: Subject, answer: tuple[T, ...]) -> None:
         """Cache a match result in the young generation, and rotate the generations if the young one is full."""
         if self._cached >= _CACHED_MAX:
             self._old = self._young
@@ -253,7 +253,7 @@ class Interest(Generic[T]):
         self._young[literal] = answer
         self._cached += 1 + len(answer)
 
-    def _forget(self, pattern: Subject) -> None:
+    def _invalidate_cache(self, pattern: Subject) -> None:
         """Invalidate the cached results that a change to ``pattern`` could affect."""
         if not self._young and not self._old:  # The cache is typically empty during server startup.
             return

@@ -115,7 +115,7 @@ class Split(Part):
 
     def render(self, tokens: Sequence[bytes], rng: Rng) -> bytes:
         token = tokens[self.position]
-        pieces = token.split(self.delimiter) if self.delimiter else _characters(token)
+        pieces = token.split(self.delimiter) if self.delimiter else _split_characters(token)
         return b".".join([piece for piece in pieces if piece])
 
 
@@ -142,7 +142,7 @@ class Cut(Part):
         return self.cutter(token, self.size) if 0 < self.size < len(token) else token
 
 
-def _characters(token: bytes) -> list[bytes]:
+def _split_characters(token: bytes) -> list[bytes]:
     return [character.encode("utf-8", "surrogateescape") for character in token.decode("utf-8", "surrogateescape")]
 
 

@@ -51,7 +51,7 @@ class Transform:
 def parse_transform(source: Subject, destination: Subject) -> Transform | str:
     """Parse a transform, or return nats-server's error message if it is invalid (STR-TRF-004, STR-TRF-005)."""
     parts = destination.split(b".")
-    if wrong := _wrong_form(parts):
+    if wrong := _find_syntax_error(parts):
         return INVALID_DESTINATION + wrong
     if not is_valid_pattern(source) or ANY_TOKEN in parts:
         return INVALID_SUBJECT
@@ -61,14 +61,14 @@ def parse_transform(source: Subject, destination: Subject) -> Transform | str:
     positions = WildcardPositions(tokens)
     resolved: list[Part] = []
     for token in parts:
-        part = Rest(len(tokens) - 1) if token == ANY_REST else _resolve(token, positions)
+        part = Rest(len(tokens) - 1) if token == ANY_REST else _resolve_token(token, positions)
         if isinstance(part, Fault):
             return INVALID_DESTINATION + part.text(token)
         resolved.append(part)
     return Transform(source, destination, resolved)
 
 
-def _wrong_form(parts: list[bytes]) -> str:
+def _find_syntax_error(parts: list[bytes]) -> str:
     """Return the syntax error in a destination, or an empty string if the destination is well-formed."""
     for position, token in enumerate(parts):
         if not token:
@@ -83,7 +83,7 @@ def _wrong_form(parts: list[bytes]) -> str:
     return ""
 
 
-def _resolve(token: bytes, positions: WildcardPositions) -> Part | Fault:
+def _resolve_token(token: bytes, positions: WildcardPositions) -> Part | Fault:
     if is_call(token):
         call = find_call(token)
         assert call is not None, "a well-formed call must name a known function"

@@ -48,17 +48,17 @@ class InProcessServer:
         self.server = Server(self._options, self._log)
         self._thread.start()
         try:
-            self._call(self.server.start())
+            self._run_in_loop(self.server.start())
         except BaseException:
-            self._end()
+            self._shut_down()
             raise
         return self
 
     def __exit__(self, *_exc: object) -> None:
         failure = self.server.failure
         bug = failure.exception() if failure.done() else None
-        self._call(self.server.close())
-        self._end()
+        self._run_in_loop(self.server.close())
+        self._shut_down()
         if bug is not None:
             raise AssertionError("the server stopped because of an internal error") from bug
 
@@ -82,17 +82,17 @@ class InProcessServer:
 
         All timers that expire while the clock is being advanced fire in deadline order.
         """
-        self._call(self._advance(nanoseconds(duration)))
+        self._run_in_loop(self._advance_clock(nanoseconds(duration)))
 
-    async def _advance(self, duration: Nanos) -> None:
+    async def _advance_clock(self, duration: Nanos) -> None:
         for _ in range(_ROUNDS):
             await asyncio.sleep(0)
         self.server.skip(duration)
 
-    def _call(self, work: Coroutine[Any, Any, _T]) -> _T:
+    def _run_in_loop(self, work: Coroutine[Any, Any, _T]) -> _T:
         return asyncio.run_coroutine_threadsafe(work, self._loop).result(_SECONDS)
 
-    def _end(self) -> None:
+    def _shut_down(self) -> None:
         self._loop.call_soon_threadsafe(self._loop.stop)
         self._thread.join(_SECONDS)
         self._loop.close()

@@ -166,21 +166,21 @@ class ServerProcess(ABC):
         environment = {**self.environment(), "TMPDIR": str(self.home)}  # The default store directory is below TMPDIR.
         command = [*self.program(), *self._flags()]
         self._process = supervisor.launch(command, self._log_path, cwd=self.home, env=environment)
-        weakref.finalize(self, _reap, self._process)
+        weakref.finalize(self, _kill_if_running, self._process)
 
     def stop(self, number: signal.Signals = signal.SIGTERM) -> int | None:
         """Signal the server to stop and return its exit code, or None if the server was not running."""
-        return self._end(number)
+        return self._stop_process(number)
 
     def wait(self) -> int | None:
         """Wait for the server to exit and return its exit code. Kill the server if it does not exit in time."""
-        return self._end(None)
+        return self._stop_process(None)
 
     def kill(self) -> int | None:
         """Kill the server with SIGKILL to simulate a crash."""
         if self._process is not None:
             self._process.kill()
-        return self._end(None)
+        return self._stop_process(None)
 
     def close(self) -> None:
         """Stop the server and delete its temporary files. A store directory given by the caller is kept."""
@@ -237,7 +237,7 @@ class ServerProcess(ABC):
         assert self._process is not None, "the server is not running"
         return self._process
 
-    def _end(self, number: signal.Signals | None) -> int | None:
+    def _stop_process(self, number: signal.Signals | None) -> int | None:
         if self._process is None:
             return None
         process, self._process = self._process, None
@@ -252,7 +252,7 @@ class ServerProcess(ABC):
             supervisor.release(process)
 
 
-def _reap(process: supervisor.Process) -> None:
+def _kill_if_running(process: supervisor.Process) -> None:
     if process.poll() is None:
         supervisor.kill_group(process)
 

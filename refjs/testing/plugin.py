@@ -40,7 +40,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 @contextmanager
-def _needs_server_extra(fixture: str) -> Iterator[None]:
+def _require_server_extra(fixture: str) -> Iterator[None]:
     """Turn a missing dependency of the server into a failure that says what to install."""
     try:
         yield
@@ -55,7 +55,7 @@ def _needs_server_extra(fixture: str) -> Iterator[None]:
 @pytest.fixture(scope="session")
 def refjs_hub() -> Iterator[Control]:
     """Provide the test server that creates the servers of all tests, and that holds the snapshots."""
-    with _needs_server_extra("refjs_hub"):
+    with _require_server_extra("refjs_hub"):
         from refjs.control.local import LocalHub  # noqa: PLC0415 - imported on first use
     with LocalHub() as control:
         yield control
@@ -111,7 +111,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
 @pytest.fixture
 def refjs_server() -> Iterator[InProcessServer]:
     """Provide a new, empty JetStream server at ``refjs_server.url``."""
-    with _needs_server_extra("refjs_server"):
+    with _require_server_extra("refjs_server"):
         from refjs.testing.inprocess import InProcessServer  # noqa: PLC0415 - imported on first use
     with InProcessServer() as server:
         yield server

@@ -70,10 +70,10 @@ class _Route:
         self._relay = relay
         self._target = target
         self._handshake: bytes | None = b""
-        self._forth: Carry = _at_once
-        self._back: Carry = _at_once
-        self._server = Connection(relay.poller, (LOOPBACK, port), self._from_server)
-        self._dialer = Connection(relay.poller, accepted, self._from_dialer)
+        self._forth: Carry = _deliver_immediately
+        self._back: Carry = _deliver_immediately
+        self._server = Connection(relay.poller, (LOOPBACK, port), self._forward_to_dialer)
+        self._dialer = Connection(relay.poller, accepted, self._forward_to_server)
 
     def close(self) -> None:
         """Close both ends."""
@@ -81,15 +81,15 @@ class _Route:
         self._server.close()
         self._dialer.close()
 
-    def _from_dialer(self, data: bytes) -> None:
+    def _forward_to_server(self, data: bytes) -> None:
         if self._handshake is not None:
-            self._identify(self._handshake + data)
+            self._identify_dialer(self._handshake + data)
         self._forth(partial(self._server.send, data) if data else self.close, len(data))
 
-    def _from_server(self, data: bytes) -> None:
+    def _forward_to_dialer(self, data: bytes) -> None:
         self._back(partial(self._dialer.send, data) if data else self.close, len(data))
 
-    def _identify(self, handshake: bytes) -> None:
+    def _identify_dialer(self, handshake: bytes) -> None:
         found = _NAME.search(handshake)
         self._handshake = None if found or len(handshake) > _HANDSHAKE_MAX else handshake
         source = found[1].decode(errors="replace") if found else ""
@@ -98,7 +98,7 @@ class _Route:
             self._forth, self._back = self._relay.link(source, self._target), self._relay.link(self._target, source)
 
 
-def _at_once(deliver: Deliver, _size: int) -> None:
+def _deliver_immediately(deliver: Deliver, _size: int) -> None:
     deliver()
 
 
@@ -111,7 +111,7 @@ class RouteProxy:
     """
 
     def __init__(self, ports: dict[str, int]) -> None:
-        self._relay = RouteRelay(Poller(), self._link)
+        self._relay = RouteRelay(Poller(), self._create_link)
         for server, port in ports.items():
             self._relay.add(server, port)
         self.ports = self._relay.ports
@@ -128,7 +128,7 @@ class RouteProxy:
         self._stopping.set()
         self._thread.join()
 
-    def _link(self, source: str, target: str) -> Carry:
+    def _create_link(self, source: str, target: str) -> Carry:
         queue = self._queues.setdefault((source, target), deque())
         return lambda deliver, _size: queue.append(deliver)
 

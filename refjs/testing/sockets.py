@@ -67,7 +67,7 @@ class Connection:
         if not isinstance(peer, socket.socket):
             self._socket.connect_ex(peer)
         self._events = selectors.EVENT_READ
-        self._selector.register(self._socket, self._events, self._ready)
+        self._selector.register(self._socket, self._events, self._on_ready)
 
     def send(self, data: bytes) -> None:
         """Send ``data``, and buffer whatever the socket cannot accept yet."""
@@ -81,7 +81,7 @@ class Connection:
             self._is_closing = True
             self._write()
 
-    def _ready(self, events: int) -> None:
+    def _on_ready(self, events: int) -> None:
         if events & selectors.EVENT_READ and not self._is_closed:
             self._read()
         if events & selectors.EVENT_WRITE and not self._is_closed:
@@ -96,7 +96,7 @@ class Connection:
             data = b""
         is_wanted = not self._is_closing
         if not data:
-            self._release()
+            self._close_socket()
         if is_wanted:
             self._received(data)
 
@@ -110,12 +110,12 @@ class Connection:
                 self._out.clear()  # The next read reports the broken connection.
         events = selectors.EVENT_READ | (selectors.EVENT_WRITE if self._out else 0)
         if self._is_closing and not self._out:
-            self._release()
+            self._close_socket()
         elif events != self._events:
             self._events = events
-            self._selector.modify(self._socket, events, self._ready)
+            self._selector.modify(self._socket, events, self._on_ready)
 
-    def _release(self) -> None:
+    def _close_socket(self) -> None:
         self._is_closing = self._is_closed = True
         self._selector.unregister(self._socket)
         self._socket.close()

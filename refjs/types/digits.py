@@ -15,7 +15,7 @@ _NINE: Final = 57
 def read_u64(digits: bytes) -> int | None:
     """Parse ``digits`` as an unsigned integer. Return None if the input is not numeric or exceeds 64 bits."""
     if len(digits) <= _DIGITS_SAFE:
-        return _read_short(digits)
+        return _parse_short_number(digits)
     if not digits.isdigit():
         return None
     short = digits.lstrip(b"0") if len(digits) > _DIGITS_MAX else digits
@@ -30,7 +30,7 @@ def u64_of(text: str) -> int | None:
     return read_u64(text.encode("utf-8", "replace"))
 
 
-def _read_short(digits: bytes) -> int | None:
+def _parse_short_number(digits: bytes) -> int | None:
     """Parse a short number digit by digit, which is twenty times as fast as ``int`` in the compiled build."""
     value = 0
     for at in range(len(digits)):

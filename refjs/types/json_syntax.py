@@ -120,49 +120,49 @@ class _Reader:
         starts: list[int] = []
         while True:
             start = self._peek(_VALUE)
-            node = self._begin(start)
+            node = self._begin_value(start)
             if node.kind in ("array", "object"):
                 if len(around) == DEPTH_MAX:
                     raise JsonSyntaxError("exceeded max depth", self.position)
                 around.append(node)
                 starts.append(self.position - 1)
-                if not self._closes(node):
-                    self._key(node)
+                if not self._close_if_empty(node):
+                    self._read_key(node)
                     continue
-                node = self._close(around, starts)
+                node = self._finish_container(around, starts)
             while around:
                 around[-1].items.append(node)
                 if self._has_more(around[-1]):
-                    self._key(around[-1])
+                    self._read_key(around[-1])
                     break
-                node = self._close(around, starts)
+                node = self._finish_container(around, starts)
             if not around:
                 return node
 
-    def _close(self, around: list[Json], starts: list[int]) -> Json:
+    def _finish_container(self, around: list[Json], starts: list[int]) -> Json:
         node = around.pop()
         node.raw = self.body[starts.pop() : self.position]
         return node
 
-    def _begin(self, first: int) -> Json:
+    def _begin_value(self, first: int) -> Json:
         """Consume a scalar value or the opening bracket of an array or object."""
         start = self.position
         if first in b"{[":
             self.position += 1
             return Json("object" if first == ord("{") else "array")
         if first == ord('"'):
-            node = Json("string", self._string())
+            node = Json("string", self._read_string())
         elif first == ord("-") or ord("0") <= first <= ord("9"):
-            self._number()
+            self._skip_number()
             node = Json("number", self.body[start : self.position].decode())
         elif first in _LITERALS:
-            node = self._literal(_LITERALS[first])
+            node = self._read_literal(_LITERALS[first])
         else:
             raise self.unexpected(_VALUE)
         node.raw = self.body[start : self.position]
         return node
 
-    def _closes(self, container: Json) -> bool:
+    def _close_if_empty(self, container: Json) -> bool:
         """Consume the closing bracket if the array or object is empty, and return whether it was empty."""
         is_object = container.kind == "object"
         where = _KEY if is_object else _VALUE
@@ -181,48 +181,48 @@ class _Reader:
         self.position += 1
         return found == ord(",")
 
-    def _key(self, container: Json) -> None:
+    def _read_key(self, container: Json) -> None:
         """Consume a field name and its colon. Do nothing if ``container`` is an array."""
         if container.kind == "array":
             return
         if self._peek(_KEY) != ord('"'):
             raise self.unexpected(_KEY)
-        container.keys.append(self._string())
+        container.keys.append(self._read_string())
         if self._peek("after object key") != ord(":"):
             raise self.unexpected("after object key")
         self.position += 1
 
-    def _literal(self, word: bytes) -> Json:
+    def _read_literal(self, word: bytes) -> Json:
         for expected in word:
-            if self._byte() != expected:
+            if self._current_byte() != expected:
                 raise self.unexpected(f"in literal {word.decode()} (expecting {go_quote_char(chr(expected))})")
             self.position += 1
         return Json("null" if word == b"null" else "bool", word.decode())
 
-    def _number(self) -> None:
+    def _skip_number(self) -> None:
         if self.body[self.position] == ord("-"):
             self.position += 1
-        if self._byte() == ord("0"):
+        if self._current_byte() == ord("0"):
             self.position += 1
         else:
-            self._digits()
+            self._skip_digits()
         if self.body[self.position : self.position + 1] == b".":
             self.position += 1
-            self._digits()
+            self._skip_digits()
         if self.body[self.position : self.position + 1] in (b"e", b"E"):
             self.position += 1
-            if self._byte() in b"+-":
+            if self._current_byte() in b"+-":
                 self.position += 1
-            self._digits()
+            self._skip_digits()
 
-    def _digits(self) -> None:
+    def _skip_digits(self) -> None:
         digits = _DIGITS.match(self.body, self.position)
         if digits is None:
-            self._byte()
+            self._current_byte()
             raise self.unexpected("in numeric literal")
         self.position = digits.end()
 
-    def _string(self) -> str:
+    def _read_string(self) -> str:
         """Consume a quoted string and return its decoded value."""
         self.position += 1
         parts: list[str] = []
@@ -232,35 +232,35 @@ class _Reader:
             self.position = plain.end()
             if plain[0]:
                 parts.append(decode_text(plain[0]))
-            found = self._byte()
+            found = self._current_byte()
             if found == ord('"'):
                 self.position += 1
                 return clean("".join(parts))
             if found != ord("\\"):
                 raise self.unexpected("in string")
-            parts.append(self._escape())
+            parts.append(self._read_escape())
 
-    def _escape(self) -> str:
+    def _read_escape(self) -> str:
         """Consume an escape sequence and return its character. A surrogate is returned without being paired."""
         start = self.position
         self.position += 1
-        self._byte()
+        self._current_byte()
         char = self.body[self.position : self.position + 1]
         if char in _ESCAPES:
             self.position += 1
             return _ESCAPES[char]
         if char != b"u":
-            raise self._bad_escape(start, 2)
+            raise self._bad_escape_error(start, 2)
         digits = _HEX.match(self.body, self.position + 1)
         assert digits is not None, "the pattern also matches an empty string"
         if len(digits[0]) < 4:  # noqa: PLR2004 - \uXXXX
             if digits.end() == len(self.body):
                 raise JsonSyntaxError(UNEXPECTED_END)
-            raise self._bad_escape(start, 6)
+            raise self._bad_escape_error(start, 6)
         self.position = digits.end()
         return chr(int(digits[0], 16))
 
-    def _bad_escape(self, start: int, length: int) -> JsonSyntaxError:
+    def _bad_escape_error(self, start: int, length: int) -> JsonSyntaxError:
         shown = self.body[start : start + length]
         return JsonSyntaxError(
             f"invalid escape sequence {quote_escape(shown)} in string at offset {start + len(shown)}"
@@ -278,7 +278,7 @@ class _Reader:
             raise self.unexpected(where)
         return found
 
-    def _byte(self) -> int:
+    def _current_byte(self) -> int:
         if self.position == len(self.body):
             raise JsonSyntaxError(UNEXPECTED_END)
         return self.body[self.position]
@@ -297,8 +297,8 @@ class _Reader:
 
 def clean(text: str) -> str:
     """Combine each surrogate pair in ``text`` into one character, and replace lone surrogates with U+FFFD."""
-    return text if text.isascii() else _SURROGATES.sub("\ufffd", _PAIRS.sub(_combined, text))
+    return text if text.isascii() else _SURROGATES.sub("\ufffd", _PAIRS.sub(_combine_surrogates, text))
 
 
-def _combined(pair: re.Match[str]) -> str:
+def _combine_surrogates(pair: re.Match[str]) -> str:
     return chr(0x10000 + ((ord(pair[1]) - 0xD800) << 10) + (ord(pair[2]) - 0xDC00))

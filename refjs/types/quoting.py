@@ -23,12 +23,12 @@ def go_quote(text: str) -> str:
     """Return ``text`` in double quotes, escaped as Go would escape it."""
     if text.isprintable() and '"' not in text and "\\" not in text:
         return f'"{text}"'
-    return '"' + "".join([_escaped(char, '"') for char in text]) + '"'
+    return '"' + "".join([_escape_char(char, '"') for char in text]) + '"'
 
 
 def go_quote_char(char: str) -> str:
     """Return ``char`` in single quotes, escaped as Go would escape it."""
-    return "'" + _escaped(char, "'") + "'"
+    return "'" + _escape_char(char, "'") + "'"
 
 
 def escape_unprintable(text: str) -> str:
@@ -38,7 +38,7 @@ def escape_unprintable(text: str) -> str:
     """
     if text.isprintable():
         return text
-    return "".join([char if char.isprintable() else _escaped(char, "") for char in text])
+    return "".join([char if char.isprintable() else _escape_char(char, "") for char in text])
 
 
 def quote_escape(sequence: bytes) -> str:
@@ -46,10 +46,10 @@ def quote_escape(sequence: bytes) -> str:
     text = sequence.decode("latin-1")
     if text.isascii() and text.isprintable() and "`" not in text and " " not in text:
         return f"`{text}`"
-    return '"' + "".join([_escaped(char, '"') if char.isascii() else f"\\x{ord(char):02x}" for char in text]) + '"'
+    return '"' + "".join([_escape_char(char, '"') if char.isascii() else f"\\x{ord(char):02x}" for char in text]) + '"'
 
 
-def _escaped(char: str, quote: str) -> str:
+def _escape_char(char: str, quote: str) -> str:
     if char == quote:
         return "\\" + char
     if char in _SHORT:

@@ -67,11 +67,11 @@ def format_time(time: Nanos) -> str:
     """Format ``time`` as an RFC 3339 timestamp in UTC, without trailing zeros in the fractional seconds."""
     seconds, nanos = divmod(time, SECOND)
     decimals = "." + str(SECOND + nanos)[1:].rstrip("0") if nanos else ""
-    return f"{_whole_seconds(seconds)}{decimals}Z"
+    return f"{_format_date_time(seconds)}{decimals}Z"
 
 
 @lru_cache(64)
-def _whole_seconds(seconds: int) -> str:
+def _format_date_time(seconds: int) -> str:
     days, second_of_day = divmod(seconds, 86_400)
     year, month, day = civil_from_days(days)
     hour, minute_second = divmod(second_of_day, 3_600)
@@ -96,7 +96,7 @@ def parse_time(text: str) -> Nanos:
     nanos = reader.fraction()
     offset = reader.zone()
     reader.end()
-    if not 1 <= day <= _days_in(year, month):
+    if not 1 <= day <= _days_in_month(year, month):
         raise reader.out_of_range("day")
     days = days_from_civil(year, month, day)
     return (((days * 24 + hour) * 60 + minute) * 60 + second - offset) * SECOND + nanos
@@ -133,24 +133,24 @@ def format_duration(duration: Nanos) -> str:
     if duration < MICROSECOND:
         return f"{duration}ns"
     if duration < MILLISECOND:
-        return _decimal(duration, MICROSECOND) + "\u00b5s"
+        return _format_decimal(duration, MICROSECOND) + "\u00b5s"
     if duration < SECOND:
-        return _decimal(duration, MILLISECOND) + "ms"
+        return _format_decimal(duration, MILLISECOND) + "ms"
     minutes, rest = divmod(duration, MINUTE)
     hours, minutes = divmod(minutes, 60)
-    seconds = _decimal(rest, SECOND) + "s"
+    seconds = _format_decimal(rest, SECOND) + "s"
     if hours:
         return f"{hours}h{minutes}m{seconds}"
     return f"{minutes}m{seconds}" if minutes else seconds
 
 
-def _decimal(value: int, unit: int) -> str:
+def _format_decimal(value: int, unit: int) -> str:
     """Format ``value / unit`` exactly and without trailing zeros. ``unit`` must be a power of ten."""
     whole, rest = divmod(value, unit)
     return f"{whole}.{str(unit + rest)[1:].rstrip('0')}" if rest else str(whole)
 
 
-def _days_in(year: int, month: int) -> int:
+def _days_in_month(year: int, month: int) -> int:
     """Return the number of days in a month."""
     leap = year % 4 == 0 and (year % 100 != 0 or year % 400 == 0)
     return 29 if leap and month == 2 else _DAYS_OF_MONTH[month - 1]  # noqa: PLR2004 - February
@@ -170,9 +170,9 @@ class _TimeReader:
         self, width: int, element: str, *, within: tuple[int, int] | None = None, name: str = "", shorter: bool = False
     ) -> int:
         """Parse a number of ``width`` digits, or fewer if ``shorter`` is set, and check it is in range ``within``."""
-        digits = self._digits(self.position, width)
+        digits = self._digits_at(self.position, width)
         if len(digits) < width and not (shorter and digits):
-            raise self._not(element)
+            raise self._parse_error(element)
         self.position += len(digits)
         value = int(digits)
         if within is not None and not within[0] <= value <= within[1]:
@@ -182,12 +182,12 @@ class _TimeReader:
     def literal(self, char: str) -> None:
         """Consume the literal character ``char``."""
         if self.text[self.position : self.position + 1] != char:
-            raise self._not(char)
+            raise self._parse_error(char)
         self.position += 1
 
     def fraction(self) -> Nanos:
         """Consume the fractional seconds, if present. Digits beyond the ninth are ignored."""
-        digits = self._digits(self.position + 1, len(self.text))
+        digits = self._digits_at(self.position + 1, len(self.text))
         if self.text[self.position : self.position + 1] not in (".", ",") or not digits:
             return 0
         self.position += 1 + len(digits)
@@ -200,9 +200,9 @@ class _TimeReader:
         if sign == "Z":
             self.position += 1
             return 0
-        hours, minutes = self._digits(start + 1, 2), self._digits(start + 4, 2)
+        hours, minutes = self._digits_at(start + 1, 2), self._digits_at(start + 4, 2)
         if sign not in ("+", "-") or len(hours + minutes) != len("0000") or self.text[start + 3] != ":":
-            raise self._not("Z07:00")
+            raise self._parse_error("Z07:00")
         if int(hours) > 24:  # noqa: PLR2004 - nats-server accepts up to 24
             raise self.out_of_range("time zone offset hour")
         if int(minutes) > 60:  # noqa: PLR2004 - nats-server accepts up to 60
@@ -220,12 +220,12 @@ class _TimeReader:
         """Return the error for a timestamp element whose value is out of range."""
         return TimeTextError(f'parsing time "{self.text}": {name} out of range')
 
-    def _digits(self, start: int, width: int) -> str:
+    def _digits_at(self, start: int, width: int) -> str:
         end = start
         while end < min(start + width, len(self.text)) and "0" <= self.text[end] <= "9":
             end += 1
         return self.text[start:end]
 
-    def _not(self, element: str) -> TimeTextError:
+    def _parse_error(self, element: str) -> TimeTextError:
         rest = self.text[self.position :]
         return TimeTextError(f'parsing time "{self.text}" as "{_LAYOUT}": cannot parse "{rest}" as "{element}"')

@@ -126,12 +126,12 @@ class ClientParser:
                 if len(data) < stop + _CRLF_SIZE:
                     self._wanted = stop + _CRLF_SIZE - position
                     break
-                events.append(_message(fields, data[start:stop], line))
+                events.append(_parse_message(fields, data[start:stop], line))
                 if data[stop : stop + _CRLF_SIZE] != b"\r\n":
                     raise ProtocolError(f"the server sent no CRLF after the payload of {line!r}")
                 position = stop + _CRLF_SIZE
             else:
-                events.append(_event(line))
+                events.append(_parse_event(line))
                 position = start
         self._rest += data[position:]
         return events
@@ -171,7 +171,7 @@ def unsub(sid: bytes, max_msgs: int = 0) -> bytes:
     return b"UNSUB %b\r\n" % sid
 
 
-def _message(fields: list[bytes], body: bytes, line: bytes) -> MsgReceived:
+def _parse_message(fields: list[bytes], body: bytes, line: bytes) -> MsgReceived:
     """Build a message from the control line ``MSG subject sid [reply] n`` or ``HMSG subject sid [reply] h n``."""
     header_size = 0
     if fields[0] == b"HMSG":
@@ -182,7 +182,7 @@ def _message(fields: list[bytes], body: bytes, line: bytes) -> MsgReceived:
     return MsgReceived(fields[1], fields[2], fields[3] if len(fields) > 4 else b"", header_size, body)  # noqa: PLR2004
 
 
-def _event(line: bytes) -> ServerEvent:
+def _parse_event(line: bytes) -> ServerEvent:
     """Parse a protocol line that has no payload."""
     if line == b"PING":
         return PingReceived()

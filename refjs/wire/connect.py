@@ -118,7 +118,7 @@ def _read_object(text: bytes) -> _Json | None:
     return value if isinstance(value, dict) else None
 
 
-def _members(pairs: list[tuple[str, object]]) -> _Json:
+def _pairs_to_dict(pairs: list[tuple[str, object]]) -> _Json:
     """Convert ``pairs`` to a dict in which a ``null`` does not overwrite an earlier value for the same key."""
     members: _Json = {}
     for key, value in pairs:
@@ -128,5 +128,5 @@ def _members(pairs: list[tuple[str, object]]) -> _Json:
     return members
 
 
-_DECODER: Final = json.JSONDecoder(parse_constant=refuse_constant, object_pairs_hook=_members)
+_DECODER: Final = json.JSONDecoder(parse_constant=refuse_constant, object_pairs_hook=_pairs_to_dict)
 """A shared JSON decoder, because creating a decoder takes longer than parsing a typical CONNECT."""

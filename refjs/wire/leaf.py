@@ -98,8 +98,8 @@ LeafOperation: TypeAlias = (
 )
 
 # The parser's fast path matches a typical LMSG line, which has an uppercase verb, single spaces, no queue groups and a
-# CRLF. Input that the fast path does not match goes to the general parser in ``_line``. The fast path is free to leave
-# any input to the general parser, but must correctly parse every line that it accepts.
+# CRLF. Input that the fast path does not match goes to the general parser in ``_parse_line``. The fast path is free to
+# leave any input to the general parser, but must correctly parse every line that it accepts.
 _match_message: Final = re.compile(rb"LMSG ([^ \t\r\n]+) (?:([^ \t\r\n|]+) )?([0-9]{1,9})\r\n").match
 
 _VERB: Final = re.compile(rb"(LS\+|LS-|LMSG|HMSG|INFO|CONNECT|PING|PONG|\+OK|-ERR)(?=[ \t{]|$)[ \t]*", re.IGNORECASE)
@@ -131,7 +131,7 @@ class LeafParser:
             self._tail = b""
         while position < len(data) and not self._closed:
             if self._message is not None:
-                position = self._more_body(self._message, data, position, out)
+                position = self._continue_body(self._message, data, position, out)
                 continue
             found = _match_message(data, position)
             if found is not None:
@@ -149,11 +149,11 @@ class LeafParser:
                 self._tail = data[position:]
                 break
             else:
-                self._line(data[position:stop].removesuffix(b"\r"), out)
+                self._parse_line(data[position:stop].removesuffix(b"\r"), out)
                 position = stop + 1
         return out
 
-    def _line(self, line: bytes, out: list[LeafOperation]) -> None:
+    def _parse_line(self, line: bytes, out: list[LeafOperation]) -> None:
         found = _VERB.match(line)
         if found is None:
             self._fail(out, UNKNOWN_OPERATION)
@@ -162,18 +162,18 @@ class LeafParser:
         if verb in {b"LMSG", b"HMSG"}:
             self._begin_message(rest, out, has_headers=verb == b"HMSG")
             return
-        operation = _operation(verb, rest)
+        operation = _parse_operation(verb, rest)
         if isinstance(operation, Violation):
             self._fail(out, operation.text)
         else:
             out.append(operation)
 
     def _begin_message(self, arguments: bytes, out: list[LeafOperation], *, has_headers: bool) -> None:
-        fields = _fields(arguments)
+        fields = _split_fields(arguments)
         sizes = 2 if has_headers else 1
-        size = _size(fields[-1]) if len(fields) > sizes else -1
-        header_size = _size(fields[-2]) if has_headers and size >= 0 else 0
-        message = _addressed(fields[: max(len(fields) - sizes, 0)], header_size)
+        size = _parse_size(fields[-1]) if len(fields) > sizes else -1
+        header_size = _parse_size(fields[-2]) if has_headers and size >= 0 else 0
+        message = _parse_addressing(fields[: max(len(fields) - sizes, 0)], header_size)
         if message is None or not 0 <= header_size <= size:
             self._fail(out, SILENT)
         elif size > self.max_payload:
@@ -182,7 +182,7 @@ class LeafParser:
             self._message = message
             self._missing = size + 2
 
-    def _more_body(self, message: LeafMessage, data: bytes, position: int, out: list[LeafOperation]) -> int:
+    def _continue_body(self, message: LeafMessage, data: bytes, position: int, out: list[LeafOperation]) -> int:
         """Append bytes from ``data`` to the partial body, and return the position after the consumed bytes."""
         stop = min(position + self._missing, len(data))
         self._body += data[position:stop]
@@ -205,12 +205,12 @@ class LeafParser:
         out.append(Violation(text))
 
 
-def _operation(verb: bytes, rest: bytes) -> LeafOperation:
+def _parse_operation(verb: bytes, rest: bytes) -> LeafOperation:
     """Parse an operation that has no body."""
     if verb == b"LS+":
-        return _interest_began(_fields(rest))
+        return _parse_subscribe(_split_fields(rest))
     if verb == b"LS-":
-        return _interest_ended(_fields(rest))
+        return _parse_unsubscribe(_split_fields(rest))
     if verb == b"CONNECT":
         return Connect(rest)
     if verb == b"INFO":
@@ -222,22 +222,22 @@ def _operation(verb: bytes, rest: bytes) -> LeafOperation:
     return Pong() if verb == b"PONG" else Ignored()
 
 
-def _interest_began(fields: list[bytes]) -> LeafOperation:
+def _parse_subscribe(fields: list[bytes]) -> LeafOperation:
     if len(fields) == 1:
         return InterestBegan(fields[0], b"", 1)
     if len(fields) == 3:  # noqa: PLR2004
-        return InterestBegan(fields[0], fields[1], max(_size(fields[2]), 1))
+        return InterestBegan(fields[0], fields[1], max(_parse_size(fields[2]), 1))
     return Violation(SILENT if fields else UNKNOWN_OPERATION)
 
 
-def _interest_ended(fields: list[bytes]) -> LeafOperation:
+def _parse_unsubscribe(fields: list[bytes]) -> LeafOperation:
     """Parse the subject and queue of ``LS-``. A third field, such as a weight, is ignored [observed 2.15.1]."""
     if not 1 <= len(fields) <= 3:  # noqa: PLR2004
         return Violation(SILENT if fields else UNKNOWN_OPERATION)
     return InterestEnded(fields[0], fields[1] if len(fields) > 1 else b"")
 
 
-def _addressed(fields: list[bytes], header_size: int) -> LeafMessage | None:
+def _parse_addressing(fields: list[bytes], header_size: int) -> LeafMessage | None:
     """Parse ``subject [reply]``, ``subject + reply queue...`` or ``subject | queue...``, or return None."""
     match fields:
         case [subject]:
@@ -254,11 +254,11 @@ def _addressed(fields: list[bytes], header_size: int) -> LeafMessage | None:
             return None
 
 
-def _fields(arguments: bytes) -> list[bytes]:
+def _split_fields(arguments: bytes) -> list[bytes]:
     return [field for field in arguments.translate(_SEPARATORS).split(b" ") if field]
 
 
-def _size(digits: bytes) -> int:
+def _parse_size(digits: bytes) -> int:
     return int(digits) if digits.isdigit() and len(digits) <= _SIZE_DIGITS_MAX else -1
 
 

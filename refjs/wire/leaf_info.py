@@ -144,7 +144,7 @@ class LeafInfo:
             "info_on_connect": True,
             "leafnode_urls": self.urls,
         }
-        return _encode({key: value for key, value in keys.items() if value or isinstance(value, dict)})
+        return _encode_json({key: value for key, value in keys.items() if value or isinstance(value, dict)})
 
 
 def parse_info(text: bytes) -> LeafInfo | None:
@@ -169,14 +169,14 @@ def parse_info(text: bytes) -> LeafInfo | None:
     info.compression = given.text("compression")
     info.account = given.text("remote_account") if given.flag("connect_info") else ""
     info.account_is_system = given.flag("acc_is_sys")
-    info.imports = _subjects(given.record("import"))
-    info.exports = _subjects(given.record("export"))
+    info.imports = _parse_subject_list(given.record("import"))
+    info.exports = _parse_subject_list(given.record("export"))
     info.is_leaf_port = info.client_id != 0 and (given.flag("info_on_connect") or given.has("leafnode_urls"))
     info.urls, info.ws_urls = given.texts("leafnode_urls"), given.texts("ws_connect_urls")
     return None if given.failed else info
 
 
-def _subjects(given: Record | None) -> SubjectList | None:
+def _parse_subject_list(given: Record | None) -> SubjectList | None:
     if given is None:
         return None
     return SubjectList(given.texts("allow") if given.has("allow") else None, given.texts("deny"))
@@ -261,7 +261,7 @@ class LeafConnect:
             "remote_account": self.remote_account,
             "protocol": self.protocol,
         }
-        return _encode({key: value for key, value in keys.items() if value})
+        return _encode_json({key: value for key, value in keys.items() if value})
 
 
 def parse_leaf_connect(text: bytes) -> LeafConnect | None:
@@ -287,5 +287,5 @@ def parse_leaf_connect(text: bytes) -> LeafConnect | None:
     return None if given.failed else record
 
 
-def _encode(record: dict[str, object]) -> bytes:
+def _encode_json(record: dict[str, object]) -> bytes:
     return json.dumps(record, separators=(",", ":"), ensure_ascii=False).encode("utf-8", "surrogateescape")

@@ -5,10 +5,10 @@ server's memory. The broker interprets the parsed operations. The parsed operati
 split into chunks.
 
 ``feed`` has a fast path for ordinary publishes. A control line that is identical to the previous one is not parsed
-again. ``_read_similar`` parses a line that has the same layout as the previous one, and ``_read_line`` parses any other
-ordinary line. The fast path then extracts the message body with a single slice. Input that the fast path does not
-handle goes to the general parser in ``_control``. The fast path is free to leave any input to the general parser, but
-must correctly parse every operation that it accepts.
+again. ``_parse_similar_pub_line`` parses a line that has the same layout as the previous one, and ``_parse_pub_line``
+parses any other ordinary line. The fast path then extracts the message body with a single slice. Input that the fast
+path does not handle goes to the general parser in ``_parse_control_line``. The fast path is free to leave any input to
+the general parser, but must correctly parse every operation that it accepts.
 
 Between calls to ``feed``, the parser buffers at most one of the following:
 
@@ -162,7 +162,7 @@ class Parser:
         self._out = out
         position = 0
         if self._missing:
-            position = self._more_body(data)
+            position = self._continue_body(data)
         elif self._at_line_end is not None:
             position = self._skip_line(data, 0, self._at_line_end)
         elif self._tail:
@@ -172,8 +172,8 @@ class Parser:
         while 0 <= position < length:
             start = position + len(self._line)
             if data[position:start] != self._line:
-                if not self._read_similar(data, position) and not self._read_line(data, position):
-                    position = self._control(data, position)
+                if not self._parse_similar_pub_line(data, position) and not self._parse_pub_line(data, position):
+                    position = self._parse_control_line(data, position)
                     continue
                 start = position + len(self._line)
             stop = start + self._size
@@ -181,13 +181,13 @@ class Parser:
                 out.append(Message(self._subject, self._reply, self._header_size, data[start:stop]))
                 position = stop + 2
             else:
-                position = self._control(data, position)
+                position = self._parse_control_line(data, position)
         return out
 
     def _is_within_limits(self) -> bool:
         return self._size <= self.max_payload and len(self._line) <= self.max_control_line
 
-    def _read_similar(self, data: bytes, position: int) -> bool:
+    def _parse_similar_pub_line(self, data: bytes, position: int) -> bool:
         """Parse the control line at ``position`` if only its subject and reply differ from the previous line's.
 
         Both must have kept their length. Return whether the line was parsed.
@@ -206,7 +206,7 @@ class Parser:
         self._line, self._reply = data[position:end], reply
         return True
 
-    def _read_line(self, data: bytes, position: int) -> bool:
+    def _parse_pub_line(self, data: bytes, position: int) -> bool:
         """Parse the control line at ``position`` if it is an ordinary publish, and return whether it was parsed.
 
         An ordinary publish has an uppercase verb, single spaces between its arguments, and a CRLF at the end.
@@ -237,21 +237,23 @@ class Parser:
         self._size = size
         return True
 
-    def _control(self, data: bytes, position: int) -> int:
+    def _parse_control_line(self, data: bytes, position: int) -> int:
         """Parse the operation at ``position``, and return the position of the next operation or ``_WAIT``."""
         start = data[position : position + 2].upper()
         verb = _VERBS.get(start)
         if verb is None:
-            return self._keep(start) if start in _FIRST_LETTERS else self._fail(UNKNOWN_OPERATION, start)
+            return self._buffer_partial_line(start) if start in _FIRST_LETTERS else self._fail(UNKNOWN_OPERATION, start)
         name_end = position + len(verb.name)
         name = data[position:name_end].upper()
         if name != verb.name:
-            return self._keep(name) if verb.name.startswith(name) else self._fail(UNKNOWN_OPERATION, name)
+            return (
+                self._buffer_partial_line(name) if verb.name.startswith(name) else self._fail(UNKNOWN_OPERATION, name)
+            )
         if verb.kind >= _PING:
-            return self._skip_line(data, name_end, _without_arguments(verb.kind))
+            return self._skip_line(data, name_end, _argumentless_operation(verb.kind))
         if verb.blank:
             if name_end == len(data):
-                return self._keep(name)
+                return self._buffer_partial_line(name)
             if data[name_end] not in _BLANKS:
                 return self._fail(UNKNOWN_OPERATION)
         return self._arguments(verb, data, name_end)
@@ -271,22 +273,22 @@ class Parser:
         if len(arguments) > (self.max_connect_line if has_own_limit else self.max_control_line):
             return self._fail(CONTROL_LINE_EXCEEDED, verb.name)
         if line_end < 0:
-            return self._keep(verb.name + b" " + given)
+            return self._buffer_partial_line(verb.name + b" " + given)
         if verb.kind <= _HPUB:
-            return self._publish(verb.kind, arguments, data, line_end + 1)
-        operation = self._operation(verb.kind, arguments)
+            return self._parse_publish(verb.kind, arguments, data, line_end + 1)
+        operation = self._parse_operation(verb.kind, arguments)
         self._out.append(operation)
         if isinstance(operation, Violation):
             self._closed = True
             return _WAIT
         return line_end + 1
 
-    def _operation(self, kind: int, arguments: bytes) -> Operation:
+    def _parse_operation(self, kind: int, arguments: bytes) -> Operation:
         """Parse an operation that has no payload."""
         if kind == _SUB:
-            return _subscribe(arguments)
+            return _parse_subscribe(arguments)
         if kind == _UNSUB:
-            return _unsubscribe(arguments)
+            return _parse_unsubscribe(arguments)
         if kind == _CONNECT:
             options = parse_connect(arguments, self._options)
             if options is None:
@@ -298,7 +300,7 @@ class Parser:
             return Ignored() if is_json_object(arguments) else Violation(SILENT)
         return Violation(SILENT if kind == _ERR else UNKNOWN_OPERATION)
 
-    def _publish(self, kind: int, arguments: bytes, data: bytes, start: int) -> int:
+    def _parse_publish(self, kind: int, arguments: bytes, data: bytes, start: int) -> int:
         """Parse the arguments of PUB or HPUB, and then the payload that begins at ``start``."""
         fields = [field for field in arguments.translate(_PUB_SEPARATORS).split(b" ") if field]
         sizes = 1 + kind
@@ -320,9 +322,9 @@ class Parser:
             self._out.append(Message(self._subject, self._reply, header_size, data[start:stop]))
             return stop + 2
         self._missing = size + 2
-        return self._more_body(data[start : stop + 2])
+        return self._continue_body(data[start : stop + 2])
 
-    def _more_body(self, data: bytes) -> int:
+    def _continue_body(self, data: bytes) -> int:
         """Append ``data`` to the partial payload, and return the position after the payload or ``_WAIT``."""
         body, size, used = self._body, self._size, self._missing
         body += data[:used]
@@ -346,7 +348,7 @@ class Parser:
         self._out.append(operation)
         return line_end + 1
 
-    def _keep(self, unfinished: bytes) -> int:
+    def _buffer_partial_line(self, unfinished: bytes) -> int:
         """Buffer a partial control line until more bytes arrive."""
         self._tail = unfinished
         return _WAIT
@@ -359,13 +361,13 @@ class Parser:
         return _WAIT
 
 
-def _without_arguments(kind: int) -> Operation:
+def _argumentless_operation(kind: int) -> Operation:
     if kind == _PING:
         return Ping()
     return Pong() if kind == _PONG else Ignored()
 
 
-def _subscribe(arguments: bytes) -> Operation:
+def _parse_subscribe(arguments: bytes) -> Operation:
     fields = _fields(arguments)
     if len(fields) == 2:  # noqa: PLR2004
         return Subscribe(fields[0], b"", fields[1])
@@ -374,7 +376,7 @@ def _subscribe(arguments: bytes) -> Operation:
     return Violation(SILENT)
 
 
-def _unsubscribe(arguments: bytes) -> Operation:
+def _parse_unsubscribe(arguments: bytes) -> Operation:
     fields = _fields(arguments)
     if len(fields) == 1:
         return Unsubscribe(fields[0], 0)

@@ -75,14 +75,14 @@ def read_record(text: bytes) -> Record | None:
     """Parse ``text`` as a JSON object. Return None if ``text`` is not a JSON object."""
     try:
         value: object = json.loads(
-            text.decode("utf-8", "replace"), parse_constant=refuse_constant, object_pairs_hook=_members
+            text.decode("utf-8", "replace"), parse_constant=refuse_constant, object_pairs_hook=_lowercase_keys
         )
     except (ValueError, RecursionError):
         return None
     return Record(value) if isinstance(value, dict) else None
 
 
-def _members(pairs: list[tuple[str, object]]) -> dict[str, object]:
+def _lowercase_keys(pairs: list[tuple[str, object]]) -> dict[str, object]:
     return {key.lower(): value for key, value in pairs}
 
 

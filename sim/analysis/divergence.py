@@ -43,7 +43,7 @@ class Divergence:
 def first_divergence(one: History, other: History, context: int = CONTEXT) -> Divergence | None:
     """Return the first difference between two histories, ignoring plans and seeds, or None if there is none."""
     for number, (left, right) in enumerate(zip_longest(one.records, other.records)):
-        if _event(left) != _event(right):
+        if _strip_seed_and_plan(left) != _strip_seed_and_plan(right):
             return Divergence(number + 1, left, right, tuple(one.records[max(0, number - context) : number]))
     return None
 
@@ -61,5 +61,5 @@ def plan_differences(one: dict[str, object], other: dict[str, object]) -> list[s
     return found
 
 
-def _event(record: Record | None) -> Record | None:
+def _strip_seed_and_plan(record: Record | None) -> Record | None:
     return msgspec.structs.replace(record, seed=0, plan={}) if isinstance(record, Began) else record

@@ -67,11 +67,11 @@ def fault_intervals(evidence: Evidence, killed: str = "killed") -> list[FaultInt
     struck: list[FaultInterval] = []
     for mark in evidence.marks:
         if mark.mark is Mark.GONE:  # a permanently lost server no longer counts as down
-            _end(Marked(mark.at, Mark.STARTED, mark.server), running)
+            _end_oldest_fault(Marked(mark.at, Mark.STARTED, mark.server), running)
         if mark.mark in _ENDS:
-            _end(mark, running)
+            _end_oldest_fault(mark, running)
         elif mark.mark is Mark.MENDED:
-            _end_fault(mark, struck)
+            _end_matching_fault(mark, struck)
         elif mark.mark not in _NO_FAULTS:
             lasts = mark.mark in _HAS_DURATION
             interval = FaultInterval(
@@ -85,7 +85,7 @@ def fault_intervals(evidence: Evidence, killed: str = "killed") -> list[FaultInt
     return found
 
 
-def _end(mark: Marked, running: dict[tuple[Mark, str], list[FaultInterval]]) -> None:
+def _end_oldest_fault(mark: Marked, running: dict[tuple[Mark, str], list[FaultInterval]]) -> None:
     """End the oldest active fault of a kind that the event ``mark`` ends.
 
     The start of a server ends all faults that kept the server down. A server can also start when no fault was keeping
@@ -101,7 +101,7 @@ def _end(mark: Marked, running: dict[tuple[Mark, str], list[FaultInterval]]) -> 
         begun[0].pop(0).end = mark.at
 
 
-def _end_fault(mark: Marked, struck: list[FaultInterval]) -> None:
+def _end_matching_fault(mark: Marked, struck: list[FaultInterval]) -> None:
     """End the fault whose description matches the description in ``mark``, either exactly or by its first word.
 
     For example, an event with the description "clock" ends the fault "clock set by 3 ms".

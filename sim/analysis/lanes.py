@@ -55,24 +55,24 @@ def lanes(evidence: Evidence, group: str) -> list[Lane]:
     for mark in evidence.marks:
         if mark.server in marks and mark.group in {"", group}:
             marks[mark.server].append(mark)
-    return [_lane(server, found, evidence.ended_at) for server, found in marks.items()]
+    return [_build_lane(server, found, evidence.ended_at) for server, found in marks.items()]
 
 
-def _lane(server: str, marks: list[Marked], ended_at: Nanos) -> Lane:
+def _build_lane(server: str, marks: list[Marked], ended_at: Nanos) -> Lane:
     spans: list[Span] = []
     life = Role.DOWN if marks and marks[0].mark is Mark.JOINED else Role.FOLLOWER
     began, term, shown = 0, 0, (life, 0)
     for mark in marks:
-        life, term = _after(mark, life, term)
+        life, term = _state_after(mark, life, term)
         now_shown = (Role.LEADER, term) if life is Role.FOLLOWER and term else (life, 0)
         if now_shown != shown:
             spans.append(Span(began, mark.at, *shown))
             began, shown = mark.at, now_shown
     spans.append(Span(began, ended_at, *shown))
-    return Lane(server, tuple(span for span in spans if span.end > span.begin), _cuts(marks, ended_at))
+    return Lane(server, tuple(span for span in spans if span.end > span.begin), _partition_intervals(marks, ended_at))
 
 
-def _after(mark: Marked, life: Role, term: int) -> tuple[Role, int]:
+def _state_after(mark: Marked, life: Role, term: int) -> tuple[Role, int]:
     """Return a server's state (up, paused or down) after the event ``mark``, and the term in which the server leads.
 
     The returned term is 0 if the server is not the leader. A paused leader still acts as leader when it resumes, until
@@ -93,7 +93,7 @@ def _after(mark: Marked, life: Role, term: int) -> tuple[Role, int]:
             return life, term
 
 
-def _cuts(marks: list[Marked], ended_at: Nanos) -> tuple[tuple[Nanos, Nanos], ...]:
+def _partition_intervals(marks: list[Marked], ended_at: Nanos) -> tuple[tuple[Nanos, Nanos], ...]:
     """Return the intervals in which at least one partition affected the server."""
     cuts: list[tuple[Nanos, Nanos]] = []
     depth, since = 0, 0

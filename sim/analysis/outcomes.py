@@ -41,7 +41,10 @@ def publish_outcomes(evidence: Evidence, stream: str) -> list[PublishOutcome]:
     """Return the outcome of each publish to ``stream``, in invocation order."""
     nodes = evidence.observed.get(stream, [])
     publishes, removals = evidence.publishes.get(stream, []), Removals(evidence, stream)
-    lost, twice = _lost(publishes, nodes) if is_content_known(evidence) else set(), _twice(nodes)
+    lost, twice = (
+        _find_lost_values(publishes, nodes) if is_content_known(evidence) else set(),
+        _find_duplicated_values(nodes),
+    )
     held = {value for node in nodes for _, value in node.messages}
     found = [_outcome_of(publish, lost, twice, held) for publish in publishes]
     if removals.any or removals.terms.retention != "limits" or evidence.may_be_gone(stream):
@@ -63,7 +66,7 @@ def _outcome_of(publish: Publish, lost: set[str], twice: set[str], held: set[str
     return PublishOutcome.RETRIED if publish.attempts > 1 else PublishOutcome.ACKNOWLEDGED
 
 
-def _lost(publishes: list[Publish], nodes: list[Observed]) -> set[str]:
+def _find_lost_values(publishes: list[Publish], nodes: list[Observed]) -> set[str]:
     """Return the acknowledged values that were lost.
 
     A value is lost if no server holds it, or if a server lacks the value although the server has reached the value's
@@ -79,7 +82,7 @@ def _lost(publishes: list[Publish], nodes: list[Observed]) -> set[str]:
     return lost | missing_everywhere
 
 
-def _twice(nodes: list[Observed]) -> set[str]:
+def _find_duplicated_values(nodes: list[Observed]) -> set[str]:
     """Return the values that any server holds more than once."""
     return {
         value for node in nodes for value, times in Counter(value for _, value in node.messages).items() if times > 1

@@ -74,21 +74,21 @@ class AppHost:
     def running(self, plan: Plan) -> Iterator[None]:
         """Schedule the application, let the caller play the plan, and then wait for the application to end."""
         self._servers = plan.server_names
-        self._world.at(START_MS * MILLISECOND, lambda: self._loop.call_soon(self._start, context=_context("app")))
+        self._world.at(START_MS * MILLISECOND, lambda: self._loop.call_soon(self._start_main, context=_context("app")))
         for crash in [each for each in plan.clients or () if isinstance(each, CrashService)]:
-            self._world.at(crash.at_ms * MILLISECOND, partial(self._crash, crash))
+            self._world.at(crash.at_ms * MILLISECOND, partial(self._crash_service, crash))
         with ExitStack() as stack:
-            self._set_clock = stack.enter_context(isolated(self._loop, self._world.seed, self._refuse))
-            stack.enter_context(_captured_output(self._loop, self._said, self.raised))
+            self._set_clock = stack.enter_context(isolated(self._loop, self._world.seed, self._reject_application))
+            stack.enter_context(_capture_output(self._loop, self._record_log_line, self.raised))
             stack.enter_context(warnings.catch_warnings())
             # A client may abandon a connection after a fault. A simulated connection holds no resource.
             warnings.filterwarnings("ignore", "unclosed <StreamWriter", ResourceWarning)
-            stack.callback(self._dispose)
+            stack.callback(self._finalize_tasks)
             yield
             deadline = self._world.now + PATIENCE_NS
             while self._ending is None and self._world.now < deadline:
                 self._world.run_until(self._world.now + SECOND)
-            self._end("stalled", self._stall())
+            self._end_run("stalled", self._describe_stall())
         if self._refusal is not None:
             raise self._refusal
         assert self._ending is not None
@@ -96,21 +96,21 @@ class AppHost:
         digest, services = self._journal.digest.hexdigest(), tuple(self._services)
         self._history.add(AppRan(self._world.now, *self._ending, self._ended_at, digest, services, events))
 
-    def _start(self) -> None:
+    def _start_main(self) -> None:
         async def call() -> None:
             await self._load()(urls_of(self._servers))
 
         self._main = self._loop.create_task(call(), name="main")
-        self._main.add_done_callback(self._returned)
+        self._main.add_done_callback(self._on_main_done)
 
-    def _returned(self, task: asyncio.Task[None]) -> None:
+    def _on_main_done(self, task: asyncio.Task[None]) -> None:
         error = asyncio.CancelledError("main was cancelled") if task.cancelled() else task.exception()
         if error is None:
-            self._end("returned", "")
+            self._end_run("returned", "")
         else:
             self._fail(error)
 
-    def _end(self, outcome: str, detail: str) -> None:
+    def _end_run(self, outcome: str, detail: str) -> None:
         if self._ending is None:
             self._ending, self._ended_at = (outcome, detail), self._loop.now
             self._loop.close()
@@ -122,14 +122,16 @@ class AppHost:
             error = error.exceptions[0]
         if isinstance(error, NotImplementedError) and "asyncio" in extract_tb(error.__traceback__)[-1].filename:
             with suppress(NotSimulatedError):
-                self._refuse(f"called {extract_tb(error.__traceback__)[-1].name}, which is not simulated", error)
+                self._reject_application(
+                    f"called {extract_tb(error.__traceback__)[-1].name}, which is not simulated", error
+                )
         lines = [frame for frame in extract_tb(error.__traceback__) if frame.filename == self._file]
         said = text(str(error).partition("\n")[0]) or (text(lines[-1].line or "") if lines else "")
         is_assertion = isinstance(error, AssertionError)
         kind = "" if is_assertion else f"{type(error).__name__}: "
-        self._end("assertion" if is_assertion else "exception", f"{kind}{said}{self._place(error)}")
+        self._end_run("assertion" if is_assertion else "exception", f"{kind}{said}{self._find_source_line(error)}")
 
-    def _place(self, error: BaseException | None = None) -> str:
+    def _find_source_line(self, error: BaseException | None = None) -> str:
         """Return the innermost line of the application's file, in a traceback or in the current call stack."""
         if error is None:
             frame, lines = sys._getframe(), list[int | None]()  # noqa: SLF001 - documented
@@ -140,7 +142,7 @@ class AppHost:
             lines = [each.lineno for each in extract_tb(error.__traceback__) if each.filename == self._file]
         return f" ({Path(self._file).name}:{lines[-1]})" if lines else ""
 
-    def _stall(self) -> str:
+    def _describe_stall(self) -> str:
         """Say where ``main`` is waiting."""
         if self._ending is not None:
             return ""
@@ -151,21 +153,21 @@ class AppHost:
             waiting = waiting.cr_await
         return f"main had not returned a simulated hour after the last fault{place}"
 
-    def _refuse(self, what: str, cause: BaseException | None = None) -> NoReturn:
+    def _reject_application(self, what: str, cause: BaseException | None = None) -> NoReturn:
         """End the run as bad input, even if the application catches the exception."""
-        error = NotSimulatedError(f"the application{self._place(cause)} {what}")
+        error = NotSimulatedError(f"the application{self._find_source_line(cause)} {what}")
         if self._ending is None:
             self._refusal = error
-        self._end("exception", str(error))
+        self._end_run("exception", str(error))
         raise error
 
-    def _said(self, line: str) -> None:
+    def _record_log_line(self, line: str) -> None:
         if self._ending is None:
-            self._journal.add(_who(), f"logs: {text(_COLOUR.sub('', line))}")
+            self._journal.add(_current_process_name(), f"logs: {text(_COLOUR.sub('', line))}")
 
-    def _dispose(self) -> None:
+    def _finalize_tasks(self) -> None:
         """Finalise the unfinished tasks now, so that their cleanup code does not run during a later run."""
-        self._end("stalled", "")
+        self._end_run("stalled", "")
         with self._loop.inside(), warnings.catch_warnings():
             warnings.simplefilter("ignore")
             for task in list(self._loop.tasks):
@@ -178,7 +180,7 @@ class AppHost:
     def supervise(self, name: str, start: Start) -> asyncio.Future[object]:
         """Start a service, and return the future of the result of its last life."""
         if name in self._services or name == "app":
-            self._refuse(f"started two services named {text(name)}; give each service its own name")
+            self._reject_application(f"started two services named {text(name)}; give each service its own name")
         result: asyncio.Future[object] = self._loop.create_future()
         origin = copy_context()
 
@@ -201,7 +203,7 @@ class AppHost:
         begin()
         return result
 
-    def _crash(self, crash: CrashService) -> None:
+    def _crash_service(self, crash: CrashService) -> None:
         process, begin = self._services.get(crash.service, (None, None))
         if process is None or begin is None or process.is_dead or self._ending is not None:
             return
@@ -221,18 +223,20 @@ class AppHost:
         """End the run if a background task or a callback has failed an assertion, or has called ``sys.exit``."""
         is_group = isinstance(error, BaseExceptionGroup) and error.subgroup(AssertionError) is not None
         if isinstance(error, SystemExit) and not error.code:
-            self._end("returned", "")
+            self._end_run("returned", "")
         elif is_group or isinstance(error, AssertionError | SystemExit):
             self._fail(error)
 
     async def connect(self, factory: Callable[[], Any], host: object, port: object, options: dict[str, Any]) -> Any:  # noqa: ANN401
         """Open a connection to a simulated server."""
         if not isinstance(host, str) or host not in self._servers or str(port) != str(PORT):
-            self._refuse(f"connected to {text(f'{host}:{port}')}; use only the URLs that main receives")
+            self._reject_application(f"connected to {text(f'{host}:{port}')}; use only the URLs that main receives")
         if options.get("ssl"):
-            self._refuse("asked for TLS, which the simulated servers do not offer")
+            self._reject_application("asked for TLS, which the simulated servers do not offer")
         protocol = factory()
-        transport = SimulatedTransport(self._world, self._loop, protocol, Traffic(self._journal, _who(), host))
+        transport = SimulatedTransport(
+            self._world, self._loop, protocol, Traffic(self._journal, _current_process_name(), host)
+        )
         transport.line = self._cluster.connect(transport, ADMINISTRATOR, host)
         self._transports = [*(each for each in self._transports if not each.is_closing()), transport]
         try:
@@ -249,22 +253,22 @@ def _context(name: str) -> Context:
     return context
 
 
-def _who() -> str:
+def _current_process_name() -> str:
     process = PROCESS.get()
     return "app" if process is None else text(process.name)
 
 
-def _loggers() -> list[logging.Logger]:
+def _list_loggers() -> list[logging.Logger]:
     named = logging.root.manager.loggerDict.values()
     return [logging.root, *(each for each in named if isinstance(each, logging.Logger))]
 
 
-def _is_null(handler: logging.Handler) -> bool:
+def _is_null_handler(handler: logging.Handler) -> bool:
     return isinstance(handler, logging.NullHandler)
 
 
 @contextmanager
-def _captured_output(
+def _capture_output(
     loop: VirtualLoop, said: Callable[[str], None], raised: Callable[[BaseException], None]
 ) -> Iterator[None]:
     """Send the application's log records and printed lines to ``said`` instead of the terminal."""
@@ -292,13 +296,13 @@ def _captured_output(
 
     real: TextIO = sys.stdout
     root = logging.getLogger()
-    handlers, level = {logger: list(logger.handlers) for logger in _loggers()}, root.level
+    handlers, level = {logger: list(logger.handlers) for logger in _list_loggers()}, root.level
     root.handlers = [Records()]
     root.setLevel(logging.INFO)
     try:
         with redirect_stdout(Lines()):
             yield
     finally:
-        for logger in _loggers():  # FastStream, for example, adds a handler in every run.
-            logger.handlers = handlers.get(logger, [each for each in logger.handlers if _is_null(each)])
+        for logger in _list_loggers():  # FastStream, for example, adds a handler in every run.
+            logger.handlers = handlers.get(logger, [each for each in logger.handlers if _is_null_handler(each)])
         root.setLevel(level)

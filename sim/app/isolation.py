@@ -61,8 +61,10 @@ def isolated(loop: VirtualLoop, seed: int, refuse: Callable[[str], NoReturn]) ->
             setattr(owner, name, new)
 
         originals = {id(real): switch(real, virtual) for real, virtual in functions.items()}
-        _rebind(originals)
-        stack.callback(_rebind, {id(new): real for real, new in zip(functions, originals.values(), strict=True)})
+        _rebind_functions(originals)
+        stack.callback(
+            _rebind_functions, {id(new): real for real, new in zip(functions, originals.values(), strict=True)}
+        )
         replace(random.Random, "seed", switch(seed_of, reseed))
         for owner, name, what in _FOREIGN:
             replace(owner, name, switch(getattr(owner, name), lambda *_args, what=what, **_options: refuse(what)))
@@ -72,7 +74,7 @@ def isolated(loop: VirtualLoop, seed: int, refuse: Callable[[str], NoReturn]) ->
         yield lambda: traveller.move_to((EPOCH_NS + loop.now) / SECOND)
 
 
-def _rebind(replacements: dict[int, Callable[..., Any]]) -> None:
+def _rebind_functions(replacements: dict[int, Callable[..., Any]]) -> None:
     """Replace functions, given by their ``id``, in every module that has defined or imported them."""
     for module in list(sys.modules.values()):
         names = getattr(module, "__dict__", {})

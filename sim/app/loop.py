@@ -95,7 +95,7 @@ class VirtualLoop:
     def inside(self) -> Iterator[None]:
         """Make this loop the running loop for the application's code."""
         outer = asyncio.events._get_running_loop()  # noqa: SLF001 - the documented hook for other loops
-        asyncio.events._set_running_loop(self._self)  # noqa: SLF001
+        asyncio.events._set_running_loop(self._as_event_loop)  # noqa: SLF001
         self._is_inside = True
         try:
             self._surroundings.entering()
@@ -105,7 +105,7 @@ class VirtualLoop:
             asyncio.events._set_running_loop(outer)  # noqa: SLF001
 
     @property
-    def _self(self) -> asyncio.AbstractEventLoop:
+    def _as_event_loop(self) -> asyncio.AbstractEventLoop:
         return cast("asyncio.AbstractEventLoop", self)
 
     def _enqueue(self, handle: asyncio.Handle, context: Context) -> None:
@@ -115,11 +115,11 @@ class VirtualLoop:
         if not self._is_scheduled:
             self._is_scheduled = True
             cost = _TURN_NS if self._in_a_row < _SPINNING_AFTER else _SPINNING_TURN_NS
-            self._world.at(self.now + cost, self._turn)
+            self._world.at(self.now + cost, self._run_ready_callbacks)
 
-    def _turn(self) -> None:
+    def _run_ready_callbacks(self) -> None:
         if self._world.now < self._blocked_until:
-            self._world.at(self._blocked_until, self._turn)
+            self._world.at(self._blocked_until, self._run_ready_callbacks)
             return
         ready, self._ready, self._is_scheduled = self._ready, [], False
         self._in_a_row += 1
@@ -134,7 +134,7 @@ class VirtualLoop:
         if not self._is_scheduled:
             self._in_a_row = 0
 
-    def _finished(self, task: asyncio.Task[Any]) -> None:
+    def _on_task_done(self, task: asyncio.Task[Any]) -> None:
         self.tasks.pop(task, None)
         if not task.cancelled() and (error := task.exception()) is not None:
             self._surroundings.raised(error)
@@ -148,7 +148,7 @@ class VirtualLoop:
     def call_soon(self, callback: Callable[..., object], *args: object, context: Context | None = None) -> Any:
         """Run a callback in the next iteration."""
         context = copy_context() if context is None else context
-        handle = asyncio.Handle(callback, args, self._self, context)
+        handle = asyncio.Handle(callback, args, self._as_event_loop, context)
         self._enqueue(handle, context)
         return handle
 
@@ -159,7 +159,7 @@ class VirtualLoop:
     ) -> Any:
         """Run a callback at a simulated time."""
         context = copy_context() if context is None else context
-        handle = asyncio.TimerHandle(when, callback, args, self._self, context)
+        handle = asyncio.TimerHandle(when, callback, args, self._as_event_loop, context)
         if when * SECOND < NEVER >> 1:
             self._world.at(math.ceil(max(when, 0) * SECOND), partial(self._enqueue, handle, context))
         return handle
@@ -175,7 +175,7 @@ class VirtualLoop:
 
     def create_future(self) -> Any:
         """Return a new future."""
-        future = _Future(loop=self._self)
+        future = _Future(loop=self._as_event_loop)
         future.number = next(self._numbers)
         return future
 
@@ -184,9 +184,9 @@ class VirtualLoop:
         task = _Task.__new__(_Task)
         task.number = next(self._numbers)  # The constructor already hashes the task.
         options["name"] = options.get("name") or f"Task-{task.number}"
-        _Task.__init__(task, coro, loop=self._self, **options)
+        _Task.__init__(task, coro, loop=self._as_event_loop, **options)
         self.tasks[task] = None
-        task.add_done_callback(self._finished)
+        task.add_done_callback(self._on_task_done)
         return task
 
     def run_in_executor(self, _executor: object, function: Callable[..., object], *args: object) -> Any:

@@ -37,7 +37,7 @@ class SimulatedTransport(asyncio.Transport):
         self._held: list[bytes] | None = None
         """The data that has arrived while reading is paused."""
 
-    def _guarded(self, method: str, *arguments: object) -> None:
+    def _schedule_protocol_call(self, method: str, *arguments: object) -> None:
         self._soon(lambda: getattr(self._protocol, method)(*arguments))
 
     # -- from the network ---------------------------------------------------------------------------------------
@@ -45,7 +45,7 @@ class SimulatedTransport(asyncio.Transport):
     def connected(self, _connection: Line) -> None:
         """Complete the connection attempt."""
         self._is_connected = True
-        self._guarded("connection_made", self)
+        self._schedule_protocol_call("connection_made", self)
         if not self.opened.done():
             self.opened.set_result(None)
 
@@ -53,7 +53,7 @@ class SimulatedTransport(asyncio.Transport):
         """Pass data from the server to the client library."""
         self._traffic.received(data)
         if self._held is None:
-            self._guarded("data_received", data)
+            self._schedule_protocol_call("data_received", data)
         else:
             self._held.append(data)
 
@@ -80,7 +80,7 @@ class SimulatedTransport(asyncio.Transport):
             self._is_closing = True
             self._world.at(self._loop.now, self.line.hang_up)
             if self._is_connected:
-                self._guarded("connection_lost", None)
+                self._schedule_protocol_call("connection_lost", None)
 
     abort = close
 
@@ -100,7 +100,7 @@ class SimulatedTransport(asyncio.Transport):
         """Pass on the data that was held back."""
         held, self._held = self._held, None
         if held:
-            self._guarded("data_received", b"".join(held))
+            self._schedule_protocol_call("data_received", b"".join(held))
 
     def set_protocol(self, protocol: asyncio.BaseProtocol) -> None:
         """Replace the receiver of the connection's data."""

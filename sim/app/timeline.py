@@ -30,14 +30,14 @@ def timeline(plan: Plan, history: History, *, is_whole: bool = False) -> list[st
     lines += [(each.at_ms * MILLISECOND, f"FAULT {describe_action(each)}") for each in plan.clients or ()]
     lines = [each for each in lines if each[0] <= ran.ended_at]
     lines = lines if is_whole else lines[: LINES_MAX // 2]
-    events = list(ran.events) if is_whole else _relevant(ran, LINES_MAX - 1 - len(lines))
+    events = list(ran.events) if is_whole else _select_relevant_events(ran, LINES_MAX - 1 - len(lines))
     lines += [(each.at, f"{each.who} {each.text}") for each in events]
     lines.sort(key=lambda each: each[0])
     lines.append((ran.ended_at, "main returns" if ran.outcome == "returned" else f"FAILED {ran.detail}"))
     return [f"{at / SECOND:8.3f} s  {what}" for at, what in lines]
 
 
-def _relevant(ran: AppRan, count: int) -> list[AppEvent]:
+def _select_relevant_events(ran: AppRan, count: int) -> list[AppEvent]:
     """Return the events that mention what the failure mentions, or else the unusual events and their neighbours."""
     words = [set(_WORD.findall(each.text)) for each in ran.events]
     frequency = Counter(word for each in words for word in each)

@@ -72,7 +72,7 @@ class Traffic:
         self._down = ClientParser()
         self._requests: dict[bytes, tuple[Event, str]] = {}
 
-    def _count(self, data: bytes) -> None:
+    def _update_digest(self, data: bytes) -> None:
         self._journal.digest.update(b"%d %b" % (self._journal.clock(), data))
 
     def lost(self) -> None:
@@ -81,16 +81,16 @@ class Traffic:
 
     def sent(self, data: bytes) -> None:
         """Record the publishes, requests and acks in ``data``. CONNECT is left out, because it can hold secrets."""
-        self._count(data)
+        self._update_digest(data)
         for message in self._up.feed(data):
             if isinstance(message, Message) and not message.subject.startswith(b"$JS.API.CONSUMER.MSG.NEXT."):
-                what = self._describe(message)
+                what = self._describe_message(message)
                 event = self._journal.add(self.who, what)
                 if message.reply:
                     event.text, event.is_unusual = f"{what}: no response", True
                     self._requests[message.reply] = event, what
 
-    def _describe(self, message: Message) -> str:
+    def _describe_message(self, message: Message) -> str:
         subject, payload = message.subject, message.payload()
         if subject.startswith(b"$JS.ACK.") and (ack := parse(subject)) is not None:
             shown = self._journal.delivered.get((ack.stream, ack.seq), "")
@@ -98,11 +98,13 @@ class Traffic:
         if subject.startswith(b"$JS.API."):
             return f"requests {text(subject.removeprefix(b'$JS.API.'))}"
         msg_id = headers.get(message.headers(), b"Nats-Msg-Id")
-        return f"publishes{_shown(payload)} on {text(subject)}" + (f" with the ID {text(msg_id)}" if msg_id else "")
+        return f"publishes{_format_payload(payload)} on {text(subject)}" + (
+            f" with the ID {text(msg_id)}" if msg_id else ""
+        )
 
     def received(self, data: bytes) -> None:
         """Record the deliveries and responses in ``data``."""
-        self._count(data)
+        self._update_digest(data)
         for message in self._down.feed(data):
             if not isinstance(message, MsgReceived):
                 continue
@@ -110,17 +112,17 @@ class Traffic:
             ack = parse(message.reply) if message.reply.startswith(b"$JS.ACK.") else None
             if ack is not None:
                 self._journal.on_stream(ack.stream)
-                shown = self._journal.delivered[ack.stream, ack.seq] = _shown(payload)
+                shown = self._journal.delivered[ack.stream, ack.seq] = _format_payload(payload)
                 again = f" again (delivery {ack.delivery})" if ack.delivery > 1 else ""
                 self._journal.add(self.who, f"receives message {ack.seq}{shown}{again}", is_unusual=bool(again))
             elif (request := self._requests.pop(message.subject, None)) is not None:
                 event, what = request
-                outcome, event.is_unusual = self._outcome(message.body[: message.header_size], payload)
+                outcome, event.is_unusual = self._describe_response(message.body[: message.header_size], payload)
                 event.text = f"{what}: {outcome}"
             elif payload:
-                self._journal.add(self.who, f"receives{_shown(payload)} on {text(message.subject)}")
+                self._journal.add(self.who, f"receives{_format_payload(payload)} on {text(message.subject)}")
 
-    def _outcome(self, block: bytes, payload: bytes) -> tuple[str, bool]:
+    def _describe_response(self, block: bytes, payload: bytes) -> tuple[str, bool]:
         """Describe a response, and say whether it is unusual."""
         if status := headers.status_line(block).removeprefix(b"NATS/1.0").strip():
             return "no responders" if status == b"503" else text(status), True
@@ -129,7 +131,7 @@ class Traffic:
         except (ValueError, RecursionError):
             response = None
         if not isinstance(response, dict):
-            return f"the response is{_shown(payload)}" if payload else "confirmed", False
+            return f"the response is{_format_payload(payload)}" if payload else "confirmed", False
         if isinstance(error := response.get("error"), dict):
             return f"failed, {text(str(error.get('description')))}", True
         if isinstance(response.get("stream"), str) and "seq" in response:
@@ -143,6 +145,6 @@ class Traffic:
         return f"it is message {text(str(message.get('seq')))}" if isinstance(message, dict) else "ok", False
 
 
-def _shown(payload: bytes) -> str:
+def _format_payload(payload: bytes) -> str:
     """Return a space and the beginning of a payload in quotes, or an empty string for an empty payload."""
     return f' "{text(payload[:_PAYLOAD_MAX])}{"…" if len(payload) > _PAYLOAD_MAX else ""}"' if payload else ""

@@ -49,7 +49,7 @@ def on_cluster(play: Callable[[int], Row], seeds: Sequence[int], address: str) -
     with client:
         with suppress(TimeoutError):
             client.wait_for_workers(1, timeout=CONNECT_SECONDS)
-        _ask_for_workers(client, address)
+        _check_workers(client, address)
         for start in range(0, len(seeds), _BATCH):
             yield from _run_batch(client, play, seeds[start : start + _BATCH], address)
 
@@ -61,12 +61,12 @@ def _run_batch(client: Client, play: Callable[[int], Row], seeds: Sequence[int],
         future.add_done_callback(done.put)
     try:
         for _ in futures:
-            yield _result(client, done, address)
+            yield _wait_for_result(client, done, address)
     finally:
         client.cancel(futures)
 
 
-def _ask_for_workers(client: Client, address: str) -> None:
+def _check_workers(client: Client, address: str) -> None:
     """Raise ``ConnectionError`` if the cluster is gone or has no workers, because Dask would wait forever."""
     if client.status != "running":
         raise ConnectionError(f"the Dask cluster at {address} is no longer reachable; --out saves completed runs")
@@ -74,7 +74,7 @@ def _ask_for_workers(client: Client, address: str) -> None:
         raise ConnectionError(f"the Dask scheduler at {address} has no workers")
 
 
-def _result(client: Client, done: Queue[Future[Row]], address: str) -> Row:
+def _wait_for_result(client: Client, done: Queue[Future[Row]], address: str) -> Row:
     """Return the result of the next completed run, and convert Dask failures to ``ConnectionError``."""
     future: Future[Row] | None = None
     looks = 0
@@ -85,7 +85,7 @@ def _result(client: Client, done: Queue[Future[Row]], address: str) -> Row:
         except (Empty, TimeoutError):
             looks = 0 if client.scheduler_info()["workers"] else looks + 1
             if looks >= _MAX_EMPTY_POLLS or client.status != "running":
-                _ask_for_workers(client, address)
+                _check_workers(client, address)
         except KilledWorker as error:
             ended = "a run killed every worker that tried it, possibly by running out of memory"
             raise ConnectionError(f"{ended}; --out saves completed runs") from error

@@ -31,18 +31,18 @@ class Pool(Generic[Result]):
         """The number of submitted tasks whose results have not been taken."""
         self._finished: SimpleQueue[Future[Result]] = SimpleQueue()
         spawning = get_context("spawn")  # Forking is unsafe while the progress display has threads.
-        self._executor = ProcessPoolExecutor(jobs, mp_context=spawning, initializer=_begin_process)
+        self._executor = ProcessPoolExecutor(jobs, mp_context=spawning, initializer=_init_worker)
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
-        with _handled_by(lambda *_: None):
+        with _install_signal_handler(lambda *_: None):
             self._executor.shutdown(cancel_futures=True)
 
     def submit(self, task: Callable[[], Result]) -> None:
         """Queue ``task``, which must be picklable."""
-        with _deferred():
+        with _defer_signals():
             # A worker that is started here inherits the signal mask, so it never receives SIGINT.
             before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
             try:
@@ -54,7 +54,7 @@ class Pool(Generic[Result]):
     def next_result(self) -> Result:
         """Wait until a task finishes, and return its result or raise its exception."""
         future = self._finished.get()  # SimpleQueue is written in C, so it is safe to interrupt.
-        with _deferred():
+        with _defer_signals():
             self.pending -= 1
             return future.result()
 
@@ -69,16 +69,16 @@ def termination_interrupts() -> Iterator[None]:
         if len(received) == 1:
             raise KeyboardInterrupt
 
-    with _handled_by(interrupt):
+    with _install_signal_handler(interrupt):
         yield
 
 
 @contextmanager
-def _deferred() -> Iterator[None]:
+def _defer_signals() -> Iterator[None]:
     """Deliver SIGINT and SIGTERM after the block. A signal mask is not enough, because it covers only one thread."""
     received: list[int] = []
     try:
-        with _handled_by(lambda number, _frame: received.append(number)):
+        with _install_signal_handler(lambda number, _frame: received.append(number)):
             yield
     finally:
         if received:
@@ -86,7 +86,7 @@ def _deferred() -> Iterator[None]:
 
 
 @contextmanager
-def _handled_by(handler: Callable[[int, object], None]) -> Iterator[None]:
+def _install_signal_handler(handler: Callable[[int, object], None]) -> Iterator[None]:
     """Install ``handler`` for SIGINT and SIGTERM, unless a signal is ignored. Only the main thread runs handlers."""
     numbers = _SIGNALS if current_thread() is main_thread() else ()
     before = {number: old for number in numbers if (old := signal.getsignal(number)) not in (signal.SIG_IGN, None)}
@@ -99,6 +99,6 @@ def _handled_by(handler: Callable[[int, object], None]) -> Iterator[None]:
             signal.signal(number, old)
 
 
-def _begin_process() -> None:
+def _init_worker() -> None:
     """Initialize a worker process so that it collects garbage less often."""
     gc.set_threshold(*COLLECTIONS)

@@ -111,7 +111,7 @@ class Results:
         if path.suffix not in (PARQUET, LINES):
             raise BadResultsError(f"the results file must end in {LINES} or {PARQUET}, not {path.suffix!r}")
         if path.suffix == PARQUET:
-            _parquet()  # Fail before the first run if Parquet support is missing.
+            _import_parquet()  # Fail before the first run if Parquet support is missing.
         self._path = path
         self._journal = path if path.suffix == LINES else path.with_name(path.name + ".part")
         self._whole, self._rows = self._read()
@@ -162,7 +162,7 @@ class Results:
         with self._file:  # Hold the lock until the results file is complete.
             if self._path.suffix == PARQUET:
                 rows = sorted(self._rows.values(), key=lambda row: row.key)
-                _parquet().write(self._path, msgspec.to_builtins(rows))
+                _import_parquet().write(self._path, msgspec.to_builtins(rows))
                 self._journal.unlink()
 
 
@@ -181,13 +181,13 @@ def _read_lines(path: Path) -> tuple[int, list[Row]]:
 
 def _read_parquet(path: Path) -> list[Row]:
     try:
-        return msgspec.convert(_parquet().read(path), list[Row])
+        return msgspec.convert(_import_parquet().read(path), list[Row])
     except (ValueError, OSError, msgspec.MsgspecError) as error:
         what = str(error).partition("\n")[0]
         raise BadResultsError(f"{path} does not contain campaign results: {what}") from error
 
 
-def _parquet() -> ModuleType:
+def _import_parquet() -> ModuleType:
     """Import the Parquet module, which needs an optional dependency."""
     try:
         module = import_module("sim.campaigns.parquet")

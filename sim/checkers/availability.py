@@ -129,10 +129,10 @@ class _Cluster:
         }
 
     def _has_quorum(self, leader: str, voters: frozenset[str]) -> bool:
-        reached = [voter for voter in voters if self._responds(voter) and self._may_reach(leader, voter)]
-        return self._responds(leader) and 2 * len(reached) > len(voters)
+        reached = [voter for voter in voters if self._is_responsive(voter) and self._may_reach(leader, voter)]
+        return self._is_responsive(leader) and 2 * len(reached) > len(voters)
 
-    def _responds(self, server: str) -> bool:
+    def _is_responsive(self, server: str) -> bool:
         return server not in self.down and server not in self._paused and self._struck[server, "clogged"] <= 0
 
     def _may_reach(self, one: str, other: str) -> bool:
@@ -149,10 +149,14 @@ def majority_serves(evidence: Evidence) -> Verdict:
     them. If all other servers are down, each publish must also end within ``Bounds.answer_ns`` after that limit.
     """
     voters = _stable_voters(evidence)
-    periods = list(_periods(evidence, voters)) if voters and len(evidence.servers) > 1 else []
+    periods = list(_split_into_periods(evidence, voters)) if voters and len(evidence.servers) > 1 else []
     limit = 2 * evidence.bounds.leader_ns + (STEP_DOWN_NS if _may_hear_stale_leader(evidence) else 0)
-    findings = [finding for group, members in voters.items() for finding in _leaderless(periods, group, members, limit)]
-    findings += _unserved(evidence, periods, voters, limit + evidence.bounds.answer_ns)
+    findings = [
+        finding
+        for group, members in voters.items()
+        for finding in _find_leaderless_periods(periods, group, members, limit)
+    ]
+    findings += _find_stalled_publishes(evidence, periods, voters, limit + evidence.bounds.answer_ns)
     everybody = (frozenset(evidence.servers),)
     examined = sum(bool(period.connected) and period.connected != everybody for period in periods)
     return conclude("L6", L6, findings, examined=examined, kind=Kind.LIVENESS)
@@ -185,7 +189,7 @@ def _stable_voters(evidence: Evidence) -> dict[str, frozenset[str]]:
     }
 
 
-def _periods(evidence: Evidence, voters: dict[str, frozenset[str]]) -> Iterator[_Period]:
+def _split_into_periods(evidence: Evidence, voters: dict[str, frozenset[str]]) -> Iterator[_Period]:
     """Yield the periods between the marks of the fault phase, in order."""
     cluster, end = _Cluster(evidence, voters), evidence.quiet_at or evidence.ended_at
     instants = [list(marks) for at, marks in groupby(evidence.marks, key=lambda mark: mark.at) if at < end]
@@ -198,7 +202,7 @@ def _periods(evidence: Evidence, voters: dict[str, frozenset[str]]) -> Iterator[
         yield _Period(marks[0].at, until, len(evidence.servers), *state, is_interrupted)
 
 
-def _leaderless(periods: list[_Period], group: str, voters: frozenset[str], limit: Nanos) -> list[Finding]:
+def _find_leaderless_periods(periods: list[_Period], group: str, voters: frozenset[str], limit: Nanos) -> list[Finding]:
     """Return a violation if one majority stayed connected for longer than ``limit`` while the group had no leader."""
     began: dict[frozenset[str], Nanos] = {}
     for period in periods:
@@ -224,14 +228,14 @@ def _leaderless(periods: list[_Period], group: str, voters: frozenset[str], limi
     return []
 
 
-def _unserved(
+def _find_stalled_publishes(
     evidence: Evidence, periods: list[_Period], voters: dict[str, frozenset[str]], limit: Nanos
 ) -> list[Finding]:
     """Return a violation for each publish that waited longer than ``limit`` while only healthy servers were up."""
     if any(mark.detail.startswith("slow client") for mark in evidence.marks):
         return []
     findings: list[Finding] = []
-    for up, run in groupby(periods, key=lambda period: _only_healthy(evidence, period)):
+    for up, run in groupby(periods, key=lambda period: _healthy_majority(evidence, period)):
         span = list(run)
         since, until = span[0].since, span[-1].until
         for stream, publishes in evidence.publishes.items() if up and until - since > limit else ():
@@ -251,7 +255,7 @@ def _unserved(
     return findings
 
 
-def _only_healthy(evidence: Evidence, period: _Period) -> frozenset[str]:
+def _healthy_majority(evidence: Evidence, period: _Period) -> frozenset[str]:
     """Return the running servers if they form a connected majority, and otherwise an empty set."""
     up = frozenset(evidence.servers) - period.down
     return up if up in period.connected and not period.is_interrupted else frozenset()

@@ -53,7 +53,7 @@ def ack_wait_respected(evidence: Evidence) -> Verdict:
         return conclude("C11", C11, [], examined=0, note="server clocks were skewed")
     terms = evidence.consumer_terms()
     pulled = {(pull.client, pull.pull): pull.at for pull in evidence.of(Pulled)}
-    heard = _heard(evidence)
+    heard = _collect_naks_and_progress(evidence)
     for consumer, deliveries in by_consumer(evidence).items():
         limits = terms.get(consumer, ConsumerTerms())
         if limits.ack_policy != "explicit":
@@ -66,8 +66,8 @@ def ack_wait_respected(evidence: Evidence) -> Verdict:
             if before is None or sent is None or before.delivery != delivered.delivery - 1:
                 continue
             examined += 1
-            answers = [each for each in heard.get((consumer, delivered.seq), []) if _since(each) >= before.at]
-            due = _due(sent, limits.ack_wait, answers)
+            answers = [each for each in heard.get((consumer, delivered.seq), []) if _ack_sent_at(each) >= before.at]
+            due = _earliest_redelivery(sent, limits.ack_wait, answers)
             if delivered.at < due - evidence.bounds.clock_ns:
                 expected = f"no redelivery before {seconds(due)} after the delivery at {seconds(before.at)}"
                 actual = "the message was delivered again"
@@ -94,7 +94,7 @@ def delivered_in_time(evidence: Evidence) -> Verdict:
         terms = evidence.consumer_terms().get(consumer)
         if terms is None or terms.priority_policy or consumer in paused or evidence.may_be_gone(consumer):
             continue  # A priority policy can reserve messages for other clients.
-        for what, since, until in _waited(evidence, consumer):
+        for what, since, until in _find_delivery_waits(evidence, consumer):
             late = [end for begin, end in waits if min(end, until) - max(begin, since) > evidence.bounds.clock_ns]
             if late:
                 request, expected = f"pull request to {consumer}", f"a message because {what}"
@@ -102,7 +102,7 @@ def delivered_in_time(evidence: Evidence) -> Verdict:
     return conclude("C13", C13, findings, examined=sum(map(len, in_vain.values())))
 
 
-def _waited(evidence: Evidence, consumer: str) -> Iterator[tuple[str, Nanos, Nanos]]:
+def _find_delivery_waits(evidence: Evidence, consumer: str) -> Iterator[tuple[str, Nanos, Nanos]]:
     """Yield a description, a start time and an end time for each period in which a message awaited delivery.
 
     A message stops waiting when it is delivered or no longer needs to be delivered. A message's waiting time counts
@@ -118,7 +118,7 @@ def _waited(evidence: Evidence, consumer: str) -> Iterator[tuple[str, Nanos, Nan
     for delivered in by_consumer(evidence).get(consumer, []):
         given.setdefault(delivered.seq, []).append(delivered)
     # A consumer that has reached ``max_ack_pending`` may hold back new messages.
-    is_full = 0 < terms.max_ack_pending <= _most_unanswered(given, answered)
+    is_full = 0 < terms.max_ack_pending <= _peak_unacked_count(given, answered)
     for publish in [] if is_full else evidence.publishes.get(stream, []):
         actual = given[publish.seq][0].at if publish.seq in given else NEVER
         if (
@@ -145,14 +145,14 @@ def _waited(evidence: Evidence, consumer: str) -> Iterator[tuple[str, Nanos, Nan
                 yield f"{one.value} (sequence {seq}) had been due for redelivery since {seconds(due)}", due, until
 
 
-def _most_unanswered(given: dict[Seq, list[Delivered]], answered: dict[Seq, Nanos]) -> int:
+def _peak_unacked_count(given: dict[Seq, list[Delivered]], answered: dict[Seq, Nanos]) -> int:
     """Return the largest number of unacknowledged messages that clients held at the same time."""
     changes = [(deliveries[0].at, 1) for deliveries in given.values()]
     changes += [(at, -1) for seq, at in answered.items() if seq in given]
     return max(accumulate(change for _, change in sorted(changes)), default=0)
 
 
-def _heard(evidence: Evidence) -> dict[tuple[str, Seq], list[Heard | Acked]]:
+def _collect_naks_and_progress(evidence: Evidence) -> dict[tuple[str, Seq], list[Heard | Acked]]:
     """Return the NAKs and in-progress acks that servers may have received, by consumer and sequence."""
     confirmed = {(each.client, each.consumer, each.seq, each.since) for each in evidence.of(Heard)}
     answers: dict[tuple[str, Seq], list[Heard | Acked]] = {}
@@ -162,11 +162,11 @@ def _heard(evidence: Evidence) -> dict[tuple[str, Seq], list[Heard | Acked]]:
         if acked.kind == "nak" and (acked.client, acked.consumer, acked.seq, acked.at) not in confirmed:
             answers.setdefault((acked.consumer, acked.seq), []).append(acked)
     for each in answers.values():
-        each.sort(key=_since)
+        each.sort(key=_ack_sent_at)
     return answers
 
 
-def _due(sent: Nanos, wait: Nanos, answers: list[Heard | Acked]) -> Nanos:
+def _earliest_redelivery(sent: Nanos, wait: Nanos, answers: list[Heard | Acked]) -> Nanos:
     """Return the earliest time at which a message may be redelivered, ignoring acks that arrived too late."""
     due = sent + wait
     for answer in answers:
@@ -180,7 +180,7 @@ def _due(sent: Nanos, wait: Nanos, answers: list[Heard | Acked]) -> Nanos:
     return due
 
 
-def _since(answer: Heard | Acked) -> Nanos:
+def _ack_sent_at(answer: Heard | Acked) -> Nanos:
     return answer.since if isinstance(answer, Heard) else answer.at
 
 
@@ -199,15 +199,15 @@ def configs_converge(evidence: Evidence) -> Verdict:
         if reports.since < stable_at or reports.terms is None:
             continue
         examined += 1
-        possible = [_compared(terms) for terms in evidence.possible_terms(reports.stream, reports.since)]
-        if possible and _compared(reports.terms) not in possible:
-            findings.append(_other_config(reports, possible[-1], _compared(reports.terms)))
+        possible = [_strip_normalized_fields(terms) for terms in evidence.possible_terms(reports.stream, reports.since)]
+        if possible and _strip_normalized_fields(reports.terms) not in possible:
+            findings.append(_config_violation(reports, possible[-1], _strip_normalized_fields(reports.terms)))
     consumers, paused = evidence.consumer_terms(), pauses_of(evidence)
     for of_consumer in evidence.of(ConsumerInfoSeen):
         if of_consumer.since >= stable_at and of_consumer.consumer in consumers:
             examined += 1
             allowed = _possible_consumer_terms(evidence, of_consumer)
-            findings += _unlike(of_consumer, allowed, paused.get(of_consumer.consumer, []))
+            findings += _find_info_mismatches(of_consumer, allowed, paused.get(of_consumer.consumer, []))
     return conclude("M4", M4, findings, examined=examined)
 
 
@@ -218,11 +218,13 @@ def _possible_consumer_terms(evidence: Evidence, info: ConsumerInfoSeen) -> list
     return [each.record.consumer for each in asked[first:] if each.record.consumer is not None]
 
 
-def _unlike(reports: ConsumerInfoSeen, terms: list[ConsumerTerms], paused: list[tuple[Nanos, Nanos]]) -> list[Finding]:
+def _find_info_mismatches(
+    reports: ConsumerInfoSeen, terms: list[ConsumerTerms], paused: list[tuple[Nanos, Nanos]]
+) -> list[Finding]:
     """Return a violation for each way in which a consumer info response differs from the requested state."""
     findings: list[Finding] = []
     if terms and reports.terms is not None and reports.terms not in terms:
-        findings.append(_other_config(reports, terms[-1], reports.terms))
+        findings.append(_config_violation(reports, terms[-1], reports.terms))
     pauses = [begin for begin, end in paused if begin < reports.since and reports.at < end]
     if pauses and not reports.paused:
         expected, actual = f"the pause from {seconds(pauses[0])}", reported_by(reports, "that it is not paused")
@@ -230,7 +232,7 @@ def _unlike(reports: ConsumerInfoSeen, terms: list[ConsumerTerms], paused: list[
     return findings
 
 
-def _other_config(
+def _config_violation(
     info: StreamInfoSeen | ConsumerInfoSeen, asked: StreamTerms | ConsumerTerms, reported: StreamTerms | ConsumerTerms
 ) -> Finding:
     """Return a violation that names the settings in which a reported configuration differs from the requested one."""
@@ -240,6 +242,6 @@ def _other_config(
     return violation(info.at, info_request(info), expected=f"the requested {one}", actual=reported_by(info, other))
 
 
-def _compared(terms: StreamTerms) -> StreamTerms:
+def _strip_normalized_fields(terms: StreamTerms) -> StreamTerms:
     """Return a stream configuration without the fields that servers normalise or fill with default values."""
     return replace(terms, subjects=(), tags=(), duplicate_window=0)

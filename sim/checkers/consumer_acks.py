@@ -34,8 +34,11 @@ class _Given(NamedTuple):
 def floors_monotone(evidence: Evidence) -> Verdict:
     """C3: check that a server's reported ack floor never decreases and never passes an unacknowledged message."""
     findings: list[Finding] = []
-    delivered, acked = _first_deliveries(evidence), _done_with(evidence)
-    stored = {consumer: _due(evidence, consumer) for consumer in {floor.consumer: None for floor in evidence.floors}}
+    delivered, acked = _first_deliveries(evidence), _settlement_times(evidence)
+    stored = {
+        consumer: _seqs_to_deliver(evidence, consumer)
+        for consumer in {floor.consumer: None for floor in evidence.floors}
+    }
     seen: dict[tuple[str, str], Seq] = {}
     for floor in evidence.floors:
         before = seen.get((floor.consumer, floor.server), 0)
@@ -49,7 +52,7 @@ def floors_monotone(evidence: Evidence) -> Verdict:
         for state, times in (("delivered", delivered), ("acknowledged", acked)):
             known = times.get(floor.consumer, {}) if state == "delivered" or floor.consumer in times else None
             claimed = [] if known is None else [seq for seq in news if known.get(seq, NEVER) > floor.at]
-            if claimed and not _may_be_given_up(evidence, floor.consumer, claimed):
+            if claimed and not _may_have_hit_max_deliver(evidence, floor.consumer, claimed):
                 expected = f"a lower ack floor because sequence {claimed[0]} had not been {state}"
                 findings.append(violation(floor.at, request, expected=expected, actual=actual))
                 break
@@ -62,17 +65,17 @@ def at_least_once(evidence: Evidence) -> Verdict:
     examined = 0
     first = _first_deliveries(evidence)
     for consumer in evidence.consumers:
-        if evidence.may_be_gone(consumer) or not _is_asked(evidence, consumer):
+        if evidence.may_be_gone(consumer) or not _may_have_waiting_client(evidence, consumer):
             continue
         received, interest = first.get(consumer, {}), Interest(evidence, consumer)
-        due = _owed(evidence, interest)
+        due = _publishes_to_deliver(evidence, interest)
         examined += len(due)
         after = _expected_progress(evidence, interest)
         missing = [publish for publish in due if publish.seq not in received and publish.seq <= after]
-        if missing and not _may_be_given_up(evidence, consumer, [publish.seq for publish in missing]):
+        if missing and not _may_have_hit_max_deliver(evidence, consumer, [publish.seq for publish in missing]):
             expected, actual = f"a delivery from {consumer}", "the run ended and the message was never delivered"
             findings += [violation(evidence.ended_at, each, expected=expected, actual=actual) for each in missing]
-        findings += _abandoned(evidence, interest, due)
+        findings += _find_missed_redeliveries(evidence, interest, due)
     return conclude("C4", C4, findings, examined=examined, kind=Kind.LIVENESS)
 
 
@@ -89,7 +92,7 @@ def double_acks_final(evidence: Evidence) -> Verdict:
         earliest = sent.get((delivered.consumer, delivered.consumer_seq), delivered.at)
         if record is None or earliest <= record.at:
             continue
-        ack, expected = _ack(record.client, record.consumer, record.seq, record.at), "no further delivery"
+        ack, expected = _describe_ack(record.client, record.consumer, record.seq, record.at), "no further delivery"
         if delivered.at > record.at:
             findings.append(violation(delivered.at, ack, expected=expected, actual="the message was redelivered"))
         else:  # The delivery arrived before it can have been sent, for example because consumer sequences were reused.
@@ -102,7 +105,7 @@ def double_acks_final(evidence: Evidence) -> Verdict:
     findings += [
         violation(
             each.at,
-            _ack(each.client, each.consumer, each.seq, each.confirmed),
+            _describe_ack(each.client, each.consumer, each.seq, each.confirmed),
             expected="a committed log entry",
             actual="the ack was missing from the stream's Raft log",
         )
@@ -112,7 +115,7 @@ def double_acks_final(evidence: Evidence) -> Verdict:
     return conclude("C6", C6, findings, examined=len(acked))
 
 
-def _ack(client: str, consumer: str, seq: Seq, confirmed: Nanos) -> str:
+def _describe_ack(client: str, consumer: str, seq: Seq, confirmed: Nanos) -> str:
     return f"ack of sequence {seq} on {consumer} by {client} (confirmed at {seconds(confirmed)})"
 
 
@@ -124,11 +127,11 @@ def first_answers(evidence: Evidence) -> dict[str, dict[Seq, Nanos]]:
             first.setdefault(record.consumer, {}).setdefault(record.seq, record.at)
     for consumer, terms in evidence.consumer_terms().items():
         if terms.ack_policy == "all" and consumer in first:
-            first[consumer] = _answered_below(first[consumer])
+            first[consumer] = _add_implied_acks(first[consumer])
     return first
 
 
-def _done_with(evidence: Evidence) -> dict[str, dict[Seq, Nanos]]:
+def _settlement_times(evidence: Evidence) -> dict[str, dict[Seq, Nanos]]:
     """Return the time at which each sequence of each consumer was acknowledged or reached ``max_deliver``."""
     done = first_answers(evidence)
     limits = {consumer: terms.max_deliver for consumer, terms in evidence.consumer_terms().items()}
@@ -139,7 +142,7 @@ def _done_with(evidence: Evidence) -> dict[str, dict[Seq, Nanos]]:
     return done
 
 
-def _answered_below(answers: dict[Seq, Nanos]) -> dict[Seq, Nanos]:
+def _add_implied_acks(answers: dict[Seq, Nanos]) -> dict[Seq, Nanos]:
     """Return the ack times including implied acks: under ack policy ``all``, an ack covers all earlier messages."""
     implied: dict[Seq, Nanos] = {}
     earliest = NEVER
@@ -149,14 +152,14 @@ def _answered_below(answers: dict[Seq, Nanos]) -> dict[Seq, Nanos]:
     return implied
 
 
-def _owed(evidence: Evidence, interest: Interest) -> list[Publish]:
+def _publishes_to_deliver(evidence: Evidence, interest: Interest) -> list[Publish]:
     """Return the publishes that a consumer must deliver.
 
     Messages removed by a limit or a request are excluded. On an interest stream, messages published before the consumer
     was created are also excluded.
     """
-    stream = _stream(interest.name)
-    removals, held, since = Removals(evidence, stream), _held(evidence, stream), 0
+    stream = _stream_name_of(interest.name)
+    removals, held, since = Removals(evidence, stream), _stored_seqs(evidence, stream), 0
     if removals.terms.retention == "interest":
         created = [r for r in evidence.asked(Action.CREATE_CONSUMER) if r.record.target == interest.name]
         since = min((request.completed for request in created), default=0)
@@ -171,7 +174,7 @@ def _owed(evidence: Evidence, interest: Interest) -> list[Publish]:
     ]
 
 
-def _unanswered(evidence: Evidence, interest: Interest) -> dict[Seq, _Given]:
+def _find_unacked_messages(evidence: Evidence, interest: Interest) -> dict[Seq, _Given]:
     """Return the messages that clients received but did not acknowledge, according to the recorded acks."""
     answers = first_answers(evidence).get(interest.name)
     if answers is None or interest.terms.ack_policy != "explicit":
@@ -181,12 +184,12 @@ def _unanswered(evidence: Evidence, interest: Interest) -> dict[Seq, _Given]:
     return {seq: _Given(delivered, max(delivered.at, at_work.get(seq, 0))) for seq, delivered in last.items()}
 
 
-def _abandoned(evidence: Evidence, interest: Interest, due: list[Publish]) -> list[Finding]:
+def _find_missed_redeliveries(evidence: Evidence, interest: Interest, due: list[Publish]) -> list[Finding]:
     """Return a violation for each unacknowledged message that was not redelivered long after its ack wait expired."""
-    given, led = _unanswered(evidence, interest), leader_due(evidence)
+    given, led = _find_unacked_messages(evidence, interest), leader_due(evidence)
     limit, bound = evidence.ended_at - interest.terms.longest_wait(), evidence.bounds.leader_ns
     overdue = {seq: each.last for seq, each in given.items() if max(each.heard_at + bound, led) < limit}
-    over = given_up(evidence, interest, overdue) | _in_line(evidence, interest, overdue)
+    over = given_up(evidence, interest, overdue) | _find_queued_redeliveries(evidence, interest, overdue)
     return [
         violation(
             evidence.ended_at,
@@ -199,7 +202,7 @@ def _abandoned(evidence: Evidence, interest: Interest, due: list[Publish]) -> li
     ]
 
 
-def _in_line(evidence: Evidence, interest: Interest, overdue: dict[Seq, Delivered]) -> set[Seq]:
+def _find_queued_redeliveries(evidence: Evidence, interest: Interest, overdue: dict[Seq, Delivered]) -> set[Seq]:
     """Return the overdue sequences that were still queued behind earlier redeliveries when the run ended."""
     previous: dict[Seq, Delivered] = {}
     turn = NEVER
@@ -219,7 +222,7 @@ def given_up(evidence: Evidence, interest: Interest, last: dict[Seq, Delivered])
     seen = {each.consumer_seq for each in evidence.delivered if each.consumer == interest.name}
     unseen = [number for number in range(1, max(seen, default=0)) if number not in seen]
     over: set[Seq] = set()
-    for delivered in sorted(last.values(), key=_position, reverse=True):
+    for delivered in sorted(last.values(), key=_consumer_seq_of, reverse=True):
         left = max(0, most - delivered.delivery)
         if len(unseen) - bisect_right(unseen, delivered.consumer_seq) >= left:
             del unseen[len(unseen) - left :]
@@ -227,7 +230,7 @@ def given_up(evidence: Evidence, interest: Interest, last: dict[Seq, Delivered])
     return over
 
 
-def _may_be_given_up(evidence: Evidence, consumer: str, missing: list[Seq]) -> bool:
+def _may_have_hit_max_deliver(evidence: Evidence, consumer: str, missing: list[Seq]) -> bool:
     """Return whether the missing messages may have reached ``max_deliver`` with every delivery lost in transit.
 
     A lost delivery shows up as a gap in the consumer sequences only if a client received a later delivery.
@@ -240,7 +243,7 @@ def _may_be_given_up(evidence: Evidence, consumer: str, missing: list[Seq]) -> b
     return len({seq for seq in missing if seq < last}) <= max(seen, default=0) - len(seen)
 
 
-def _is_asked(evidence: Evidence, consumer: str) -> bool:
+def _may_have_waiting_client(evidence: Evidence, consumer: str) -> bool:
     """Return whether a client may still be waiting for messages from the consumer.
 
     A client that received the full batch for its last pull request is still busy processing the batch. In a priority
@@ -263,35 +266,35 @@ def _expected_progress(evidence: Evidence, interest: Interest) -> Seq:
     given = [delivered for delivered in evidence.delivered if delivered.consumer == interest.name]
     since = evidence.ended_at - interest.terms.longest_wait() - STILL_AT_WORK_NS
     is_slow = max((delivered.at for delivered in given if delivered.delivery == 1), default=-1) >= max(0, since)
-    return max(delivered.seq for delivered in given) if is_slow or _is_full(evidence, interest) else NEVER
+    return max(delivered.seq for delivered in given) if is_slow or _is_at_max_ack_pending(evidence, interest) else NEVER
 
 
-def _is_full(evidence: Evidence, interest: Interest) -> bool:
+def _is_at_max_ack_pending(evidence: Evidence, interest: Interest) -> bool:
     """Return whether a consumer has reached ``max_ack_pending`` and therefore cannot deliver new messages."""
-    terms, held = interest.terms, _held(evidence, _stream(interest.name))
+    terms, held = interest.terms, _stored_seqs(evidence, _stream_name_of(interest.name))
     over = evidence.ended_at - terms.longest_wait() - STILL_AT_WORK_NS
     awaited = [
         seq
-        for seq, given in _unanswered(evidence, interest).items()
+        for seq, given in _find_unacked_messages(evidence, interest).items()
         if (seq in held or not held) and (given.heard_at >= over or not 0 < terms.max_deliver <= given.last.delivery)
     ]
     return 0 < terms.max_ack_pending <= len(awaited)
 
 
-def _held(evidence: Evidence, stream: str) -> set[Seq]:
+def _stored_seqs(evidence: Evidence, stream: str) -> set[Seq]:
     """Return the sequences of a stream that at least one server holds at the end of the run."""
     return {seq for node in evidence.observed.get(stream, []) for seq, _ in node.messages}
 
 
-def _stream(consumer: str) -> str:
+def _stream_name_of(consumer: str) -> str:
     """Return the stream name from a name of the form ``stream/consumer``."""
     return consumer.partition("/")[0]
 
 
-def _due(evidence: Evidence, consumer: str) -> list[Seq]:
+def _seqs_to_deliver(evidence: Evidence, consumer: str) -> list[Seq]:
     """Return the sorted sequences that the consumer must deliver and that at least one server holds."""
-    stream, interest = _stream(consumer), Interest(evidence, consumer)
-    held = _held(evidence, stream)
+    stream, interest = _stream_name_of(consumer), Interest(evidence, consumer)
+    held = _stored_seqs(evidence, stream)
     if interest.terms.filter_subject or interest.terms.deliver_policy != "all":
         publishes = evidence.publishes.get(stream, [])
         held &= {publish.seq for publish in publishes if publish.outcome is Outcome.OK and interest.covers(publish)}
@@ -313,5 +316,5 @@ def _first_deliveries(evidence: Evidence) -> dict[str, dict[Seq, Nanos]]:
     return first
 
 
-def _position(delivered: Delivered) -> Seq:
+def _consumer_seq_of(delivered: Delivered) -> Seq:
     return delivered.consumer_seq

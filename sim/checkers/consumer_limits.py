@@ -33,10 +33,10 @@ def bounds_kept(evidence: Evidence) -> Verdict:
             ("waiting pulls", floor.waiting, limits.max_waiting),
         ):
             if 0 < most < count:
-                findings.append(_wrong_count(floor, f"at most {most} {name}", count))
+                findings.append(_count_violation(floor, f"at most {most} {name}", count))
     for consumer, limits in terms.items():
         if limits.ack_policy == "explicit" and limits.max_ack_pending > 0:
-            findings += _too_many_pending(evidence, consumer, limits)
+            findings += _check_max_ack_pending(evidence, consumer, limits)
     findings += [
         violation(
             each.at,
@@ -48,7 +48,7 @@ def bounds_kept(evidence: Evidence) -> Verdict:
         if 0 < (most := terms.get(each.consumer, ConsumerTerms()).max_deliver) < each.delivery
     ]
     pulls = evidence.of(Pulled)
-    findings += _beyond_pulls(evidence, pulls) + _uncounted(evidence, pulls)
+    findings += _find_excess_deliveries(evidence, pulls) + _check_num_waiting(evidence, pulls)
     return conclude("C5", C5, findings, examined=len(evidence.floors) + len(pulls))
 
 
@@ -65,12 +65,12 @@ def silent_while_paused(evidence: Evidence) -> Verdict:
         for begin, end in pauses.get(delivered.consumer, []):
             if earliest > begin and delivered.at < end:
                 request = f"pause of {delivered.consumer} (confirmed at {seconds(begin)})"
-                actual = f"{delivered.client} received {_label(delivered)}"
+                actual = f"{delivered.client} received {_describe_delivery(delivered)}"
                 findings.append(violation(delivered.at, request, expected="no delivery", actual=actual))
     return conclude("C9", C9, findings, examined=sum(map(len, pauses.values())))
 
 
-def _too_many_pending(evidence: Evidence, consumer: str, limits: ConsumerTerms) -> list[Finding]:
+def _check_max_ack_pending(evidence: Evidence, consumer: str, limits: ConsumerTerms) -> list[Finding]:
     """Return a violation for the first time that clients held more than ``max_ack_pending`` unacknowledged messages.
 
     The checker may undercount pending acks, because a message that a client has acknowledged may still be pending on
@@ -107,7 +107,7 @@ def _too_many_pending(evidence: Evidence, consumer: str, limits: ConsumerTerms) 
     return []
 
 
-def _beyond_pulls(evidence: Evidence, pulls: list[Pulled]) -> list[Finding]:
+def _find_excess_deliveries(evidence: Evidence, pulls: list[Pulled]) -> list[Finding]:
     """Return a violation for each delivery that exceeded its pull's batch size or arrived after the pull ended.
 
     If a deposed leader ends a pull with a leadership change status, the new leader may still serve that pull.
@@ -123,17 +123,20 @@ def _beyond_pulls(evidence: Evidence, pulls: list[Pulled]) -> list[Finding]:
             continue
         counts[key] = counts.get(key, 0) + 1
         if counts[key] == pull.batch + 1:
-            expected, actual = f"at most {counted(pull.batch, 'message')}", f"it also received {_label(delivered)}"
+            expected, actual = (
+                f"at most {counted(pull.batch, 'message')}",
+                f"it also received {_describe_delivery(delivered)}",
+            )
             findings.append(violation(delivered.at, pull_request(pull), expected=expected, actual=actual))
         end = ends.get(key)
-        if end is not None and delivered.at > end.at and not _speaks_for_itself(evidence, pull, end):
+        if end is not None and delivered.at > end.at and not _may_be_served_elsewhere(evidence, pull, end):
             expected = f"no message after the request ended at {seconds(end.at)} ({end.reason})"
-            actual = f"it received {_label(delivered)}"
+            actual = f"it received {_describe_delivery(delivered)}"
             findings.append(violation(delivered.at, pull_request(pull), expected=expected, actual=actual))
     return findings
 
 
-def _uncounted(evidence: Evidence, pulls: list[Pulled]) -> list[Finding]:
+def _check_num_waiting(evidence: Evidence, pulls: list[Pulled]) -> list[Finding]:
     """Return a violation for each consumer info response that reports too few waiting pull requests.
 
     Only pull requests sent after the deadline for electing leaders are counted. A pull request must also have been open
@@ -154,21 +157,23 @@ def _uncounted(evidence: Evidence, pulls: list[Pulled]) -> list[Finding]:
     for floor in evidence.floors if waits else []:
         least = sum(begin < floor.at < end for begin, end in waits.get(floor.consumer, []))
         if floor.waiting < least:
-            findings.append(_wrong_count(floor, f"at least {counted(least, 'waiting pull')}", floor.waiting))
+            findings.append(_count_violation(floor, f"at least {counted(least, 'waiting pull')}", floor.waiting))
     return findings
 
 
-def _speaks_for_itself(evidence: Evidence, pull: Pulled, end: PullEnded) -> bool:
+def _may_be_served_elsewhere(evidence: Evidence, pull: Pulled, end: PullEnded) -> bool:
     """Return whether another server may still serve a pull that a former leader has ended.
 
     A pull request can reach two servers if both servers believe that they are the leader. A pull request that a network
     partition delayed can also reach the new leader after the former leader has ended the request.
     """
     stream = pull.consumer.partition("/")[0]
-    return end.reason == DEPOSED and (led_by_two(evidence, stream, pull.at, end.at) or _is_cut(evidence, pull.at))
+    return end.reason == DEPOSED and (
+        led_by_two(evidence, stream, pull.at, end.at) or _is_partitioned(evidence, pull.at)
+    )
 
 
-def _is_cut(evidence: Evidence, when: Nanos) -> bool:
+def _is_partitioned(evidence: Evidence, when: Nanos) -> bool:
     """Return whether any two servers are partitioned from each other at time ``when``."""
     links = {
         mark.server: mark.mark for mark in evidence.marks if mark.mark in {Mark.CUT, Mark.HEALED} and mark.at <= when
@@ -189,10 +194,10 @@ def pauses_of(evidence: Evidence) -> dict[str, list[tuple[Nanos, Nanos]]]:
     return {consumer: windows for consumer, windows in pauses.items() if windows}
 
 
-def _label(delivered: Delivered) -> str:
+def _describe_delivery(delivered: Delivered) -> str:
     return f"{delivered.value} (sequence {delivered.seq})"
 
 
-def _wrong_count(floor: FloorSeen, expected: str, count: int) -> Finding:
+def _count_violation(floor: FloorSeen, expected: str, count: int) -> Finding:
     request = f"info request for consumer {floor.consumer}"
     return violation(floor.at, request, expected=expected, actual=reported_by(floor, count))

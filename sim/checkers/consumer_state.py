@@ -37,7 +37,7 @@ def deliveries_accounted_for(evidence: Evidence) -> Verdict:
         info.setdefault(each.consumer, []).append(each)
     terms, deliveries = evidence.consumer_terms(), by_consumer(evidence) if info else {}
     for consumer, answers in info.items():
-        since = _created(evidence, consumer)
+        since = _creation_time(evidence, consumer)
         counted = [each for each in answers if each.since > since and each.server]
         if consumer not in terms or terms[consumer].ack_policy != "explicit" or not counted:
             continue
@@ -52,7 +52,7 @@ def deliveries_accounted_for(evidence: Evidence) -> Verdict:
     return conclude("C12", C12, findings, examined=examined)
 
 
-def _created(evidence: Evidence, consumer: str) -> Nanos:
+def _creation_time(evidence: Evidence, consumer: str) -> Nanos:
     """Return the time at which the current consumer with this name was created."""
     created = [r.completed for r in evidence.asked(Action.CREATE_CONSUMER) if r.record.target == consumer]
     return min(created, default=NEVER)
@@ -84,7 +84,7 @@ class _Known:
         for acked in evidence.of(Acked):
             if acked.consumer == name and acked.kind in {"ack", "term"}:
                 self._answered.setdefault(acked.seq, acked.at)
-        given_up = _may_be_given_up(evidence, name, terms, self._deliveries) if terms.max_deliver > 0 else {}
+        given_up = _earliest_drop_times(evidence, name, terms, self._deliveries) if terms.max_deliver > 0 else {}
         self._in_time = {seq: at for seq, at in self._acked.items() if at < given_up.get(seq, NEVER)}
         """The ack time of each message that was acknowledged while still pending.
 
@@ -132,7 +132,7 @@ class _Known:
         return _Waiting(least, most, sum(count > 1 for seq, count in counts.items() if seq not in acked))
 
 
-def _may_be_given_up(
+def _earliest_drop_times(
     evidence: Evidence, name: str, terms: ConsumerTerms, deliveries: list[Delivered]
 ) -> dict[Seq, Nanos]:
     """Return the earliest time at which the consumer may stop tracking each message that reached ``max_deliver``.

@@ -103,12 +103,14 @@ class _Log:
                     yield f"{value} once and in order, as the origin has it at sequence {places}", actual
                 copied_seqs.append(found)
         if not self._copy_removes:
-            yield from self._missing(node, copied_seqs, until)
+            yield from self._find_missing_messages(node, copied_seqs, until)
 
     def _may_be_at(self, origin_seq: Seq, seq: Seq) -> bool:
         return origin_seq == seq if self._origin.is_mirror else origin_seq >= self._origin.start
 
-    def _missing(self, node: Observed, copied_seqs: list[Seq], until: Nanos | None) -> Iterator[tuple[str, str]]:
+    def _find_missing_messages(
+        self, node: Observed, copied_seqs: list[Seq], until: Nanos | None
+    ) -> Iterator[tuple[str, str]]:
         """Yield the messages that the copy lacks although the origin kept them until they could be copied."""
         values = {value for _, value in node.messages}
         times, last = Counter(self._values.values()), max(copied_seqs, default=0)

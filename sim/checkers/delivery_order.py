@@ -33,16 +33,18 @@ def in_stream_order(evidence: Evidence) -> Verdict:
     terms = evidence.consumer_terms()
     for consumer, deliveries in by_consumer(evidence).items():
         is_whole = consumer in terms and terms[consumer].deliver_policy != "last_per_subject"
-        there = _there(evidence, consumer) if is_whole else []
+        there = _seqs_to_deliver(evidence, consumer) if is_whole else []
         highest: Delivered | None = None
         for delivered in deliveries:
             if delivered.delivery == 1:
                 examined += 1
                 if highest is not None and delivered.seq < highest.seq:
-                    findings.append(_out_of_order(delivered, highest))
+                    findings.append(_out_of_order_violation(delivered, highest))
                     continue
                 if highest is not None and 0 < highest.consumer_seq == delivered.consumer_seq - 1:
-                    findings += [_skipped(delivered, seq) for seq in _between(there, highest, delivered)[:1]]
+                    findings += [
+                        _skipped_seq_violation(delivered, seq) for seq in _seqs_between(there, highest, delivered)[:1]
+                    ]
                 highest = delivered
     return conclude("C1", C1, findings, examined=examined)
 
@@ -65,17 +67,19 @@ def counted_exactly(evidence: Evidence) -> Verdict:
             examined += 1
             unseen += max(0, delivered.consumer_seq - previous - 1)
             if delivered.consumer_seq == previous:
-                findings.append(_wrong(delivered, f"a consumer sequence above {previous}", f"{previous} was reused"))
+                findings.append(
+                    _delivery_violation(delivered, f"a consumer sequence above {previous}", f"{previous} was reused")
+                )
             previous = delivered.consumer_seq
             earlier, missed = last.get(delivered.seq, (None, 0))
             last[delivered.seq] = delivered, unseen
             skipped = delivered.delivery - (earlier.delivery if earlier else 0) - 1
             if not 0 <= skipped <= unseen - missed:
-                before = f"after {_describe(earlier)}" if earlier else "with no earlier delivery"
+                before = f"after {_describe_delivery(earlier)}" if earlier else "with no earlier delivery"
                 least = delivered.delivery - skipped
                 most = f" to {least + unseen - missed}" if unseen > missed else ""
                 actual = f"the delivery count was {delivered.delivery}"
-                findings.append(_wrong(delivered, f"delivery count {least}{most} {before}", actual))
+                findings.append(_delivery_violation(delivered, f"delivery count {least}{most} {before}", actual))
     return conclude("C2", C2, findings, examined=examined)
 
 
@@ -87,15 +91,17 @@ def exact_order(evidence: Evidence) -> Verdict:
     for consumer, deliveries in by_consumer(evidence).items():
         if consumer not in terms or not terms[consumer].ordered:
             continue
-        there = _there(evidence, consumer)
+        there = _seqs_to_deliver(evidence, consumer)
         before: Delivered | None = None
-        for delivered in sorted(deliveries, key=_at):
+        for delivered in sorted(deliveries, key=_delivery_time):
             examined += 1
             if before is not None and delivered.seq <= before.seq:
-                findings.append(_out_of_order(delivered, before))
+                findings.append(_out_of_order_violation(delivered, before))
                 continue
             if before is not None:
-                findings += [_skipped(delivered, seq) for seq in _between(there, before, delivered)[:1]]
+                findings += [
+                    _skipped_seq_violation(delivered, seq) for seq in _seqs_between(there, before, delivered)[:1]
+                ]
             before = delivered
     return conclude("C7", C7, findings, examined=examined)
 
@@ -118,13 +124,13 @@ def start_as_asked(evidence: Evidence) -> Verdict:
         matching = [p for p in acked if interest.matches(p)]
         removals = Removals(evidence, stream)
         lasting = {publish.seq for publish in matching if removals.stayed(publish.seq)}
-        lowest, highest = _range(interest, created[consumer], matching, kept, lasting)
+        lowest, highest = _first_delivery_range(interest, created[consumer], matching, kept, lasting)
         examined += 1
         if not lowest <= first.seq <= highest:
             policy = interest.terms.deliver_policy
             expected = f"at least {lowest}" if first.seq < lowest else f"at most {highest}"
             start = f"deliver policy {policy} to start at a sequence of {expected}"
-            findings.append(_wrong(first, start, f"the consumer started with sequence {first.seq}"))
+            findings.append(_delivery_violation(first, start, f"the consumer started with sequence {first.seq}"))
     return conclude("C8", C8, findings, examined=examined)
 
 
@@ -134,7 +140,7 @@ def by_consumer(evidence: Evidence) -> dict[str, list[Delivered]]:
     for delivered in evidence.delivered:
         found.setdefault(delivered.consumer, []).append(delivered)
     for deliveries in found.values():
-        deliveries.sort(key=_position)
+        deliveries.sort(key=_consumer_seq_of)
     return found
 
 
@@ -164,18 +170,18 @@ def sent_after(evidence: Evidence) -> dict[tuple[str, Seq], Nanos]:
     return times
 
 
-def _there(evidence: Evidence, consumer: str) -> list[Seq]:
+def _seqs_to_deliver(evidence: Evidence, consumer: str) -> list[Seq]:
     """Return the sequences that a consumer must deliver and that at least one server holds at the end of the run."""
     interest, stream = Interest(evidence, consumer), consumer.partition("/")[0]
     matching = {p.value for p in evidence.publishes.get(stream, []) if interest.covers(p)}
     return sorted({s for node in evidence.observed.get(stream, []) for s, v in node.messages if v in matching})
 
 
-def _between(there: list[Seq], one: Delivered, other: Delivered) -> list[Seq]:
+def _seqs_between(there: list[Seq], one: Delivered, other: Delivered) -> list[Seq]:
     return there[bisect_right(there, one.seq) : bisect_left(there, other.seq)]
 
 
-def _range(
+def _first_delivery_range(
     interest: Interest, created: Request, matching: list[Publish], kept: set[Seq], lasting: set[Seq]
 ) -> tuple[Seq, Seq]:
     """Return the lowest and highest stream sequence that a consumer's first delivery may have.
@@ -200,25 +206,29 @@ def _range(
             return 0, min((p.seq for p in matching if p.seq in kept), default=NEVER)
 
 
-def _wrong(delivered: Delivered, expected: str, actual: str) -> Finding:
+def _delivery_violation(delivered: Delivered, expected: str, actual: str) -> Finding:
     return violation(delivered.at, delivery_of(delivered), expected=expected, actual=actual)
 
 
-def _out_of_order(delivered: Delivered, before: Delivered) -> Finding:
-    return _wrong(delivered, f"a higher sequence after {_describe(before)}", f"sequence {delivered.seq} arrived")
+def _out_of_order_violation(delivered: Delivered, before: Delivered) -> Finding:
+    return _delivery_violation(
+        delivered, f"a higher sequence after {_describe_delivery(before)}", f"sequence {delivered.seq} arrived"
+    )
 
 
-def _skipped(delivered: Delivered, seq: Seq) -> Finding:
-    return _wrong(delivered, f"the stored sequence {seq} first", f"the consumer had skipped sequence {seq}")
+def _skipped_seq_violation(delivered: Delivered, seq: Seq) -> Finding:
+    return _delivery_violation(
+        delivered, f"the stored sequence {seq} first", f"the consumer had skipped sequence {seq}"
+    )
 
 
-def _describe(delivered: Delivered) -> str:
+def _describe_delivery(delivered: Delivered) -> str:
     return f"{delivered.value} (sequence {delivered.seq}, delivery {delivered.delivery}, at {seconds(delivered.at)})"
 
 
-def _position(delivered: Delivered) -> Seq:
+def _consumer_seq_of(delivered: Delivered) -> Seq:
     return delivered.consumer_seq
 
 
-def _at(delivered: Delivered) -> Nanos:
+def _delivery_time(delivered: Delivered) -> Nanos:
     return delivered.at

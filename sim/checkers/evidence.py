@@ -116,9 +116,11 @@ class Publish:  # A dataclass would be slower, because mypyc does not compile a 
         if self.outcome is Outcome.OK:
             result = f"acknowledged as {'a duplicate of ' if self.duplicate else ''}sequence {self.seq}"
         else:
-            result = _result(self.outcome, self.error)
+            result = _format_outcome(self.outcome, self.error)
         subject = f" on {self.subject}" if self.subject else ""
-        return f"publish {self.value}{subject} by {self.client} ({result}, {_span(self.invoked, self.completed)})"
+        return (
+            f"publish {self.value}{subject} by {self.client} ({result}, {_format_span(self.invoked, self.completed)})"
+        )
 
 
 @final
@@ -140,7 +142,7 @@ class Read:
     def __str__(self) -> str:
         record = self.record
         wanted = f"the last message on {record.subject}" if record.subject else f"sequence {record.seq}"
-        return f"read of {wanted} in {record.stream} by {record.client} ({_span(self.invoked, self.completed)})"
+        return f"read of {wanted} in {record.stream} by {record.client} ({_format_span(self.invoked, self.completed)})"
 
 
 @final
@@ -164,7 +166,7 @@ class Request:
         options = {"sequence": record.seq, "filter": record.subject, "keep": record.keep, "server": record.server}
         given = ", ".join([f"{name} {value}" for name, value in options.items() if value])
         asked = f"{record.action} {record.target}{f' with {given}' if given else ''} by {record.client}"
-        return f"{asked} ({_result(self.outcome, self.error)}, {_span(self.invoked, self.completed)})"
+        return f"{asked} ({_format_outcome(self.outcome, self.error)}, {_format_span(self.invoked, self.completed)})"
 
 
 @final
@@ -227,7 +229,7 @@ class Evidence:
                 where = Action.PURGE, stream
                 record = Requested(publish.invoked, publish.client, 0, *where, seq=publish.seq, subject=publish.subject)
                 asked.append(Request(record, publish.outcome, publish.completed))
-        return sorted(asked, key=_asked_at)
+        return sorted(asked, key=_invocation_time)
 
     def asked(self, *actions: Action) -> list[Request]:
         """Return the requests for any of ``actions`` that may have been executed, in order."""
@@ -319,15 +321,19 @@ def collect(history: History, bounds: Bounds | None = None, *, without_deleted: 
     running: dict[int, Publish | Read | Request] = {}
     for record in history.records:
         if isinstance(record, Invoked):
-            publish = running[record.operation] = _publish(record)
+            publish = running[record.operation] = _create_publish(record)
             evidence.publishes.setdefault(record.stream, []).append(publish)
         elif isinstance(record, Completed):
             ended = running.pop(record.operation)
-            _complete(ended, record)
-            if isinstance(ended, Request) and _may_have_met_itself(evidence, ended):
+            _complete_operation(ended, record)
+            if isinstance(ended, Request) and _may_have_run_twice(evidence, ended):
                 ended.outcome, ended.completed = Outcome.UNKNOWN, NEVER
-            if without_deleted and isinstance(ended, Request) and (ended.outcome is Outcome.OK or _found_gone(ended)):
-                _forget(evidence, ended.record)
+            if (
+                without_deleted
+                and isinstance(ended, Request)
+                and (ended.outcome is Outcome.OK or _was_already_deleted(ended))
+            ):
+                _forget_deleted(evidence, ended.record)
                 _forget_late_deliveries(evidence, ended)
         # Most records that are neither invocations nor completions take this fast path.
         elif type(record).__name__ in evidence.others:
@@ -339,13 +345,13 @@ def collect(history: History, bounds: Bounds | None = None, *, without_deleted: 
             request = running[record.operation] = Request(record)
             evidence.requests.append(request)
         else:
-            _note(evidence, record)
+            _store_record(evidence, record)
     if without_deleted:
         _forget_late_reports(evidence)
     return evidence
 
 
-def _may_have_met_itself(evidence: Evidence, request: Request) -> bool:
+def _may_have_run_twice(evidence: Evidence, request: Request) -> bool:
     """Return whether a delete request may have failed with "not found" because the request was executed twice.
 
     During a leader change, one delete request can reach both the old leader and the new leader. One leader may then
@@ -356,17 +362,17 @@ def _may_have_met_itself(evidence: Evidence, request: Request) -> bool:
     return any(mark.mark is Mark.LED and mark.at >= request.invoked for mark in evidence.marks)
 
 
-def _found_gone(request: Request) -> bool:
+def _was_already_deleted(request: Request) -> bool:
     """Return whether a repeated delete request found its stream gone, so that an earlier attempt took effect."""
     is_deletion = request.record.action is Action.DELETE_STREAM
     return is_deletion and request.outcome is Outcome.UNKNOWN and request.error == "stream not found"
 
 
-def _asked_at(request: Request) -> Nanos:
+def _invocation_time(request: Request) -> Nanos:
     return request.invoked
 
 
-def _forget(evidence: Evidence, request: Requested) -> None:
+def _forget_deleted(evidence: Evidence, request: Requested) -> None:
     """Drop the records of a stream or consumer if ``request`` deleted it."""
     if request.action not in DELETIONS:
         return
@@ -379,18 +385,22 @@ def _forget(evidence: Evidence, request: Requested) -> None:
     evidence.requests = [
         each
         for each in evidence.requests
-        if each.completed == NEVER or each.record.action in DELETIONS or not _is_of(each.record.target, gone)
+        if each.completed == NEVER
+        or each.record.action in DELETIONS
+        or not _is_covered_by_deletion(each.record.target, gone)
     ]
-    evidence.delivered = [each for each in evidence.delivered if not _is_of(each.consumer, gone)]
-    evidence.confirmed_acks = [each for each in evidence.confirmed_acks if not _is_of(each.consumer, gone)]
-    evidence.floors = [each for each in evidence.floors if not _is_of(each.consumer, gone)]
+    evidence.delivered = [each for each in evidence.delivered if not _is_covered_by_deletion(each.consumer, gone)]
+    evidence.confirmed_acks = [
+        each for each in evidence.confirmed_acks if not _is_covered_by_deletion(each.consumer, gone)
+    ]
+    evidence.floors = [each for each in evidence.floors if not _is_covered_by_deletion(each.consumer, gone)]
     for name, records in evidence.others.items():
         evidence.others[name] = [
             each
             for each in records
-            if not (isinstance(each, Acked | Pulled) and _is_of(each.consumer, gone))
+            if not (isinstance(each, Acked | Pulled) and _is_covered_by_deletion(each.consumer, gone))
             and not (isinstance(each, Sized | StreamInfoSeen) and each.stream == gone)
-            and not (isinstance(each, ConsumerInfoSeen) and _is_of(each.consumer, gone))
+            and not (isinstance(each, ConsumerInfoSeen) and _is_covered_by_deletion(each.consumer, gone))
         ]
 
 
@@ -404,7 +414,7 @@ def _forget_late_deliveries(evidence: Evidence, created: Request) -> None:
     since = created.invoked if "/" in name else created.completed
     if created.record.action in CREATIONS and any(each.record.target == name for each in evidence.asked(*DELETIONS)):
         evidence.delivered = [
-            each for each in evidence.delivered if each.at >= since or not _is_of(each.consumer, name)
+            each for each in evidence.delivered if each.at >= since or not _is_covered_by_deletion(each.consumer, name)
         ]
 
 
@@ -416,19 +426,19 @@ def _forget_late_reports(evidence: Evidence) -> None:
     ]
 
 
-def _is_of(consumer: str, gone: str) -> bool:
+def _is_covered_by_deletion(consumer: str, gone: str) -> bool:
     """Return whether ``gone`` is the name of the consumer or of the consumer's stream."""
     return consumer == gone or consumer.partition("/")[0] == gone
 
 
-def _publish(record: Invoked) -> Publish:
+def _create_publish(record: Invoked) -> Publish:
     publish = Publish(record.client, record.value, record.at, record.message_id, record.subject)
     publish.expects, publish.batch, publish.connection = record.expects, record.batch, record.connection
     publish.rolls_up = record.rolls_up
     return publish
 
 
-def _note(evidence: Evidence, record: Record) -> None:
+def _store_record(evidence: Evidence, record: Record) -> None:
     """Store a history record that is neither the invocation nor the completion of a client operation."""
     match record:
         case Delivered():
@@ -457,7 +467,7 @@ def _note(evidence: Evidence, record: Record) -> None:
             evidence.others[type(record).__name__] = [record]
 
 
-def _complete(operation: Publish | Read | Request, end: Completed) -> None:
+def _complete_operation(operation: Publish | Read | Request, end: Completed) -> None:
     # Most operations are publishes, and compiled code is faster when it knows the exact type.
     if isinstance(operation, Publish):
         _complete_publish(operation, end)
@@ -482,12 +492,12 @@ def _complete_publish(publish: Publish, end: Completed) -> None:
         publish.completed = end.at
 
 
-def _result(outcome: Outcome, error: str) -> str:
+def _format_outcome(outcome: Outcome, error: str) -> str:
     word = "succeeded" if outcome is Outcome.OK else "failed" if outcome is Outcome.FAIL else "outcome unknown"
     return f"{word}: {error}" if error else word
 
 
-def _span(invoked: Nanos, completed: Nanos) -> str:
+def _format_span(invoked: Nanos, completed: Nanos) -> str:
     return f"{seconds(invoked)} to {seconds(completed)}" if completed < NEVER else f"sent at {seconds(invoked)}"
 
 

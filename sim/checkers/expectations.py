@@ -33,7 +33,7 @@ class _Purge:
         self._record = record
         self._completed = completed
         self._subject = record.subject.encode()
-        self._left_from = self._kept(publishes, held) if record.keep else NEVER
+        self._left_from = self._first_kept_seq(publishes, held) if record.keep else NEVER
 
     def may_remove(self, publish: Publish) -> bool:
         """Return whether the purge may have removed the message."""
@@ -41,7 +41,7 @@ class _Purge:
             return False
         return publish.seq < self._record.seq if self._record.seq else publish.invoked < self._completed
 
-    def _kept(self, publishes: list[Publish], held: dict[str, Seq]) -> Seq:
+    def _first_kept_seq(self, publishes: list[Publish], held: dict[str, Seq]) -> Seq:
         """Return the sequence from which a purge with the ``keep`` option certainly kept every message."""
         known: set[Seq] = set()
         elsewhere = 0
@@ -99,12 +99,12 @@ class Removals:
                 self._purged_before = max(self._purged_before, request.completed)
         asked = self._deleted or self._kept_from or self._purged_before or self._purges
         ever = evidence.all_terms(stream)
-        self._messages = _fewest(ever)
+        self._messages = _min_messages_to_evict(ever)
         self.per_subject: int = min((t.max_msgs_per_subject for t in ever if t.max_msgs_per_subject > 0), default=0)
         """The lowest per-subject message limit that the stream ever had, or 0 if it had none."""
         self._by_subject = _by_subject(publishes) if self.per_subject else {}
-        self._age_ns = _shortest(ever, evidence)
-        self.by_request_or_limit = bool(asked) or any(map(_is_limited, ever))
+        self._age_ns = _min_expiry_age(ever, evidence)
+        self.by_request_or_limit = bool(asked) or any(map(_has_limits, ever))
         """Whether a request or a limit may have removed any message."""
         self._copied = taken_by_copies(evidence, stream) if self.terms.retention == "workqueue" else set()
         self.any = self.by_request_or_limit or bool(self._copied)
@@ -148,11 +148,11 @@ class Removals:
             if publish.seq < first and (publish.seq < first_within or publish.invoked <= old):
                 return True
             is_oldest = publish.seq < oldest.get(publish.subject, NEVER)
-            return (is_oldest and self._is_pushed_out(publish)) or self.asked_for(publish)
+            return (is_oldest and self._may_be_evicted(publish)) or self.asked_for(publish)
 
         return excused
 
-    def _is_pushed_out(self, publish: Publish) -> bool:
+    def _may_be_evicted(self, publish: Publish) -> bool:
         """Return whether the per-subject limit may have removed a message to make room for later messages."""
         if not self.per_subject:
             return False
@@ -208,7 +208,7 @@ def _by_subject(publishes: list[Publish]) -> dict[str, list[Seq]]:
     return {subject: sorted(known.get(subject, ())) + found.get(subject, []) for subject in {**known, **found}}
 
 
-def _fewest(ever: list[StreamTerms]) -> int:
+def _min_messages_to_evict(ever: list[StreamTerms]) -> int:
     """Return the fewest newer messages that can make ``max_msgs`` or ``max_bytes`` remove an older message."""
     limits = [terms for terms in ever if terms.discard == "old"]
     counts = [terms.max_msgs for terms in limits if terms.max_msgs > 0]
@@ -216,7 +216,7 @@ def _fewest(ever: list[StreamTerms]) -> int:
     return min(counts, default=NEVER)
 
 
-def _shortest(ever: list[StreamTerms], evidence: Evidence) -> Nanos:
+def _min_expiry_age(ever: list[StreamTerms], evidence: Evidence) -> Nanos:
     """Return the minimum age of a message that ``max_age`` removed, allowing for clock errors."""
     ages = [terms.max_age for terms in ever if terms.max_age > 0]
     if ages and evidence.had_wrong_clocks():
@@ -224,6 +224,6 @@ def _shortest(ever: list[StreamTerms], evidence: Evidence) -> Nanos:
     return min(ages, default=NEVER) - evidence.bounds.clock_ns
 
 
-def _is_limited(terms: StreamTerms) -> bool:
+def _has_limits(terms: StreamTerms) -> bool:
     limits = terms.max_msgs, terms.max_bytes, terms.max_age, terms.max_msgs_per_subject
     return any(limit > 0 for limit in limits)

@@ -60,26 +60,26 @@ def leader_in_time(evidence: Evidence) -> Verdict:
         return conclude(
             "L1",
             L1,
-            [_leaderless(evidence, evidence.ended_at, "the run ended before the time limit had elapsed")],
+            [_no_leader_violation(evidence, evidence.ended_at, "the run ended before the time limit had elapsed")],
             examined=0,
             kind=Kind.LIVENESS,
         )
-    findings = [] if has_led else [_leaderless(evidence, evidence.ended_at, "no group had ever had a leader")]
-    groups = _needed(evidence)
+    findings = [] if has_led else [_no_leader_violation(evidence, evidence.ended_at, "no group had ever had a leader")]
+    groups = _groups_needing_leader(evidence)
     for group in groups:
         limit = leader_due(evidence, group)
-        is_due = limit <= evidence.ended_at and not _is_disturbed(evidence, group, limit)
+        is_due = limit <= evidence.ended_at and not _may_be_client_disrupted(evidence, group, limit)
         if is_due and not _leaders_at(evidence.marks, limit).get(group):
-            findings.append(_leaderless(evidence, limit, f"{group} had no leader"))
+            findings.append(_no_leader_violation(evidence, limit, f"{group} had no leader"))
     return conclude("L1", L1, findings, examined=len(groups), kind=Kind.LIVENESS)
 
 
-def _leaderless(evidence: Evidence, at: Nanos, actual: str) -> Finding:
+def _no_leader_violation(evidence: Evidence, at: Nanos, actual: str) -> Finding:
     request = f"elections after the faults were healed at {seconds(evidence.quiet_at or 0)}"
     return violation(at, request, expected=f"a leader within {seconds(evidence.bounds.leader_ns)}", actual=actual)
 
 
-def _needed(evidence: Evidence) -> list[str]:
+def _groups_needing_leader(evidence: Evidence) -> list[str]:
     """Return the groups that had a leader, except those of streams that were deleted or were created late."""
     first: dict[str, Nanos] = {}
     for mark in evidence.marks:
@@ -95,7 +95,7 @@ def _needed(evidence: Evidence) -> list[str]:
     )
 
 
-def _is_disturbed(evidence: Evidence, group: str, when: Nanos) -> bool:
+def _may_be_client_disrupted(evidence: Evidence, group: str, when: Nanos) -> bool:
     """Return whether a client may have caused a group to lack or change its leader at ``when``, after the faults.
 
     Vectors, scripts and backups create and delete streams, restart servers and ask leaders to step down. A stream that
@@ -140,16 +140,16 @@ def answered_after_heal(evidence: Evidence) -> Verdict:
         return conclude("L3", L3, [], examined=0, note="the run has no fault-free final phase")
     since = leader_due(evidence)
     there = [each for each in evidence.publishes if not evidence.may_be_gone(each) and not may_refuse(evidence, each)]
-    asked = [publish for stream in there for publish in _sent_to_existing(evidence, stream)]
-    late = [publish for publish in asked if publish.invoked >= since and not _met_an_end(evidence, publish)]
-    waiting = _still_waiting(evidence, asked, since) + _given_up(evidence, asked, since)
-    findings = [_unacknowledged(evidence, publish, since) for publish in late + waiting if not _is_answered(publish)]
+    asked = [publish for stream in there for publish in _publishes_to_live_stream(evidence, stream)]
+    late = [publish for publish in asked if publish.invoked >= since and not _failed_due_to_crash(evidence, publish)]
+    waiting = _find_waiting_publishes(evidence, asked, since) + _find_abandoned_publishes(evidence, asked, since)
+    findings = [_no_ack_violation(evidence, publish, since) for publish in late + waiting if not _is_answered(publish)]
     pulls = [] if evidence.had_wrong_clocks() else [each for each in evidence.of(Pulled) if each.at >= since]
-    findings += _unanswered_pulls(evidence, pulls) + _silent(evidence, since)
+    findings += _find_unanswered_pulls(evidence, pulls) + _find_unanswered_infos(evidence, since)
     return conclude("L3", L3, findings, examined=len(late) + len(waiting) + len(pulls), kind=Kind.LIVENESS)
 
 
-def _sent_to_existing(evidence: Evidence, stream: str) -> list[Publish]:
+def _publishes_to_live_stream(evidence: Evidence, stream: str) -> list[Publish]:
     """Return the publishes to a stream, except those that may have failed between its deletion and its recreation."""
     publishes = evidence.publishes[stream]
     created = [each.completed for each in evidence.asked(Action.CREATE_STREAM) if each.record.target == stream]
@@ -163,7 +163,7 @@ def _sent_to_existing(evidence: Evidence, stream: str) -> list[Publish]:
     return publishes
 
 
-def _unacknowledged(evidence: Evidence, publish: Publish, since: Nanos) -> Finding:
+def _no_ack_violation(evidence: Evidence, publish: Publish, since: Nanos) -> Finding:
     expected = f"an acknowledgement because the cluster should have recovered by {seconds(since)}"
     if publish.ended == NEVER:
         return violation(evidence.ended_at, publish, expected=expected, actual="the run ended without a response")
@@ -171,7 +171,7 @@ def _unacknowledged(evidence: Evidence, publish: Publish, since: Nanos) -> Findi
     return violation(publish.ended, publish, expected=expected, actual=actual)
 
 
-def _unanswered_pulls(evidence: Evidence, pulls: list[Pulled]) -> list[Finding]:
+def _find_unanswered_pulls(evidence: Evidence, pulls: list[Pulled]) -> list[Finding]:
     """Return a violation for each pull request that got neither a full batch nor a final status in time."""
     timeout = evidence.bounds.pull_ns
     if not timeout:
@@ -179,7 +179,7 @@ def _unanswered_pulls(evidence: Evidence, pulls: list[Pulled]) -> list[Finding]:
     over = {(each.client, each.pull) for each in evidence.of(PullEnded)}
     got = Counter([(each.client, each.pull) for each in evidence.delivered])
     asked: dict[str, list[Pulled]] = {}
-    ends = _ends(evidence)
+    ends = _crash_times(evidence)
     for pull in pulls:
         asked.setdefault(pull.client, []).append(pull)
     return [
@@ -197,12 +197,12 @@ def _unanswered_pulls(evidence: Evidence, pulls: list[Pulled]) -> list[Finding]:
     ]
 
 
-def _ends(evidence: Evidence) -> list[Nanos]:
+def _crash_times(evidence: Evidence) -> list[Nanos]:
     """Return the times at which servers were killed or lost power."""
     return [mark.at for mark in evidence.marks if mark.mark in (Mark.KILLED, Mark.POWER_FAILED)]
 
 
-def _met_an_end(evidence: Evidence, publish: Publish) -> bool:
+def _failed_due_to_crash(evidence: Evidence, publish: Publish) -> bool:
     """Return whether a publish failed because a server stopped during or shortly before the publish.
 
     A conformance vector can stop a server even after the simulator has healed all faults. If a server lost power, the
@@ -211,7 +211,7 @@ def _met_an_end(evidence: Evidence, publish: Publish) -> bool:
     """
     if _is_answered(publish):
         return False
-    ends = _ends(evidence)
+    ends = _crash_times(evidence)
     since = publish.invoked - evidence.bounds.leader_ns
     if publish.error == CONNECTION_BROKE:
         theirs = [p.completed for each in evidence.publishes.values() for p in each if p.client == publish.client]
@@ -219,7 +219,7 @@ def _met_an_end(evidence: Evidence, publish: Publish) -> bool:
     return any(since <= at <= publish.ended for at in ends)
 
 
-def _silent(evidence: Evidence, since: Nanos) -> list[Finding]:
+def _find_unanswered_infos(evidence: Evidence, since: Nanos) -> list[Finding]:
     """Return a violation for each long period in which a client's consumer info requests got no response.
 
     A consumer info response must arrive promptly if no fault occurs. After a fault, the servers get more time to
@@ -236,7 +236,7 @@ def _silent(evidence: Evidence, since: Nanos) -> list[Finding]:
     for floor in evidence.floors:
         if floor.consumer in reports:
             reports[floor.consumer].append(floor.at)
-    ends = _ends(evidence)
+    ends = _crash_times(evidence)
     disturbed = [mark.at for mark in evidence.marks if mark.mark is not Mark.LED or mark.term > 1]
     findings: list[Finding] = []
     for consumer, times in reports.items():
@@ -259,7 +259,7 @@ def may_refuse(evidence: Evidence, stream: str) -> bool:
     return any(terms.discard == "new" for terms in limited)
 
 
-def _still_waiting(evidence: Evidence, asked: list[Publish], since: Nanos) -> list[Publish]:
+def _find_waiting_publishes(evidence: Evidence, asked: list[Publish], since: Nanos) -> list[Publish]:
     """Return each client's last publish if it was sent before ``since`` and is still waiting for a response."""
     if evidence.ended_at < since + evidence.bounds.answer_ns:
         return []
@@ -267,7 +267,7 @@ def _still_waiting(evidence: Evidence, asked: list[Publish], since: Nanos) -> li
     return [publish for publish in latest.values() if publish.ended == NEVER and publish.invoked < since]
 
 
-def _given_up(evidence: Evidence, asked: list[Publish], since: Nanos) -> list[Publish]:
+def _find_abandoned_publishes(evidence: Evidence, asked: list[Publish], since: Nanos) -> list[Publish]:
     """Return the publishes that were sent before ``since`` and that clients abandoned long after that time.
 
     A publish normally gets a grace period after ``since`` in which to receive its response. The checker allows no grace
@@ -290,11 +290,15 @@ def elections_end(evidence: Evidence) -> Verdict:
         return conclude("L4", L4, [], examined=0, note="the run has no fault-free final phase")
     after = [mark for mark in evidence.marks if mark.mark is Mark.LED and mark.at >= evidence.quiet_at]
     first = {mark.group: mark for mark in reversed(evidence.marks) if mark.mark is Mark.LED}
-    needed = _needed(evidence)
+    needed = _groups_needing_leader(evidence)
     after = [mark for mark in after if mark is not first[mark.group] or mark.group in needed]
     due = {mark.group: leader_due(evidence, mark.group) for mark in after}
-    late = [mark for mark in after if mark.at >= due[mark.group] and not _is_disturbed(evidence, mark.group, mark.at)]
-    late = [mark for mark in late if not _is_requested(evidence, mark)]
+    late = [
+        mark
+        for mark in after
+        if mark.at >= due[mark.group] and not _may_be_client_disrupted(evidence, mark.group, mark.at)
+    ]
+    late = [mark for mark in late if not _may_be_requested_handover(evidence, mark)]
     findings = [
         violation(
             m.at,
@@ -308,7 +312,7 @@ def elections_end(evidence: Evidence) -> Verdict:
     return conclude("L4", L4, findings, examined=examined, kind=Kind.LIVENESS)
 
 
-def _is_requested(evidence: Evidence, led: Marked) -> bool:
+def _may_be_requested_handover(evidence: Evidence, led: Marked) -> bool:
     """Return whether an election may complete a handover that an operator requested before faults were healed.
 
     A leader prepares a handover for up to ``PAUSE_TIMEOUT``, which ``quicker`` does not shorten.

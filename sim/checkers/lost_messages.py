@@ -54,18 +54,18 @@ def nothing_lost(evidence: Evidence) -> Verdict:
         nodes = evidence.observed.get(stream, [])
         subjects = {publish.value: publish.subject for publish in acked} if removals.any else {}
         if acked and not nodes:
-            actual = f"no server holds the stream {stream}, although {_were(acked)} acknowledged"
+            actual = f"no server holds the stream {stream}, although {_format_count_with_verb(acked)} acknowledged"
             findings.append(violation(evidence.ended_at, acked[0], expected="the message to be stored", actual=actual))
         last_seq = {node.server: node.last_seq for node in nodes}
         lost_on = {
-            node.server: _missing(
+            node.server: _find_missing_publishes(
                 acked, dict(node.messages), removals.excuses(node, subjects) if removals.any else None
             )
             for node in nodes
         }
         findings += [
             violation(nodes[0].at, first, expected=f"every replica of {stream} to hold the message", actual=actual)
-            for first, actual in _losses(acked, lost_on, last_seq)
+            for first, actual in _group_losses(acked, lost_on, last_seq)
         ]
     return conclude("P3", P3, findings, examined=examined)
 
@@ -97,7 +97,7 @@ def no_phantoms(evidence: Evidence) -> Verdict:
                     _phantom(evidence, node, seq, value) for seq, value in node.messages if value not in attempted
                 ]
             if len(held) < len(node.messages):
-                findings += _held_too_often(node, publishes, evidence.sent_one_way(stream))
+                findings += _find_excess_copies(node, publishes, evidence.sent_one_way(stream))
     return conclude("P4", P4, findings, examined=examined, note=_describe_unacked(recovered))
 
 
@@ -115,23 +115,23 @@ def _phantom(evidence: Evidence, node: Observed, seq: Seq, value: str) -> Findin
     )
     return violation(
         node.at,
-        next(iter(sent.values()), _contents(node)),
+        next(iter(sent.values()), _describe_final_read(node)),
         expected=f"no message {value!r} in {node.stream} because {origin}",
         actual=f"{node.server} held it as sequence {seq}",
     )
 
 
-def _contents(node: Observed) -> str:
+def _describe_final_read(node: Observed) -> str:
     return f"final read of {node.stream} on {node.server}"
 
 
-def _held_too_often(node: Observed, publishes: list[Publish], one_way: list[Publish]) -> list[Finding]:
+def _find_excess_copies(node: Observed, publishes: list[Publish], one_way: list[Publish]) -> list[Finding]:
     """Return a violation for each value that a server holds more often than it was sent.
 
     The checker skips a value if two different leaders may have accepted one of its publishes. ``one_way`` lists the
     publishes that only one leader could have accepted.
     """
-    sent, reports = _sent(publishes), _sent(one_way)
+    sent, reports = _count_send_attempts(publishes), _count_send_attempts(one_way)
     return [
         violation(
             node.at,
@@ -144,7 +144,7 @@ def _held_too_often(node: Observed, publishes: list[Publish], one_way: list[Publ
     ]
 
 
-def _sent(publishes: list[Publish]) -> Counter[str]:
+def _count_send_attempts(publishes: list[Publish]) -> Counter[str]:
     """Return the number of send attempts for each value, omitting values with an unknown outcome."""
     sent: Counter[str] = Counter()
     for publish in publishes:
@@ -166,7 +166,7 @@ def converged(evidence: Evidence) -> Verdict:
         for node in nodes:
             other = first.setdefault((node.last_seq, node.applied), node)
             if node.digest != other.digest:
-                findings.append(_difference(other, node))
+                findings.append(_describe_difference(other, node))
     # A stream with only one replica is not counted, because there is no second replica to compare.
     examined = sum(len(nodes) for nodes in evidence.observed.values() if len(nodes) > 1)
     return conclude("R11", R11, findings, examined=examined)
@@ -174,7 +174,7 @@ def converged(evidence: Evidence) -> Verdict:
 
 def caught_up(evidence: Evidence) -> Verdict:
     """L2: check that all live replicas of a stream have the same last sequence at the end of the run."""
-    findings = [finding for _, finding in _lagging_servers(evidence, "the faults were healed")]
+    findings = [finding for _, finding in _find_lagging_servers(evidence, "the faults were healed")]
     up = len(up_at_the_end(evidence.servers, evidence.marks))
     examined = up * len(evidence.observed) if up > 1 else 0  # a single server cannot lag
     return conclude("L2", L2, findings, examined=examined, kind=Kind.LIVENESS)
@@ -186,7 +186,9 @@ def recovered(evidence: Evidence) -> Verdict:
     A permanently lost server must be removed from the cluster and from every stream's placement.
     """
     wiped = {mark.server: mark for mark in evidence.marks if mark.mark is Mark.WIPED}
-    findings = [finding for mark in wiped.values() for finding in _not_filled(evidence, mark, "lost its disk")]
+    findings = [
+        finding for mark in wiped.values() for finding in _find_unrecovered_replicas(evidence, mark, "lost its disk")
+    ]
     gone = {mark.server for mark in evidence.marks if mark.mark is Mark.GONE}
     down = set(wiped) - set(up_at_the_end(evidence.servers, evidence.marks)) - gone
     findings += [
@@ -202,17 +204,21 @@ def recovered(evidence: Evidence) -> Verdict:
         mark for mark in evidence.marks if mark.mark in (Mark.JOINED, Mark.GONE) and had_time_to_recover(evidence)
     ]
     for mark in changes:
-        findings += _not_replaced(evidence, mark) if mark.mark is Mark.GONE else _not_filled(evidence, mark, "joined")
+        findings += (
+            _find_lost_server_uses(evidence, mark)
+            if mark.mark is Mark.GONE
+            else _find_unrecovered_replicas(evidence, mark, "joined")
+        )
     return conclude("L5", L5, findings, examined=len(wiped) + len(changes), kind=Kind.LIVENESS)
 
 
-def _not_filled(evidence: Evidence, emptied: Marked, event: str) -> list[Finding]:
+def _find_unrecovered_replicas(evidence: Evidence, emptied: Marked, event: str) -> list[Finding]:
     """Return a violation for each stream in which a server lags after it started with an empty disk."""
-    lagging = _lagging_servers(evidence, f"it {event} at {seconds(emptied.at)}")
+    lagging = _find_lagging_servers(evidence, f"it {event} at {seconds(emptied.at)}")
     return [finding for server, finding in lagging if server == emptied.server]
 
 
-def _not_replaced(evidence: Evidence, gone: Marked) -> list[Finding]:
+def _find_lost_server_uses(evidence: Evidence, gone: Marked) -> list[Finding]:
     """Return a violation for each remaining dependency on a permanently lost server.
 
     A stream may stay assigned to a permanently lost server if the stream has no live replica from which to recover.
@@ -257,7 +263,7 @@ def _was_reset_to(evidence: Evidence, position: Position) -> bool:
     return any(isinstance(action, Vary) and request in action.requests for action in actions)
 
 
-def _lagging_servers(evidence: Evidence, after: str) -> list[tuple[str, Finding]]:
+def _find_lagging_servers(evidence: Evidence, after: str) -> list[tuple[str, Finding]]:
     """Return the server name and the violation for each live replica that lags. ``after`` names the cause."""
     up = up_at_the_end(evidence.servers, evidence.marks)
     found: list[tuple[str, Finding]] = []
@@ -284,7 +290,7 @@ def _lagging_servers(evidence: Evidence, after: str) -> list[tuple[str, Finding]
     return found
 
 
-def _missing(acked: list[Publish], held: dict[Seq, str], excused: Test | None) -> dict[str, Publish]:
+def _find_missing_publishes(acked: list[Publish], held: dict[Seq, str], excused: Test | None) -> dict[str, Publish]:
     """Return the acknowledged publishes that a server does not hold at the expected sequence, keyed by value."""
     missing = {publish.value: publish for publish in acked if held.get(publish.seq) != publish.value}
     if excused is None:
@@ -292,7 +298,7 @@ def _missing(acked: list[Publish], held: dict[Seq, str], excused: Test | None) -
     return {value: lost for value, lost in missing.items() if lost.seq in held or not excused(lost)}
 
 
-def _losses(
+def _group_losses(
     acked: list[Publish], lost_on: dict[str, dict[str, Publish]], last_seq: dict[str, Seq]
 ) -> list[tuple[Publish, str]]:
     """Return the first publish and a description of each group of messages that all or some servers have lost.
@@ -309,18 +315,20 @@ def _losses(
     for publish in acked if everywhere else []:
         by_client.setdefault(publish.client, []).append(publish)
     for client, publishes in by_client.items():
-        findings += _losses_by_position(client, publishes, everywhere)
+        findings += _group_losses_by_position(client, publishes, everywhere)
     for server, lost in lost_on.items():
         server_last_seq = last_seq[server]
         alone = [
             publish for value, publish in lost.items() if value not in everywhere and publish.seq <= server_last_seq
         ]
         if alone:
-            findings.append((alone[0], f"{server} alone lacks {_counted(alone)}"))
+            findings.append((alone[0], f"{server} alone lacks {_format_acked(alone)}"))
     return findings
 
 
-def _losses_by_position(client: str, publishes: list[Publish], lost: dict[str, Publish]) -> list[tuple[Publish, str]]:
+def _group_losses_by_position(
+    client: str, publishes: list[Publish], lost: dict[str, Publish]
+) -> list[tuple[Publish, str]]:
     """Return one client's lost messages, grouped as before, between or after the client's surviving messages."""
     found = [index for index, publish in enumerate(publishes) if publish.value not in lost]
     first, last = (found[0], found[-1]) if found else (len(publishes), len(publishes))
@@ -332,17 +340,17 @@ def _losses_by_position(client: str, publishes: list[Publish], lost: dict[str, P
     return [
         (
             group[0],
-            f"{_counted(group)} of {client} {'is' if len(group) == 1 else 'are'} lost on every server ({position})",
+            f"{_format_acked(group)} of {client} {'are' if group[1:] else 'is'} lost on every server ({position})",
         )
         for position, group in positions.items()
     ]
 
 
-def _counted(acked: list[Publish]) -> str:
+def _format_acked(acked: list[Publish]) -> str:
     return counted(len(acked), "acknowledged publish")
 
 
-def _were(acked: list[Publish]) -> str:
+def _format_count_with_verb(acked: list[Publish]) -> str:
     return f"{counted(len(acked), 'publish')} {'was' if len(acked) == 1 else 'were'}"
 
 
@@ -351,16 +359,19 @@ def _describe_unacked(recovered: set[str]) -> str:
     return f"{counted(len(recovered), 'unacknowledged publish')} stored" if recovered else ""
 
 
-def _difference(one: Observed, other: Observed) -> Finding:
+def _describe_difference(one: Observed, other: Observed) -> Finding:
     """Describe the first difference between two replicas that have the same last sequence."""
     expected = f"state digest {one.digest[:_DIGEST_SHOWN]} as on {one.server}"
     actual = f"{other.server} held the same messages with the digest {other.digest[:_DIGEST_SHOWN]}"
     for mine, theirs in zip_longest(one.messages, other.messages):
         if mine != theirs:
-            expected, actual = f"{_message(mine)} as on {one.server}", f"{other.server} held {_message(theirs)}"
+            expected, actual = (
+                f"{_describe_message(mine)} as on {one.server}",
+                f"{other.server} held {_describe_message(theirs)}",
+            )
             break
-    return violation(other.at, _contents(other), expected=expected, actual=actual)
+    return violation(other.at, _describe_final_read(other), expected=expected, actual=actual)
 
 
-def _message(message: tuple[Seq, str] | None) -> str:
+def _describe_message(message: tuple[Seq, str] | None) -> str:
     return "no further message" if message is None else f"{message[1]} at sequence {message[0]}"

@@ -33,7 +33,11 @@ def nothing_vanishes(evidence: Evidence) -> Verdict:
     Every live server must list each stream. A consumer only has to be listed by the servers that hold its stream.
     """
     findings: list[Finding] = []
-    created = {r.record.target: r for r in evidence.asked(*CREATIONS) if r.outcome is Outcome.OK and not _is_view(r)}
+    created = {
+        r.record.target: r
+        for r in evidence.asked(*CREATIONS)
+        if r.outcome is Outcome.OK and not _is_ordered_consumer(r)
+    }
     expected = {name: request for name, request in created.items() if not evidence.may_be_gone(name)}
     lists = evidence.of(Listed)
     for listed in lists:
@@ -41,7 +45,7 @@ def nothing_vanishes(evidence: Evidence) -> Verdict:
         findings += [
             violation(listed.at, request, expected=f"{name} to exist", actual=f"{listed.server} did not list it")
             for name, request in expected.items()
-            if name not in names and _concerns(evidence, listed.server, name)
+            if name not in names and _applies_to_server(evidence, listed.server, name)
         ]
     return conclude("M1", M1, findings, examined=len(expected) * len(lists))
 
@@ -73,19 +77,19 @@ def one_creation_wins(evidence: Evidence) -> Verdict:
     succeeded. The checker skips streams and consumers that were deleted during the run.
     """
     findings: list[Finding] = []
-    gone = _deleted(evidence)
+    gone = _deletion_targets(evidence)
     winners: dict[str, Request] = {}
     requests = [r for r in evidence.requests if r.record.action in CREATIONS and r.record.target not in gone]
     for request in requests:
         if request.outcome is Outcome.OK:
             winner = winners.setdefault(request.record.target, request)
-            if not _equal(winner, request):
+            if not _has_same_config(winner, request):
                 expected = f"an error because {winner} had a different configuration"
                 findings.append(violation(request.completed, request, expected=expected, actual="both had succeeded"))
     for request in requests:
         refused = request.outcome is Outcome.FAIL and _TAKEN in request.error
         winner = winners.get(request.record.target, request)
-        if refused and winner is not request and _equal(winner, request):
+        if refused and winner is not request and _has_same_config(winner, request):
             expected = f"success because it is identical to {winner}"
             findings.append(violation(request.completed, request, expected=expected, actual="it was rejected"))
     return conclude("M2", M2, findings, examined=len(requests))
@@ -96,26 +100,31 @@ def placed_as_asked(evidence: Evidence) -> Verdict:
     findings: list[Finding] = []
     for stream, servers in evidence.placed.items():
         possible = evidence.possible_terms(stream) or [StreamTerms(num_replicas=len(servers))]
-        against = [_misplaced(evidence, stream, servers, terms) for terms in possible]
+        against = [_check_placement(evidence, stream, servers, terms) for terms in possible]
         findings += against[-1] if all(against) else []
-        findings += _not_removed(evidence, stream, servers)
+        findings += _check_peer_removed(evidence, stream, servers)
     return conclude("M3", M3, findings, examined=len(evidence.placed))
 
 
-def _not_removed(evidence: Evidence, stream: str, servers: Sequence[str]) -> list[Finding]:
+def _check_peer_removed(evidence: Evidence, stream: str, servers: Sequence[str]) -> list[Finding]:
     """Return a violation if a stream is still assigned to a server that the stream's last change removed."""
     asked = evidence.asked(Action.REMOVE_PEER, Action.UPDATE_STREAM, Action.MOVE, Action.CANCEL_MOVE)
     changes = [each for each in asked if each.record.target == stream]
-    last = max(changes, key=_completed, default=None)
-    if last is None or last.outcome is not Outcome.OK or last.record.server not in servers or _was_rebuilt(evidence):
+    last = max(changes, key=_completion_time, default=None)
+    if (
+        last is None
+        or last.outcome is not Outcome.OK
+        or last.record.server not in servers
+        or _was_evacuated_or_lost(evidence)
+    ):
         return []
-    if any(each is not last and each.completed > last.invoked and _may_overtake(each, last) for each in changes):
+    if any(each is not last and each.completed > last.invoked and _may_be_reordered(each, last) for each in changes):
         return []
     actual = f"{stream} was still assigned to {last.record.server}"
     return [violation(evidence.ended_at, last, expected=f"{stream} to leave {last.record.server}", actual=actual)]
 
 
-def _may_overtake(one: Request, other: Request) -> bool:
+def _may_be_reordered(one: Request, other: Request) -> bool:
     """Return whether two requests can get their responses in a different order than they were executed.
 
     The server delays the response to a request that moves a stream.
@@ -123,7 +132,7 @@ def _may_overtake(one: Request, other: Request) -> bool:
     return one.record.client != other.record.client or other.record.action is Action.MOVE
 
 
-def _was_rebuilt(evidence: Evidence) -> bool:
+def _was_evacuated_or_lost(evidence: Evidence) -> bool:
     """Return whether a server was evacuated or lost, which lets the cluster move streams on its own."""
     return any(mark.mark is Mark.GONE or (mark.mark is Mark.JOINED and mark.detail != "") for mark in evidence.marks)
 
@@ -135,14 +144,14 @@ def _may_lack_replicas(evidence: Evidence, stream: str) -> bool:
     because a stream never returns to a server that it was moved away from.
     """
     was_notified = any(each.record.target == stream for each in evidence.asked(Action.MOVE, Action.CANCEL_MOVE))
-    return _was_rebuilt(evidence) and (was_notified or not had_time_to_recover(evidence))
+    return _was_evacuated_or_lost(evidence) and (was_notified or not had_time_to_recover(evidence))
 
 
-def _completed(request: Request) -> Nanos:
+def _completion_time(request: Request) -> Nanos:
     return request.completed
 
 
-def _misplaced(evidence: Evidence, stream: str, servers: Sequence[str], terms: StreamTerms) -> list[Finding]:
+def _check_placement(evidence: Evidence, stream: str, servers: Sequence[str], terms: StreamTerms) -> list[Finding]:
     """Return the violations in placing a stream with the configuration ``terms`` on ``servers``."""
     expected: list[str] = []
     is_short = len(servers) < terms.num_replicas and not _may_lack_replicas(evidence, stream)
@@ -161,19 +170,19 @@ def _misplaced(evidence: Evidence, stream: str, servers: Sequence[str], terms: S
     return [violation(evidence.ended_at, request, expected=each, actual=actual) for each in expected]
 
 
-def _is_view(request: Request) -> bool:
+def _is_ordered_consumer(request: Request) -> bool:
     return request.record.consumer is not None and request.record.consumer.ordered
 
 
-def _concerns(evidence: Evidence, server: str, name: str) -> bool:
+def _applies_to_server(evidence: Evidence, server: str, name: str) -> bool:
     stream, _, consumer = name.partition("/")
     return not consumer or server in evidence.placed.get(stream, (server,))
 
 
-def _deleted(evidence: Evidence) -> set[str]:
+def _deletion_targets(evidence: Evidence) -> set[str]:
     """Return the names of the streams and consumers that clients tried to delete."""
     return {request.record.target for request in evidence.asked(*DELETIONS)}
 
 
-def _equal(one: Request, other: Request) -> bool:
+def _has_same_config(one: Request, other: Request) -> bool:
     return (one.record.stream, one.record.consumer) == (other.record.stream, other.record.consumer)

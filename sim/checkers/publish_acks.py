@@ -46,9 +46,9 @@ def linearizable(evidence: Evidence) -> Verdict:
     findings: list[Finding] = []
     examined = 0
     for stream, publishes in evidence.publishes.items():
-        appends = _appends(publishes, evidence.observed.get(stream, []))
+        appends = _certain_appends(publishes, evidence.observed.get(stream, []))
         examined += len(appends)
-        findings += _out_of_order(appends)
+        findings += _find_reordered_appends(appends)
     return conclude("P1", P1, findings, examined=examined)
 
 
@@ -66,32 +66,32 @@ def sequences(evidence: Evidence) -> Verdict:
                 examined += 1
                 first = holder.setdefault(publish.seq, publish.value)
                 if publish.seq < 1:
-                    findings.append(_misacknowledged(publish, "a sequence number", "the acknowledgement had none"))
+                    findings.append(_wrong_ack_violation(publish, "a sequence number", "the acknowledgement had none"))
                 elif first != publish.value:
                     actual = f"it got sequence {publish.seq}, which was also given to {first}"
-                    findings.append(_misacknowledged(publish, "an unused sequence", actual))
+                    findings.append(_wrong_ack_violation(publish, "an unused sequence", actual))
         findings += [
-            _reused(read.completed, read, read.seq, holder, f"the read returned {read.value}")
+            _reused_seq_violation(read.completed, read, read.seq, holder, f"the read returned {read.value}")
             for read in evidence.reads.get(stream, [])
             if read.seq and holder.setdefault(read.seq, read.value) != read.value
         ]
         findings += [
-            _reused(each.at, delivery_of(each), each.seq, holder, f"the consumer delivered {each.value}")
+            _reused_seq_violation(each.at, delivery_of(each), each.seq, holder, f"the consumer delivered {each.value}")
             for each in delivered.get(stream, [])
             if holder.setdefault(each.seq, each.value) != each.value
         ]
         for observed in evidence.observed.get(stream, []):
-            findings += _misnumbered(observed, holder)
+            findings += _find_sequence_conflicts(observed, holder)
     stale, reads = stale_reads(evidence)
     note = f"stale reads: {stale} of {reads}" if reads else ""
     return conclude("P2", P2, findings, examined=examined, note=note)
 
 
-def _misacknowledged(publish: Publish, expected: str, actual: str) -> Finding:
+def _wrong_ack_violation(publish: Publish, expected: str, actual: str) -> Finding:
     return violation(publish.completed, publish, expected=expected, actual=actual)
 
 
-def _reused(at: Nanos, request: object, seq: Seq, holder: dict[Seq, str], actual: str) -> Finding:
+def _reused_seq_violation(at: Nanos, request: object, seq: Seq, holder: dict[Seq, str], actual: str) -> Finding:
     return violation(at, request, expected=f"{holder[seq]}, to which sequence {seq} was assigned", actual=actual)
 
 
@@ -100,19 +100,19 @@ def deduplicated(evidence: Evidence) -> Verdict:
     findings: list[Finding] = []
     examined = 0
     for stream, publishes in evidence.publishes.items():
-        groups, window_ns = _repeated(publishes), _window(evidence, stream)
+        groups, window_ns = _group_by_msg_id(publishes), _min_duplicate_window(evidence, stream)
         examined += len(publishes)
-        findings += [problem for group in groups for problem in _contradictions(group, window_ns)]
-        findings += _remembered_too_long(evidence, stream, groups)
-        late = {publish.value for group in groups if _spans(group) > window_ns for publish in group}
-        late |= {publish.value for publish in publishes if _tried_for(publish) > window_ns}
+        findings += [problem for group in groups for problem in _find_conflicting_acks(group, window_ns)]
+        findings += _find_late_duplicates(evidence, stream, groups)
+        late = {publish.value for group in groups if _group_duration(group) > window_ns for publish in group}
+        late |= {publish.value for publish in publishes if _retry_duration(publish) > window_ns}
         once = {publish.value for publish in publishes if publish.message_id} - late
         for observed in evidence.observed.get(stream, []):
-            findings += _stored_twice(observed, once, publishes)
+            findings += _find_stored_duplicates(observed, once, publishes)
     return conclude("P6", P6, findings, examined=examined)
 
 
-def _remembered_too_long(evidence: Evidence, stream: str, groups: list[list[Publish]]) -> list[Finding]:
+def _find_late_duplicates(evidence: Evidence, stream: str, groups: list[list[Publish]]) -> list[Finding]:
     """Return a violation for each publish that was treated as a duplicate long after the duplicate window expired."""
     windows = [terms.duplicate_window for terms in evidence.all_terms(stream)]
     if not windows or evidence.had_wrong_clocks():
@@ -121,7 +121,7 @@ def _remembered_too_long(evidence: Evidence, stream: str, groups: list[list[Publ
     for group in groups:
         stored = {p.seq: p for p in group if p.outcome is Outcome.OK and not p.duplicate}
         findings += [
-            _misacknowledged(
+            _wrong_ack_violation(
                 publish,
                 f"a new sequence because the duplicate window of {stored[publish.seq]} had expired",
                 "it was treated as a duplicate",
@@ -133,7 +133,7 @@ def _remembered_too_long(evidence: Evidence, stream: str, groups: list[list[Publ
     return findings
 
 
-def _window(evidence: Evidence, stream: str) -> Nanos:
+def _min_duplicate_window(evidence: Evidence, stream: str) -> Nanos:
     """Return the shortest time for which a stream remembered message IDs, which is capped by ``max_age``."""
     windows = [min(each.duplicate_window, each.max_age or each.duplicate_window) for each in evidence.all_terms(stream)]
     if not windows:
@@ -142,7 +142,7 @@ def _window(evidence: Evidence, stream: str) -> Nanos:
     return max(0, min(windows) - off)
 
 
-def _appends(publishes: list[Publish], observed: list[Observed]) -> list[_Append]:
+def _certain_appends(publishes: list[Publish], observed: list[Observed]) -> list[_Append]:
     """Return the appends that certainly happened, because they were acknowledged or a server holds them."""
     by_key: dict[str, _Append] = {}
     # These appends reuse an expired message ID. Property P6 checks that the ID did not expire too early.
@@ -177,7 +177,7 @@ def _appends(publishes: list[Publish], observed: list[Observed]) -> list[_Append
     return sorted([*by_key.values(), *again, *late], key=attrgetter("seq"))
 
 
-def _out_of_order(appends: list[_Append]) -> list[Finding]:
+def _find_reordered_appends(appends: list[_Append]) -> list[Finding]:
     """Return a violation for each append that started after an append with the same or a higher sequence completed."""
     findings: list[Finding] = []
     ended, later = NEVER, None
@@ -185,14 +185,14 @@ def _out_of_order(appends: list[_Append]) -> list[Finding]:
         if append.latest < ended:
             ended, later = append.latest, append
         if append.earliest > ended and later is not None:
-            findings.append(_explain(append, later))
+            findings.append(_order_violation(append, later))
     return findings[::-1]
 
 
-def _explain(append: _Append, later: _Append) -> Finding:
+def _order_violation(append: _Append, later: _Append) -> Finding:
     if append is later or append.earliest == NEVER:
         expected = "a new sequence because no original could have been stored yet"
-        return _misacknowledged(append.publish, expected, "it was acknowledged as a duplicate")
+        return _wrong_ack_violation(append.publish, expected, "it was acknowledged as a duplicate")
     return violation(
         append.latest if append.latest < NEVER else append.earliest,
         append.publish,
@@ -201,7 +201,7 @@ def _explain(append: _Append, later: _Append) -> Finding:
     )
 
 
-def _misnumbered(observed: Observed, holder: dict[Seq, str]) -> list[Finding]:
+def _find_sequence_conflicts(observed: Observed, holder: dict[Seq, str]) -> list[Finding]:
     """Return violations if a server's log is out of order or conflicts with an acknowledgement or another server."""
     findings: list[Finding] = []
     previous, request = 0, f"final read of {observed.stream} on {observed.server}"
@@ -212,11 +212,13 @@ def _misnumbered(observed: Observed, holder: dict[Seq, str]) -> list[Finding]:
         previous = seq
         known = holder.setdefault(seq, value)
         if known != value:
-            findings.append(_reused(observed.at, request, seq, holder, f"{observed.server} held {value} there"))
+            findings.append(
+                _reused_seq_violation(observed.at, request, seq, holder, f"{observed.server} held {value} there")
+            )
     return findings
 
 
-def _repeated(publishes: list[Publish]) -> list[list[Publish]]:
+def _group_by_msg_id(publishes: list[Publish]) -> list[list[Publish]]:
     """Return the groups of publishes that share a message ID."""
     groups: dict[str, list[Publish]] = {}
     first: dict[str, Publish] = {}
@@ -226,30 +228,30 @@ def _repeated(publishes: list[Publish]) -> list[list[Publish]]:
     return list(groups.values())
 
 
-def _spans(group: list[Publish]) -> Nanos:
+def _group_duration(group: list[Publish]) -> Nanos:
     """Return the time span covered by a group of publishes with the same message ID."""
     return max(p.completed if p.completed < NEVER else p.invoked for p in group) - group[0].invoked
 
 
-def _tried_for(publish: Publish) -> Nanos:
+def _retry_duration(publish: Publish) -> Nanos:
     """Return how long the client may have kept retrying a publish."""
     return 0 if publish.attempts == 1 and publish.ended < NEVER else publish.ended - publish.invoked
 
 
-def _contradictions(group: list[Publish], window_ns: Nanos) -> list[Finding]:
+def _find_conflicting_acks(group: list[Publish], window_ns: Nanos) -> list[Finding]:
     """Return a violation if publishes with the same message ID got conflicting acks within the duplicate window."""
     acked = [publish for publish in group if publish.outcome is Outcome.OK]
-    moved = [(acked[0], other) for other in acked if other.seq != acked[0].seq and _spans(group) <= window_ns]
+    moved = [(acked[0], other) for other in acked if other.seq != acked[0].seq and _group_duration(group) <= window_ns]
     new = [publish for publish in acked if not publish.duplicate]
-    again = [(one, other) for one, other in pairwise(new) if _spans([one, other]) <= window_ns]
+    again = [(one, other) for one, other in pairwise(new) if _group_duration([one, other]) <= window_ns]
     for one, other in (moved or again)[:1]:
         expected = f"a duplicate of {one}, which has the same message ID"
         actual = f"it got sequence {other.seq}" if moved else "it was acknowledged as new"
-        return [_misacknowledged(other, expected, actual)]
+        return [_wrong_ack_violation(other, expected, actual)]
     return []
 
 
-def _stored_twice(observed: Observed, once: set[str], publishes: list[Publish]) -> list[Finding]:
+def _find_stored_duplicates(observed: Observed, once: set[str], publishes: list[Publish]) -> list[Finding]:
     """Return a violation for each value in ``once`` that a server holds more than once."""
     if len({value for _, value in observed.messages}) == len(observed.messages):
         return []

@@ -42,7 +42,7 @@ _PROMISES: Final = {
 def leader_appends(evidence: Evidence) -> Verdict:
     """R2: check that no server truncated its log while it was the leader."""
     findings = [
-        _truncated(cut, f"no truncation because it was the leader in term {cut.leading}")
+        _truncation_violation(cut, f"no truncation because it was the leader in term {cut.leading}")
         for cut in evidence.of(CutBack)
         if cut.leading
     ]
@@ -50,7 +50,7 @@ def leader_appends(evidence: Evidence) -> Verdict:
     return conclude("R2", R2, findings, examined=led if evidence.of(Logged) else 0)
 
 
-def _truncated(cut: CutBack, expected: str) -> Finding:
+def _truncation_violation(cut: CutBack, expected: str) -> Finding:
     actual = f"it truncated its log to index {cut.index}"
     return violation(cut.at, f"log update on {cut.server} in {cut.group}", expected=expected, actual=actual)
 
@@ -64,7 +64,9 @@ def logs_match(evidence: Evidence) -> Verdict:
         other = first.setdefault((log.group, log.index, log.term), log)
         if other.digest != log.digest:
             expected = f"the same earlier entries as on {other.server}, which had this entry at {seconds(other.at)}"
-            findings.append(violation(log.at, _describe(log), expected=expected, actual="the earlier entries differed"))
+            findings.append(
+                violation(log.at, _describe_log_event(log), expected=expected, actual="the earlier entries differed")
+            )
     return conclude("R3", R3, findings, examined=len(logs))
 
 
@@ -94,7 +96,7 @@ def commits_agree(evidence: Evidence) -> Verdict:
         if other.digest != log.digest:
             expected = f"the entries that {other.server} committed up to this index at {seconds(other.at)}"
             actual = f"{log.server} committed different entries"
-            findings.append(violation(log.at, _describe(log), expected=expected, actual=actual))
+            findings.append(violation(log.at, _describe_log_event(log), expected=expected, actual=actual))
     return conclude("R5", R5, findings, examined=len(commits))
 
 
@@ -135,7 +137,7 @@ def votes_once(evidence: Evidence) -> Verdict:
 def commits_persist(evidence: Evidence) -> Verdict:
     """R7: check that a running server's commit index never decreases and that no server truncates committed entries."""
     findings = [
-        _truncated(cut, f"the committed entries up to index {cut.committed} to stay")
+        _truncation_violation(cut, f"the committed entries up to index {cut.committed} to stay")
         for cut in evidence.of(CutBack)
         if cut.index < cut.committed
     ]
@@ -148,7 +150,7 @@ def commits_persist(evidence: Evidence) -> Verdict:
         if log.index < before.index and lives.began(log.server, log.at) <= before.at:
             expected = f"a commit index of at least {before.index} as at {seconds(before.at)}"
             actual = f"the commit index decreased to {log.index}"
-            findings.append(violation(log.at, _describe(log), expected=expected, actual=actual))
+            findings.append(violation(log.at, _describe_log_event(log), expected=expected, actual=actual))
     return conclude("R7", R7, findings, examined=len(commits))
 
 
@@ -184,7 +186,7 @@ def stored_by_majority(evidence: Evidence) -> Verdict:
         if 2 * len(copies & voters) <= len(voters) and 2 * len(copies & set(log.voters)) <= len(log.voters):
             expected = f"a durable copy on a majority of {counted(len(log.voters), 'voter')}"
             actual = f"the entry was durable on {', '.join(log.durable) or 'no server'}"
-            findings.append(violation(log.at, _describe(log), expected=expected, actual=actual))
+            findings.append(violation(log.at, _describe_log_event(log), expected=expected, actual=actual))
     return conclude("R8", R8, findings, examined=examined)
 
 
@@ -241,7 +243,7 @@ def snapshots_equal_logs(evidence: Evidence) -> Verdict:
             expected = f"the digest {other.digest[:_DIGEST_SHOWN]} as on {ways[0]}"
             actual = f"{ways[1]} had the digest {summed.digest[:_DIGEST_SHOWN]}"
             findings.append(violation(summed.at, request, expected=expected, actual=actual))
-    findings += [_parted(each) for each in evidence.of(Unequal)]
+    findings += [_divergence_violation(each) for each in evidence.of(Unequal)]
     return conclude("R10", R10, findings, examined=len(sums))
 
 
@@ -251,11 +253,11 @@ def promises_kept(evidence: Evidence) -> Verdict:
     A server that lost its disk must also have a durable log before it votes again. A standalone server with
     ``sync_interval: always`` must make each message and ack durable before it replies to a client.
     """
-    findings = [_premature(each) for each in evidence.of(Promised)]
+    findings = [_unsynced_reply_violation(each) for each in evidence.of(Promised)]
     return conclude("R13", R13, findings, examined=len(evidence.of(Voted)))
 
 
-def _premature(promise: Promised) -> Finding:
+def _unsynced_reply_violation(promise: Promised) -> Finding:
     action, position = _PROMISES[promise.what]
     sent, stored = [seconds(each) if promise.what == "ack" else str(each) for each in (promise.told, promise.stored)]
     return violation(
@@ -266,7 +268,7 @@ def _premature(promise: Promised) -> Finding:
     )
 
 
-def _parted(found: Unequal) -> Finding:
+def _divergence_violation(found: Unequal) -> Finding:
     """Describe a field that differs between a server's memory and a second server, or its own log, disk or snapshot."""
     request = f"{found.field} in {found.group} at log index {found.index}"
     if found.other in ("", "its disk"):
@@ -278,6 +280,6 @@ def _parted(found: Unequal) -> Finding:
     return violation(found.at, request, expected=expected, actual=actual)
 
 
-def _describe(log: Logged) -> str:
+def _describe_log_event(log: Logged) -> str:
     action = "commit" if log.committed else "append"
     return f"{action} of entry {log.index} (term {log.term}) by {log.server} in {log.group}"

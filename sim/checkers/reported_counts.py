@@ -53,27 +53,29 @@ def times_rise(evidence: Evidence) -> Verdict:
         stream = delivered.consumer.partition("/")[0]
         first = stored.setdefault(stream, {}).setdefault(delivered.seq, delivered)
         if first.stored != delivered.stored and first.value == delivered.value:
-            findings.append(_mistimed(evidence, delivered, f"the same timestamp as at {seconds(first.at)}", first))
+            findings.append(
+                _timestamp_violation(evidence, delivered, f"the same timestamp as at {seconds(first.at)}", first)
+            )
     for messages in stored.values():
         before: Delivered | None = None
         for _, delivered in sorted(messages.items()):
             if before is not None and delivered.stored < before.stored:
                 expected = f"a timestamp no earlier than that of {before.value} at sequence {before.seq}"
-                findings.append(_mistimed(evidence, delivered, expected, before))
+                findings.append(_timestamp_violation(evidence, delivered, expected, before))
             before = delivered
     return conclude("P13", P13, findings, examined=sum(map(len, stored.values())))
 
 
-def _mistimed(evidence: Evidence, delivered: Delivered, expected: str, other: Delivered) -> Finding:
+def _timestamp_violation(evidence: Evidence, delivered: Delivered, expected: str, other: Delivered) -> Finding:
     """Return a violation for a timestamp that conflicts with that of ``other``, and name the run's clock faults."""
     gap = delivered.stored - other.stored
     actual = f"its timestamp was {abs(gap) / MILLISECOND:,.3f} ms {'later' if gap > 0 else 'earlier'}"
-    actual += _clock_faults(evidence, delivered.at)
+    actual += _describe_clock_faults(evidence, delivered.at)
     expected += f" ({seconds(other.stored)})"
     return violation(delivered.at, delivery_of(delivered), expected=expected, actual=actual)
 
 
-def _clock_faults(evidence: Evidence, at: Nanos) -> str:
+def _describe_clock_faults(evidence: Evidence, at: Nanos) -> str:
     """Return a clause that names the clock faults closest to the time ``at``, or an empty string if there were none."""
     faults = [mark for mark in evidence.clock_faults() if mark.mark is Mark.STRUCK]
     nearest = sorted(faults, key=lambda mark: abs(mark.at - at))[:_CLOCK_FAULTS_SHOWN]
@@ -91,22 +93,26 @@ def stream_counts_true(evidence: Evidence) -> Verdict:
         span = reports.last_seq - reports.first_seq + 1
         if reports.messages + reports.deleted != span and reports.last_seq:
             actual = f"{counted(reports.messages, 'message')} and {counted(reports.deleted, 'gap')}"
-            findings.append(_misreported(reports, f"messages and gaps to add up to {span}", actual))
+            findings.append(_wrong_info_violation(reports, f"messages and gaps to add up to {span}", actual))
         if reports.messages and reports.first_stored > reports.last_stored:
             actual = f"{seconds(reports.first_stored)} for the first and {seconds(reports.last_stored)} for the last"
             expected = "a first message that is no newer than the last"
-            findings.append(_misreported(reports, expected, actual + _clock_faults(evidence, reports.at)))
+            findings.append(
+                _wrong_info_violation(reports, expected, actual + _describe_clock_faults(evidence, reports.at))
+            )
         if reports.stream not in contents:
             contents[reports.stream] = _Content(evidence, reports.stream)
         content, since = (
             contents[reports.stream],
-            _since(evidence, reports.stream, reports.server, reports.since, reports.at),
+            _freshness_bound(evidence, reports.stream, reports.server, reports.since, reports.at),
         )
         if _describes_deleted_stream(evidence, reports):
             continue
         least, most = content.count(0, 0, since, reports.at)
         if not least <= reports.messages <= most:
-            findings.append(_misreported(reports, f"a message count of {_between(least, most)}", reports.messages))
+            findings.append(
+                _wrong_info_violation(reports, f"a message count of {_format_range(least, most)}", reports.messages)
+            )
     refused = [
         (stream, publish)
         for stream, publishes in evidence.publishes.items()
@@ -144,27 +150,30 @@ def consumer_counts_true(evidence: Evidence) -> Verdict:
         if not numbered and consumer not in asked:
             continue
         content = _Content(evidence, consumer.partition("/")[0], Interest(evidence, consumer))
-        for delivered, low, high in _positions(numbered):
+        for delivered, low, high in _bound_stream_positions(numbered):
             least, most = content.count(low, high, pulled.get((delivered.client, delivered.pull), 0), delivered.at)
             if delivered.pending is not None and not least <= delivered.pending <= most:
-                expected, actual = f"num_pending {_between(least, most)}", f"it had num_pending {delivered.pending}"
+                expected, actual = (
+                    f"num_pending {_format_range(least, most)}",
+                    f"it had num_pending {delivered.pending}",
+                )
                 findings.append(violation(delivered.at, delivery_of(delivered), expected=expected, actual=actual))
         for reports in asked.get(consumer, []):
-            findings += _wrong(evidence, content, reports)
+            findings += _check_consumer_info(evidence, content, reports)
     return conclude("C10", C10, findings, examined=examined)
 
 
-def _wrong(evidence: Evidence, content: _Content, reports: ConsumerInfoSeen) -> list[Finding]:
+def _check_consumer_info(evidence: Evidence, content: _Content, reports: ConsumerInfoSeen) -> list[Finding]:
     """Return a violation for each incorrect value in a consumer info response."""
     stream = reports.consumer.partition("/")[0]
-    since = _since(evidence, stream, reports.server, reports.since, reports.at)
+    since = _freshness_bound(evidence, stream, reports.server, reports.since, reports.at)
     least, most = content.count(reports.delivered, reports.delivered, since, reports.at)
     findings: list[Finding] = []
     if not least <= reports.pending <= most:
-        findings.append(_misreported(reports, f"num_pending {_between(least, most)}", reports.pending))
+        findings.append(_wrong_info_violation(reports, f"num_pending {_format_range(least, most)}", reports.pending))
     if reports.floor > reports.delivered:
         expected = f"an ack floor no higher than the last delivered sequence {reports.delivered}"
-        findings.append(_misreported(reports, expected, f"ack floor {reports.floor}"))
+        findings.append(_wrong_info_violation(reports, expected, f"ack floor {reports.floor}"))
     return findings
 
 
@@ -253,7 +262,7 @@ class _Content:
         return least, most + sum(invoked <= until for invoked in self._unknown)
 
 
-def _positions(deliveries: list[Delivered]) -> list[tuple[Delivered, Seq, Seq]]:
+def _bound_stream_positions(deliveries: list[Delivered]) -> list[tuple[Delivered, Seq, Seq]]:
     """Return each delivery with lower and upper bounds on the consumer's stream position at that delivery."""
     following: list[Seq] = []
     first = NEVER
@@ -282,14 +291,14 @@ def _describes_deleted_stream(evidence: Evidence, report: StreamInfoSeen) -> boo
     return bool(deletions) and all(each.completed < max(deletions) for each in creations)
 
 
-def _since(evidence: Evidence, stream: str, server: str, since: Nanos, until: Nanos) -> Nanos:
+def _freshness_bound(evidence: Evidence, stream: str, server: str, since: Nanos, until: Nanos) -> Nanos:
     """Return the time at which a response must have been up to date, or 0 for a possibly stale server (CLU-RD-002)."""
     return since if server and not led_by_two(evidence, stream, since, until) else 0
 
 
-def _misreported(info: StreamInfoSeen | ConsumerInfoSeen, expected: str, value: object) -> Finding:
+def _wrong_info_violation(info: StreamInfoSeen | ConsumerInfoSeen, expected: str, value: object) -> Finding:
     return violation(info.at, info_request(info), expected=expected, actual=reported_by(info, value))
 
 
-def _between(least: int, most: int) -> str:
+def _format_range(least: int, most: int) -> str:
     return f"{least}" if least == most else f"{least} to {most}"

@@ -25,8 +25,8 @@ def queue_keeps(evidence: Evidence) -> Verdict:
     A mirror or source acknowledges a message after it has stored the message, so a message that a copy holds may be
     gone from the work queue.
     """
-    findings, examined = _gone_too_early(evidence, "workqueue")
-    queues = {stream for stream in evidence.publishes if _retention(evidence, stream) == "workqueue"}
+    findings, examined = _find_early_removals(evidence, "workqueue")
+    queues = {stream for stream in evidence.publishes if _retention_policy(evidence, stream) == "workqueue"}
     owner: dict[tuple[str, Seq], Acked] = {}
     for acked in evidence.of(Acked):
         stream = acked.consumer.partition("/")[0]
@@ -45,11 +45,11 @@ def interest_keeps(evidence: Evidence) -> Verdict:
 
     An interest stream must not keep a message that matched no consumer at the time of the publish.
     """
-    findings, examined = _gone_too_early(evidence, "interest")
-    return conclude("W2", W2, findings + _unwanted(evidence), examined=examined)
+    findings, examined = _find_early_removals(evidence, "interest")
+    return conclude("W2", W2, findings + _find_unwanted_messages(evidence), examined=examined)
 
 
-def _unwanted(evidence: Evidence) -> list[Finding]:
+def _find_unwanted_messages(evidence: Evidence) -> list[Finding]:
     """Return a violation for each message that an interest stream kept although the message matched no consumer.
 
     A consumer that was still being created at the time of the publish counts as existing.
@@ -105,9 +105,9 @@ def no_ghosts(evidence: Evidence) -> Verdict:
     for delivered in evidence.delivered:
         given.setdefault((delivered.consumer.partition("/")[0], delivered.seq), set()).add(delivered.consumer)
     for stream, publishes in evidence.publishes.items():
-        if _retention(evidence, stream) == "limits":
+        if _retention_policy(evidence, stream) == "limits":
             continue
-        interests = _interests(evidence, stream)
+        interests = _surviving_consumers(evidence, stream)
         if any(each.terms.ack_policy == "all" and each.terms.max_deliver > 0 for each, _ in interests):
             # With ack policy ``all``, a message that reached ``max_deliver`` stays despite later acks (CON-ACK-016).
             continue
@@ -141,19 +141,19 @@ def _acked_by_copies(evidence: Evidence, stream: str, known: dict[Seq, Publish])
     return copied, awaited
 
 
-def _gone_too_early(evidence: Evidence, retention: str) -> tuple[list[Finding], int]:
+def _find_early_removals(evidence: Evidence, retention: str) -> tuple[list[Finding], int]:
     """Return violations for messages removed while a consumer needed them, and the number of publishes checked."""
     findings: list[Finding] = []
     examined = 0
     answers = first_answers(evidence)
     for stream, publishes in evidence.publishes.items():
-        if _retention(evidence, stream) != retention:
+        if _retention_policy(evidence, stream) != retention:
             continue
-        interests, removals = _interests(evidence, stream), Removals(evidence, stream)
+        interests, removals = _surviving_consumers(evidence, stream), Removals(evidence, stream)
         taken = {seq for name, seqs in answers.items() if name.partition("/")[0] == stream for seq in seqs}
         acked = [p for p in publishes if p.outcome is Outcome.OK and not (removals.any and removals.asked_for(p))]
         if removals.per_subject:
-            acked = _newest(acked, publishes, removals.per_subject)
+            acked = _newest_per_subject(acked, publishes, removals.per_subject)
         examined += len(acked)
         if retention == "workqueue":
             deletions = evidence.asked(Action.DELETE_CONSUMER)
@@ -162,7 +162,7 @@ def _gone_too_early(evidence: Evidence, retention: str) -> tuple[list[Finding], 
             new = [p for p in acked if p.invoked > since and not (p.duplicate and since >= 0)]
             owed = [(p, "") for p in new if p.seq not in taken]
         else:
-            owed = [(p, owner) for p in acked if (owner := _owed(p, interests, answers)) is not None]
+            owed = [(p, owner) for p in acked if (owner := _find_waiting_consumer(p, interests, answers)) is not None]
         for node in evidence.observed.get(stream, []):
             held = dict(node.messages)
             excused = removals.excuses(node, {publish.value: publish.subject for publish in acked})
@@ -179,22 +179,22 @@ def _gone_too_early(evidence: Evidence, retention: str) -> tuple[list[Finding], 
     return findings, examined
 
 
-def _newest(acked: list[Publish], publishes: list[Publish], most: int) -> list[Publish]:
+def _newest_per_subject(acked: list[Publish], publishes: list[Publish], most: int) -> list[Publish]:
     """Return the acknowledged publishes that are certainly among the ``most`` newest on their subject."""
     later: Counter[str] = Counter(publish.subject for publish in publishes if publish.outcome is Outcome.UNKNOWN)
     newest: list[Publish] = []
-    for publish in sorted(acked, key=_seq, reverse=True):
+    for publish in sorted(acked, key=_seq_of, reverse=True):
         if later[publish.subject] < most:
             newest.append(publish)
         later[publish.subject] += 1
     return newest
 
 
-def _seq(publish: Publish) -> Seq:
+def _seq_of(publish: Publish) -> Seq:
     return publish.seq
 
 
-def _owed(
+def _find_waiting_consumer(
     publish: Publish, interests: list[tuple[Interest, Nanos]], answers: dict[str, dict[Seq, Nanos]]
 ) -> str | None:
     """Return the name of a consumer that predates the message and still needs it, or None.
@@ -214,7 +214,7 @@ def _owed(
     )
 
 
-def _interests(evidence: Evidence, stream: str) -> list[tuple[Interest, Nanos]]:
+def _surviving_consumers(evidence: Evidence, stream: str) -> list[tuple[Interest, Nanos]]:
     """Return the consumers of a stream that were never deleted, each with its creation time."""
     deleted = {r.record.target for r in evidence.asked(Action.DELETE_CONSUMER)}
     since: dict[str, Nanos] = {}
@@ -225,6 +225,6 @@ def _interests(evidence: Evidence, stream: str) -> list[tuple[Interest, Nanos]]:
     return [(Interest(evidence, name), begin) for name, begin in since.items()]
 
 
-def _retention(evidence: Evidence, stream: str) -> str:
+def _retention_policy(evidence: Evidence, stream: str) -> str:
     terms = evidence.stream_terms(stream)
     return "limits" if terms is None else terms.retention

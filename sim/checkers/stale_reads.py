@@ -105,33 +105,35 @@ def reads_recent(evidence: Evidence) -> Verdict:
             if read.outcome is not Outcome.OK or not read.record.subject:
                 continue
             examined += 1
-            last = _last(written.get(read.record.subject, []), read.invoked)
+            last = _last_acked_publish(written.get(read.record.subject, []), read.invoked)
             if last is not None and read.seq < last.seq:
-                last = _last(written[read.record.subject], _overtaken(evidence, stream, led, read))
+                last = _last_acked_publish(
+                    written[read.record.subject], _last_sole_leader_time(evidence, stream, led, read)
+                )
             if last is not None and read.seq < last.seq:
                 actual = f"it found {read.value} at sequence {read.seq}" if read.seq else "it found nothing"
                 findings.append(violation(read.completed, read, expected=f"the value of {last}", actual=actual))
     return conclude("P15", P15, findings, examined=examined)
 
 
-def _last(written: list[Publish], until: Nanos) -> Publish | None:
+def _last_acked_publish(written: list[Publish], until: Nanos) -> Publish | None:
     """Return the publish with the highest sequence that was acknowledged before ``until``."""
-    return max((publish for publish in written if publish.completed < until), key=_seq, default=None)
+    return max((publish for publish in written if publish.completed < until), key=_seq_of, default=None)
 
 
-def _seq(publish: Publish) -> Seq:
+def _seq_of(publish: Publish) -> Seq:
     return publish.seq
 
 
-def _overtaken(evidence: Evidence, stream: str, led: list[Marked], read: Read) -> Nanos:
+def _last_sole_leader_time(evidence: Evidence, stream: str, led: list[Marked], read: Read) -> Nanos:
     """Return the latest time at which the server that served a read was certainly the only leader."""
     if not led_by_two(evidence, stream, read.invoked, read.completed):
         return read.invoked
     leading = [mark for mark in led if mark.at <= read.completed and _still_leads(evidence, mark, read.invoked)]
-    return min(_following(led, mark) for mark in leading)
+    return min(_next_election_time(led, mark) for mark in leading)
 
 
-def _following(led: list[Marked], mark: Marked) -> Nanos:
+def _next_election_time(led: list[Marked], mark: Marked) -> Nanos:
     """Return the time at which a leader was first elected in a later term than ``mark``."""
     return min((other.at for other in led if other.term > mark.term), default=NEVER)
 

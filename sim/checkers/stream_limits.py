@@ -34,9 +34,9 @@ def limits_hold(evidence: Evidence) -> Verdict:
     for sized in evidence.of(Sized):
         if terms[sized.stream]:
             examined += 1
-            excesses = [_excesses(sized, limits) for limits in terms[sized.stream]]
+            excesses = [_find_exceeded_limits(sized, limits) for limits in terms[sized.stream]]
             findings += excesses[-1] if all(excesses) else []
-    subjects = _subjects(evidence)
+    subjects = _subjects_by_value(evidence)
     for stream, nodes in evidence.observed.items():
         most = (evidence.stream_terms(stream) or StreamTerms()).max_msgs_per_subject
         for node in nodes if most > 0 else []:
@@ -55,12 +55,14 @@ def limits_hold(evidence: Evidence) -> Verdict:
                 if count > most
             ]
     info = evidence.of(StreamInfoSeen)
-    findings += [excess for each in info if each.terms is not None for excess in _admitted(each, each.terms)]
-    findings += _too_old(evidence) + _reported_too_old(evidence)
+    findings += [
+        excess for each in info if each.terms is not None for excess in _check_reported_limits(each, each.terms)
+    ]
+    findings += _find_expired_messages(evidence) + _find_expired_in_info(evidence)
     return conclude("P8", P8, findings, examined=examined + len(info))
 
 
-def _admitted(info: StreamInfoSeen, terms: StreamTerms) -> list[Finding]:
+def _check_reported_limits(info: StreamInfoSeen, terms: StreamTerms) -> list[Finding]:
     """Return a violation for each count in a stream info response that exceeds the limit in the same response."""
     excesses: list[tuple[str, str]] = []
     messages = counted(info.messages, "message")
@@ -77,7 +79,7 @@ def _admitted(info: StreamInfoSeen, terms: StreamTerms) -> list[Finding]:
     ]
 
 
-def _too_old(evidence: Evidence) -> list[Finding]:
+def _find_expired_messages(evidence: Evidence) -> list[Finding]:
     """Return violations for messages that are still stored at the end of the run, long after ``max_age`` passed."""
     findings: list[Finding] = []
     late = 2 * evidence.bounds.clock_ns
@@ -97,7 +99,7 @@ def _too_old(evidence: Evidence) -> list[Finding]:
     return findings
 
 
-def _reported_too_old(evidence: Evidence) -> list[Finding]:
+def _find_expired_in_info(evidence: Evidence) -> list[Finding]:
     """Return a violation for each stream info response whose first message should already have expired.
 
     Only responses after the deadline for electing leaders are checked.
@@ -138,19 +140,21 @@ def counts_add_up(evidence: Evidence) -> Verdict:
             earlier = sized  # A restarted server may report lower sequences until it has replayed its log.
         if sized.first_seq < earlier.first_seq or sized.last_seq < earlier.last_seq:
             expected = f"no decrease from the sequence range {earlier.first_seq} to {earlier.last_seq}"
-            findings.append(_miscounted(sized, expected, f"the range {sized.first_seq} to {sized.last_seq}"))
+            findings.append(_count_violation(sized, expected, f"the range {sized.first_seq} to {sized.last_seq}"))
         span = sized.last_seq - sized.first_seq + 1
         if sized.messages + sized.deleted != span and sized.last_seq:
             actual = f"{counted(sized.messages, 'message')} and {counted(sized.deleted, 'gap')}"
-            findings.append(_miscounted(sized, f"messages and gaps to add up to {counted(span, 'sequence')}", actual))
+            findings.append(
+                _count_violation(sized, f"messages and gaps to add up to {counted(span, 'sequence')}", actual)
+            )
         if (sized.messages == 0) != (sized.size == 0):
             actual = f"{counted(sized.messages, 'message')} in {counted(sized.size, 'byte')}"
-            findings.append(_miscounted(sized, "0 bytes if and only if there are no messages", actual))
-    findings += _sizes_differ([sized for sized in counts if sized.stream not in unsure])
+            findings.append(_count_violation(sized, "0 bytes if and only if there are no messages", actual))
+    findings += _check_byte_counts_agree([sized for sized in counts if sized.stream not in unsure])
     return conclude("P9", P9, findings, examined=len(counts))
 
 
-def _sizes_differ(counts: list[Sized]) -> list[Finding]:
+def _check_byte_counts_agree(counts: list[Sized]) -> list[Finding]:
     """Return a violation if two servers report different byte counts for the same messages at the same time."""
     findings: list[Finding] = []
     first: dict[tuple[Nanos, str, Seq, Seq, int], Sized] = {}
@@ -159,11 +163,11 @@ def _sizes_differ(counts: list[Sized]) -> list[Finding]:
         if other.size != sized.size:
             messages = f"the same {counted(sized.messages, 'message')}"
             expected = f"{counted(other.size, 'byte')}, which {messages} occupy on {other.server}"
-            findings.append(_miscounted(sized, expected, counted(sized.size, "byte")))
+            findings.append(_count_violation(sized, expected, counted(sized.size, "byte")))
     return findings
 
 
-def _miscounted(sized: Sized, expected: str, held: str) -> Finding:
+def _count_violation(sized: Sized, expected: str, held: str) -> Finding:
     request = f"state of {sized.stream} on {sized.server} after sequence {sized.last_seq}"
     return violation(sized.at, request, expected=expected, actual=f"it had {held}")
 
@@ -191,11 +195,13 @@ def removals_persist(evidence: Evidence) -> Verdict:
                     findings.append(violation(node.at, removal, expected=expected, actual=actual))
     for stream, nodes in evidence.observed.items():
         keeping = [each for each in evidence.removals(stream) if each.record.keep and each.outcome is Outcome.OK]
-        findings += [problem for node in nodes for each in keeping for problem in _kept_more(evidence, node, each)]
+        findings += [
+            problem for node in nodes for each in keeping for problem in _check_purge_keep(evidence, node, each)
+        ]
     return conclude("P11", P11, findings, examined=sum(removals.count for removals in confirmed.values()))
 
 
-def _kept_more(evidence: Evidence, node: Observed, purge: Request) -> list[Finding]:
+def _check_purge_keep(evidence: Evidence, node: Observed, purge: Request) -> list[Finding]:
     """Return a violation if more messages survived a purge on a server than the ``keep`` option allows."""
     subject = purge.record.subject.encode()
     before = {
@@ -237,7 +243,7 @@ class Confirmed:
         if request.record.keep:
             return
         purges = self._purges.setdefault(request.record.subject, [])
-        while purges and _reach(purges[-1]) <= _reach(request):
+        while purges and _first_unpurged_seq(purges[-1]) <= _first_unpurged_seq(request):
             purges.pop()
         purges.append(request)
 
@@ -249,31 +255,31 @@ class Confirmed:
         for subject, purges in self._purges.items():
             if subject and not matches(subject.encode(), publish.subject.encode()):
                 continue
-            at = bisect_right(purges, publish.completed, key=_invoked)
-            if at < len(purges) and publish.seq < _reach(purges[at]):
+            at = bisect_right(purges, publish.completed, key=_invocation_time)
+            if at < len(purges) and publish.seq < _first_unpurged_seq(purges[at]):
                 return purges[at]
         return None
 
 
-def _invoked(request: Request) -> Nanos:
+def _invocation_time(request: Request) -> Nanos:
     return request.invoked
 
 
-def _reach(request: Request) -> Seq:
+def _first_unpurged_seq(request: Request) -> Seq:
     """Return the first sequence that a purge did not remove."""
     return request.record.seq or NEVER
 
 
-def _excesses(sized: Sized, limits: StreamTerms) -> list[Finding]:
+def _find_exceeded_limits(sized: Sized, limits: StreamTerms) -> list[Finding]:
     findings: list[Finding] = []
     if 0 < limits.max_msgs < sized.messages:
-        findings.append(_miscounted(sized, f"at most {counted(limits.max_msgs, 'message')}", str(sized.messages)))
+        findings.append(_count_violation(sized, f"at most {counted(limits.max_msgs, 'message')}", str(sized.messages)))
     if 0 < limits.max_bytes < sized.size:
-        findings.append(_miscounted(sized, f"at most {counted(limits.max_bytes, 'byte')}", str(sized.size)))
+        findings.append(_count_violation(sized, f"at most {counted(limits.max_bytes, 'byte')}", str(sized.size)))
     return findings
 
 
-def _subjects(evidence: Evidence) -> dict[str, str]:
+def _subjects_by_value(evidence: Evidence) -> dict[str, str]:
     """Return a mapping from each published value to its subject."""
     return {publish.value: publish.subject for publishes in evidence.publishes.values() for publish in publishes}
 

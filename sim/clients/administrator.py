@@ -54,7 +54,7 @@ class Administrator:
 
     def __init__(self, app: Application, name: str) -> None:
         self._app = app
-        self._session = app.session(name, self._next)
+        self._session = app.session(name, self._send_next_request)
         self._requests: deque[_Request] = deque()
         self._asking = False
         self._operation = 0  # the operation number of the current request in the history
@@ -69,7 +69,7 @@ class Administrator:
     def ask(self, subject: str, body: bytes, done: Callable[[], None]) -> None:
         """Queue a JetStream API request after all earlier requests, and call ``done`` when it succeeds."""
         self._requests.append(_Request(subject, body, done))
-        self._next()
+        self._send_next_request()
 
     def mention(self, subject: str) -> None:
         """Send a request once and ignore the response."""
@@ -78,7 +78,7 @@ class Administrator:
     def retry_until_done(self, subject: str, body: bytes) -> None:
         """Retry a request until it succeeds or until a later call to this method supersedes it."""
         self._desired += 1
-        self._request_desired(self._desired, self._begin(subject, body), subject, body, 1)
+        self._request_desired(self._desired, self._record_request(subject, body), subject, body, 1)
 
     def _request_desired(self, number: int, operation: int, subject: str, body: bytes, attempts: int) -> None:
         def heard(answer: Answer) -> None:
@@ -93,12 +93,12 @@ class Administrator:
 
     def order(self, subject: str, body: bytes, done: Callable[[], None]) -> None:
         """Send a request immediately, retry it on timeouts and transient errors, and call ``done`` on success."""
-        _Order(self._app, self._session, self._begin(subject, body), _Request(subject, body, done)).send()
+        _Order(self._app, self._session, self._record_request(subject, body), _Request(subject, body, done)).send()
 
     def watch(self, consumer: str) -> None:
         """Start recording a consumer's ack floor every ``FLOOR_EVERY_NS``. ``consumer`` is ``STREAM/NAME``."""
         subject = f"$JS.API.CONSUMER.INFO.{consumer.replace('/', '.')}".encode()
-        self._session.request(subject, b"", partial(self._seen, consumer), timeout_ns=API_TIMEOUT_NS)
+        self._session.request(subject, b"", partial(self._on_consumer_info, consumer), timeout_ns=API_TIMEOUT_NS)
 
     def undone(self) -> list[str]:
         """Return a description of each queued request that has not succeeded, with the last error for the first one."""
@@ -107,7 +107,7 @@ class Administrator:
             for number, request in enumerate(self._requests)
         ]
 
-    def _begin(self, subject: str, body: bytes) -> int:
+    def _record_request(self, subject: str, body: bytes) -> int:
         """Record a request in the history, and return its operation number."""
         operation = self._app.history.number()
         record = record_of(
@@ -117,15 +117,15 @@ class Administrator:
         self._app.history.add(record)
         return operation
 
-    def _next(self) -> None:
+    def _send_next_request(self) -> None:
         if not self._requests or self._asking or not self._session.usable:
             return
         self._asking = True
         request = self._requests[0]
-        self._operation = self._operation or self._begin(request.subject, request.body)
-        self._session.request(request.subject.encode(), request.body, self._answered, timeout_ns=API_TIMEOUT_NS)
+        self._operation = self._operation or self._record_request(request.subject, request.body)
+        self._session.request(request.subject.encode(), request.body, self._on_response, timeout_ns=API_TIMEOUT_NS)
 
-    def _answered(self, answer: Answer) -> None:
+    def _on_response(self, answer: Answer) -> None:
         self._asking = False
         if isinstance(answer, MsgReceived) and not no_responders(answer):
             response = read_response(answer.payload)
@@ -136,14 +136,14 @@ class Administrator:
                 self._operation = 0
                 self._in_doubt = False
                 self._requests.popleft().done()
-                self._next()
+                self._send_next_request()
                 return
             self._last_error = response.error.description
         elif answer in {NoAnswer.TIMED_OUT, NoAnswer.DISCONNECTED}:
             self._in_doubt = True
-        self._app.world.after(RETRY_NS, self._next)
+        self._app.world.after(RETRY_NS, self._send_next_request)
 
-    def _seen(self, consumer: str, answer: Answer) -> None:
+    def _on_consumer_info(self, consumer: str, answer: Answer) -> None:
         if answer is NoAnswer.TIMED_OUT:
             self._session.move_on()
         if isinstance(answer, MsgReceived) and b'"error"' not in answer.payload and not no_responders(answer):
@@ -170,9 +170,9 @@ class _Order:
         """Send or resend the request."""
         self._attempts += 1
         subject = self._request.subject.encode()
-        self._session.request(subject, self._request.body, self._answered, timeout_ns=API_TIMEOUT_NS)
+        self._session.request(subject, self._request.body, self._on_response, timeout_ns=API_TIMEOUT_NS)
 
-    def _answered(self, answer: Answer) -> None:
+    def _on_response(self, answer: Answer) -> None:
         error = "no responders"
         if isinstance(answer, NoAnswer):
             self._in_doubt = self._in_doubt or answer is not NoAnswer.UNSENT
@@ -180,20 +180,20 @@ class _Order:
         elif not no_responders(answer):
             response = read_response(answer.payload)
             if response.error is None:
-                self._end(Outcome.OK)
+                self._record_outcome(Outcome.OK)
                 self._request.done()
                 return
             error = response.error.description
             self._in_doubt |= error == table.NOT_ENABLED_FOR_ACCOUNT.text  # the leader may still have applied it
             if response.error.code != _UNAVAILABLE:
-                self._end(Outcome.UNKNOWN if self._in_doubt else Outcome.FAIL, error)
+                self._record_outcome(Outcome.UNKNOWN if self._in_doubt else Outcome.FAIL, error)
                 return
         if self._app.world.now - self._began < _TIMEOUT_NS:
             self._app.world.after(SECOND, self.send)
         else:
-            self._end(Outcome.UNKNOWN if self._in_doubt else Outcome.FAIL, error)
+            self._record_outcome(Outcome.UNKNOWN if self._in_doubt else Outcome.FAIL, error)
 
-    def _end(self, outcome: Outcome, error: str = "") -> None:
+    def _record_outcome(self, outcome: Outcome, error: str = "") -> None:
         history, attempts = self._app.history, self._attempts
         history.complete(self._session.name, self._operation, outcome, error=error, attempts=attempts)
 

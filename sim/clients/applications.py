@@ -45,7 +45,7 @@ class Publisher:
         self._padding = action.padding
         self._has_ids = action.ids is not Ids.NONE
         self._named = "any" if action.ids is Ids.SHARED else action.client
-        self._session = app.session(action.client, _nothing, number)
+        self._session = app.session(action.client, _do_nothing, number)
         self._count = 0
         self._again = False
         self._value = ""
@@ -70,7 +70,7 @@ class Publisher:
         self.up = False
         self._session.crash()
         if self._operation:
-            self._record(Outcome.UNKNOWN, error="the client crashed")
+            self._record_outcome(Outcome.UNKNOWN, error="the client crashed")
         self._again = False
 
     def _publish_next(self) -> None:
@@ -85,9 +85,9 @@ class Publisher:
         self._invoked = self._app.world.now
         self._attempts = 0
         self._in_doubt = False
-        self._try()
+        self._attempt_publish()
 
-    def _try(self) -> None:
+    def _attempt_publish(self) -> None:
         if self._session.usable:
             self._attempts += 1
         body = self._value.encode()
@@ -102,37 +102,37 @@ class Publisher:
             self._in_doubt = self._in_doubt or answer is not NoAnswer.UNSENT
             if answer is NoAnswer.TIMED_OUT:
                 self._session.move_on()
-            self._try_again(answer.value)
+            self._retry_publish(answer.value)
         elif no_responders(answer):
-            self._try_again("no responders")
+            self._retry_publish("no responders")
         else:
             self._on_response(read_response(answer.payload))
 
     def _on_response(self, response: Response) -> None:
         error = response.error
         if error is None:
-            self._complete(Outcome.OK, seq=response.seq, duplicate=response.duplicate)
+            self._complete_publish(Outcome.OK, seq=response.seq, duplicate=response.duplicate)
         elif error.code in _TRANSIENT:
-            self._try_again(error.description)
+            self._retry_publish(error.description)
         else:
-            self._complete(Outcome.UNKNOWN if self._in_doubt else Outcome.FAIL, error=error.description)
+            self._complete_publish(Outcome.UNKNOWN if self._in_doubt else Outcome.FAIL, error=error.description)
 
-    def _try_again(self, reason: str) -> None:
+    def _retry_publish(self, reason: str) -> None:
         """Retry the current message after a short delay, or give up if retrying is unsafe or has taken too long."""
         unsafe = self._in_doubt and not self._has_ids
         if not unsafe and self._app.world.now - self._invoked < GIVE_UP_NS:
-            self._session.later(RETRY_NS, self._try)
+            self._session.later(RETRY_NS, self._attempt_publish)
         else:
-            self._complete(Outcome.UNKNOWN if self._in_doubt else Outcome.FAIL, error=reason)
+            self._complete_publish(Outcome.UNKNOWN if self._in_doubt else Outcome.FAIL, error=reason)
 
-    def _complete(self, outcome: Outcome, *, seq: Seq = 0, duplicate: bool = False, error: str = "") -> None:
-        self._record(outcome, seq=seq, duplicate=duplicate, error=error)
+    def _complete_publish(self, outcome: Outcome, *, seq: Seq = 0, duplicate: bool = False, error: str = "") -> None:
+        self._record_outcome(outcome, seq=seq, duplicate=duplicate, error=error)
         one_in = self._action.again_one_in
         self._again = not self._again and one_in > 0 and self._count % one_in == 0 and outcome is Outcome.OK
         pause = max(self._action.every_ms, self._action.again_after_ms if self._again else 0)
         self._session.later(pause * MILLISECOND, self._publish_next)
 
-    def _record(self, outcome: Outcome, *, seq: Seq = 0, duplicate: bool = False, error: str = "") -> None:
+    def _record_outcome(self, outcome: Outcome, *, seq: Seq = 0, duplicate: bool = False, error: str = "") -> None:
         now, attempts = self._app.world.now, max(1, self._attempts)
         end = Completed(now, self._client, self._operation, outcome, seq, duplicate, attempts, error)
         self._app.history.add(end)
@@ -178,13 +178,13 @@ class Worker:
         self._app.history.add(Delivered(now, client, self._consumer, seq, *position))
         full = self._puller.fills()
         if self._action.work_ms:
-            self._work(message.reply, seq, full=full)
+            self._process_message(message.reply, seq, full=full)
             return
         self._acknowledge(message.reply, seq)
         if full:
             self._puller.pull()
 
-    def _work(self, reply: Subject, seq: Seq, *, full: bool) -> None:
+    def _process_message(self, reply: Subject, seq: Seq, *, full: bool) -> None:
         """Acknowledge a message after its simulated processing time, and pull again once the batch is processed."""
         now = self._app.world.now
         self._free_at = max(now, self._free_at) + self._action.work_ms * MILLISECOND
@@ -229,5 +229,5 @@ def read_ack_subject(subject: Subject) -> tuple[int, Seq, Seq]:
     return int(tokens[first]), int(tokens[first + 1]), int(tokens[first + 2])
 
 
-def _nothing() -> None:
+def _do_nothing() -> None:
     """Do nothing when a connection becomes ready, because a publisher sends on its own schedule."""

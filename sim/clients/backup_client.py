@@ -58,7 +58,7 @@ class BackupClient:
         self._session.open()
         self._app.world.wait(since + _TIMEOUT_NS, lambda: self._session.usable)
         try:
-            self._restore(self._take())
+            self._restore_backup(self._take_backup())
         except UnexpectedResponseError as error:
             expected, actual = error.args
         except RunOverError:
@@ -75,8 +75,8 @@ class BackupClient:
             )
         )
 
-    def _take(self) -> _Response:
-        inbox = self._session.listen(self._keep).decode()
+    def _take_backup(self) -> _Response:
+        inbox = self._session.listen(self._on_chunk).decode()
         size = {"chunk_size": _CHUNK, "window_size": 2 * _CHUNK}  # forces the server to wait for acks
         asked: Object = {"deliver_subject": inbox, "no_consumers": not self._action.consumers, **size}
         reported = self._requester.granted(f"STREAM.SNAPSHOT.{self._action.stream}", _Response, asked)
@@ -86,7 +86,7 @@ class BackupClient:
             raise UnexpectedResponseError("a complete backup", f"only {len(self._chunks)} chunks")
         return reported
 
-    def _keep(self, message: MsgReceived) -> None:
+    def _on_chunk(self, message: MsgReceived) -> None:
         """Store a backup chunk, and acknowledge it so that the server sends the next chunk."""
         if message.payload:
             self._chunks.append(message.payload)
@@ -95,13 +95,13 @@ class BackupClient:
         if message.reply:
             self._session.publish(message.reply, b"")
 
-    def _restore(self, taken: _Response) -> None:
+    def _restore_backup(self, taken: _Response) -> None:
         name, backup = self._action.copy, b"".join(self._chunks)
         if self._action.compressed:
-            backup = self._compressed(backup)
+            backup = self._compress_backup(backup)
         for _ in range(self._action.damaged):
             self._restore_damaged(taken, backup)
-        restored = read(self._upload(taken, backup), _Response, "the final restore request")
+        restored = read(self._upload_backup(taken, backup), _Response, "the final restore request")
         lasts = not taken.config.get("max_age") and taken.config.get("retention") == "limits"  # no message removal
         wanted = taken.state if self._action.consumers else replace(taken.state, consumer_count=0)
         try:
@@ -110,7 +110,7 @@ class BackupClient:
         finally:
             self._requester.granted(f"STREAM.DELETE.{name}", _Response)
 
-    def _compressed(self, backup: bytes) -> bytes:
+    def _compress_backup(self, backup: bytes) -> bytes:
         try:
             return compressed(backup, self._rng)
         except ValueError as error:
@@ -121,13 +121,13 @@ class BackupClient:
         at = self._rng.between(_FIRST_BLOCK, len(backup) - 1)
         flipped = bytes([backup[at] ^ 1 << self._rng.below(8)]) + backup[at + 1 :]
         is_cut = self._action.compressed or self._rng.below(2) == 0  # a bit flip may go unnoticed in S2 data
-        answer = self._upload(taken, backup[:at] + (b"" if is_cut else flipped))
+        answer = self._upload_backup(taken, backup[:at] + (b"" if is_cut else flipped))
         if error_code(answer) != table.STREAM_RESTORE.code:
             raise UnexpectedResponseError(f"an error for a backup that is corrupt at byte {at}", answer.decode())
         self._requester.pause(_CLEARED_NS)
         self._requester.refused(f"STREAM.INFO.{self._action.copy}", table.STREAM_NOT_FOUND.code)
 
-    def _upload(self, taken: _Response, backup: bytes) -> bytes:
+    def _upload_backup(self, taken: _Response, backup: bytes) -> bytes:
         """Upload a backup, and return the server's final response to the restore."""
         name = self._action.copy
         config = taken.config | {"name": name, "subjects": [f"{name.lower()}.>"]}

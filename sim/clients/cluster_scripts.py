@@ -61,27 +61,29 @@ def portable(trace: Trace, replicas: int) -> Trace:
     towards an account's storage limits, so replicated streams get accounts without those limits.
     """
     restarts = has_restarts(replace(trace, steps=trace.steps[1:]))
-    return replace(trace, steps=[_portable(step, replicas, in_files=restarts) for step in trace.steps])
+    return replace(trace, steps=[_adapt_step_for_cluster(step, replicas, in_files=restarts) for step in trace.steps])
 
 
-def _portable(step: Step, replicas: int, *, in_files: bool) -> Step:
+def _adapt_step_for_cluster(step: Step, replicas: int, *, in_files: bool) -> Step:
     if isinstance(step, Restart) and step.setup is not None:
         # The servers learn each other's numbers of connections with a delay.
         setup = replace(step.setup, accounts=tuple(replace(each, max_connections=-1) for each in step.setup.accounts))
-        return replace(step, setup=_without_sizes(setup) if replicas > 1 else setup)
+        return replace(step, setup=_without_storage_limits(setup) if replicas > 1 else setup)
     if isinstance(step, Request) and step.subject.startswith(_CONSUMER_CREATE) and isinstance(step.json, dict):
         config = step.json.get("config")
         if isinstance(config, dict):
             unwanted = ("num_replicas", "mem_storage") if in_files else ("num_replicas",)
-            return replace(step, json={**step.json, "config": _omit(config, unwanted)})
-    return with_stream_config(step, lambda config: _omit(config, _PLACING) | ({"storage": "file"} if in_files else {}))
+            return replace(step, json={**step.json, "config": _omit_fields(config, unwanted)})
+    return with_stream_config(
+        step, lambda config: _omit_fields(config, _PLACING) | ({"storage": "file"} if in_files else {})
+    )
 
 
-def _omit(fields: dict[str, Json], names: Collection[str]) -> dict[str, Json]:
+def _omit_fields(fields: dict[str, Json], names: Collection[str]) -> dict[str, Json]:
     return {name: value for name, value in fields.items() if name not in names}
 
 
-def _without_sizes(setup: Setup) -> Setup:
+def _without_storage_limits(setup: Setup) -> Setup:
     def relax(account: Account) -> Account:
         return replace(account, limits=account.limits and replace(account.limits, max_memory=-1, max_storage=-1))
 
@@ -103,22 +105,26 @@ def as_on_one_server(trace: Trace, expected: Observations, actual: Observations,
         match actual.get(step.lane):
             case [dict(message)] if body := body_of(message):
                 wanted = body_of(expected[step.lane][0])
-                body = _convert(trace, position, wanted, body, replicas)
+                body = _adapt_response(trace, position, wanted, body, replicas)
                 found[step.lane] = expected[step.lane] if body is wanted else [{**message, "json": body}]
             case _:
                 pass
     return found
 
 
-def _convert(
+def _adapt_response(
     trace: Trace, position: int, wanted: dict[str, Json], body: dict[str, Json], replicas: int
 ) -> dict[str, Json]:
     step = trace.steps[position]
     assert isinstance(step, Request)
-    if (named := _STREAM_REQUEST.match(step.subject)) and _error(body) == _NOT_FOUND:
-        return wanted if _error(wanted)[0] == _BAD_REQUEST and _is_missing(trace, position, named[1]) else body
+    if (named := _STREAM_REQUEST.match(step.subject)) and _error_codes(body) == _NOT_FOUND:
+        return (
+            wanted
+            if _error_codes(wanted)[0] == _BAD_REQUEST and _is_stream_missing(trace, position, named[1])
+            else body
+        )
     if (named := _CREATE.match(step.subject)) and "did_create" in wanted and "did_create" not in body:
-        return body if _is_missing(trace, position, named[1]) else {**body, "did_create": True}
+        return body if _is_stream_missing(trace, position, named[1]) else {**body, "did_create": True}
     if step.subject == "$JS.API.STREAM.NAMES" and body.get("total") and body.get("streams") == []:
         return {**body, "streams": None}
     if step.subject == "$JS.API.INFO":
@@ -127,15 +133,15 @@ def _convert(
     return body
 
 
-def _is_missing(trace: Trace, position: int, stream: str) -> bool:
+def _is_stream_missing(trace: Trace, position: int, stream: str) -> bool:
     """Return whether the reference server lacks ``stream`` when the step at ``position`` arrives."""
     step = trace.steps[position]
     info = Request(at=step.at, account=step.account, lane="exists", subject=f"$JS.API.STREAM.INFO.{stream}")
     responses = try_here(replace(trace, steps=[*trace.steps[:position], info])).get("exists", ())
-    return any(_error(body_of(each)) == _NOT_FOUND for each in responses)
+    return any(_error_codes(body_of(each)) == _NOT_FOUND for each in responses)
 
 
-def _error(body: dict[str, Json]) -> tuple[Json, Json]:
+def _error_codes(body: dict[str, Json]) -> tuple[Json, Json]:
     """Return the status code and the error code of a response, or two Nones."""
     error = body.get("error")
     return (error.get("code"), error.get("err_code")) if isinstance(error, dict) else (None, None)

@@ -55,16 +55,22 @@ class _RequestGenerator:
         return choices[self._rng.below(len(choices))]
 
     def generate(self, stream: str) -> Request:
-        kinds = self._of_the_stream, self._of_the_stream, self._placement_request, self._of_a_consumer, self._publish
+        kinds = (
+            self._stream_request,
+            self._stream_request,
+            self._placement_request,
+            self._consumer_request,
+            self._publish_request,
+        )
         return self.one(kinds)(stream)
 
     def create(self, stream: str) -> Request:
-        return f"{_API}STREAM.CREATE.{stream}", self._config(stream)
+        return f"{_API}STREAM.CREATE.{stream}", self._generate_stream_config(stream)
 
-    def _publish(self, stream: str) -> Request:
+    def _publish_request(self, stream: str) -> Request:
         return f"{stream.lower()}.{self.one(_CONSUMERS)}", {"at": self._now()}
 
-    def _config(self, stream: str) -> Object:
+    def _generate_stream_config(self, stream: str) -> Object:
         """Generate a random stream configuration, whose subjects sometimes overlap with another stream's."""
         subjects = [f"{stream.lower()}.*", *self.one(([], [], ["both.*"]))]
         replicas = self.one([number for number in (1, 2, 3, 3) if number <= len(self._servers)])
@@ -81,10 +87,10 @@ class _RequestGenerator:
         usual = {"name": stream, "subjects": subjects, "storage": self._storage[stream], "num_replicas": replicas}
         return usual | self.one(more)
 
-    def _of_the_stream(self, stream: str) -> Request:
-        update: Request = f"STREAM.UPDATE.{stream}", self._config(stream)
+    def _stream_request(self, stream: str) -> Request:
+        update: Request = f"STREAM.UPDATE.{stream}", self._generate_stream_config(stream)
         requests: Sequence[Request] = (
-            (f"STREAM.CREATE.{stream}", self._config(stream)),
+            (f"STREAM.CREATE.{stream}", self._generate_stream_config(stream)),
             *[update] * 4,
             (f"STREAM.DELETE.{stream}", {}),
             (f"STREAM.INFO.{stream}", {}),
@@ -108,7 +114,7 @@ class _RequestGenerator:
         subject, body = self.one(requests)
         return _API + subject, body
 
-    def _of_a_consumer(self, stream: str) -> Request:
+    def _consumer_request(self, stream: str) -> Request:
         name = self.one(_CONSUMERS)
         more: Sequence[Object] = ({}, {"description": "other"}, {"filter_subject": f"{stream.lower()}.{name}"})
         config: Object = {"durable_name": name, "ack_policy": "explicit", "ack_wait": SECOND} | self.one(more)
@@ -136,7 +142,7 @@ class ConcurrentAdmin:
     def __init__(self, app: Application, action: Meddle, number: int) -> None:
         self._app = app
         self._action = action
-        self._sessions = [app.session(action.client, self._listen, number)]
+        self._sessions = [app.session(action.client, self._subscribe_to_advisories, number)]
         self._sessions += [app.session(action.client, lambda: None, number + more) for more in range(1, _CONNECTIONS)]
         self._requester = Requester(app.world, self._sessions[0])
         self._probe = StreamProbe(app.world, self._requester, app.servers, _STREAMS)
@@ -152,21 +158,21 @@ class ConcurrentAdmin:
             session.open()
         for _ in range(action.count):
             world.wait(world.now + action.every_ms * MILLISECOND, lambda: False)
-            self._round()
+            self._send_round()
         world.wait(action.try_ms * MILLISECOND, lambda: False)
-        self._note("meddling", since)
-        self._note("what meddling has left", world.now, *self._find_failure())
+        self._record_result("meddling", since)
+        self._record_result("what meddling has left", world.now, *self._find_failure())
         for session in self._sessions:
             session.crash()
 
-    def _listen(self) -> None:
-        self._sessions[0].listen(self._advised, f"{ADVISORIES}>".encode())
+    def _subscribe_to_advisories(self) -> None:
+        self._sessions[0].listen(self._on_advisory, f"{ADVISORIES}>".encode())
 
-    def _advised(self, advisory: MsgReceived) -> None:
-        self._hear(advisory)
+    def _on_advisory(self, advisory: MsgReceived) -> None:
+        self._hash_response(advisory)
         self._probe.hear(advisory)
 
-    def _note(self, what: str, since: Nanos, *wrong: str) -> None:
+    def _record_result(self, what: str, since: Nanos, *wrong: str) -> None:
         said = self._said.hexdigest()[:16]
         record = VectorPlayed(self._app.world.now, self._action.client, what, since, said)
         if wrong:  # A record without a failure keeps its names, which saved fingerprints depend on.
@@ -177,7 +183,7 @@ class ConcurrentAdmin:
             )
         self._app.history.add(record)
 
-    def _round(self) -> None:
+    def _send_round(self) -> None:
         """Send several requests for one stream at the same time, over one or more connections."""
         requests = self._requests
         stream, session = requests.one(_STREAMS), requests.one(self._sessions)
@@ -185,14 +191,14 @@ class ConcurrentAdmin:
         if requests.one((True, False)):
             session.hold()
         for request in (*creating, *(requests.generate(stream) for _ in range(requests.one((1, 2, 4))))):
-            self._send(requests.one((session, requests.one(self._sessions))), request, self._hear)
+            self._send_request(requests.one((session, requests.one(self._sessions))), request, self._hash_response)
         session.flush()
 
-    def _send(self, session: Session, request: Request, done: Callable[[Answer], None]) -> None:
+    def _send_request(self, session: Session, request: Request, done: Callable[[Answer], None]) -> None:
         subject, body = request
         session.request(subject.encode(), msgspec.json.encode(body) if body else b"", done, timeout_ns=API_TIMEOUT_NS)
 
-    def _hear(self, answer: Answer) -> None:
+    def _hash_response(self, answer: Answer) -> None:
         self._said.update(answer.headers + answer.payload if isinstance(answer, MsgReceived) else answer.value.encode())
 
     def _find_failure(self) -> tuple[str, ...]:
@@ -209,13 +215,13 @@ class ConcurrentAdmin:
                 except UnexpectedResponseError as error:
                     wrong = ("the final check", *error.args)
                 else:
-                    return self._last_change()
+                    return self._test_final_changes()
                 self._requester.pause(RETRY_NS)
                 session.move_on()
                 world.wait(world.now + SECOND, lambda: session.usable)
         return wrong
 
-    def _last_change(self) -> tuple[str, ...]:
+    def _test_final_changes(self) -> tuple[str, ...]:
         """Test a leader change, a peer removal and a deletion on one stream, and return any failure.
 
         No other requests are sent during the test. If the simulation ends before the test is complete, no failure is

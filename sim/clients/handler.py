@@ -42,7 +42,7 @@ class Handler:
         self._pushed = pushed
         self._consumer = f"{action.stream}/{action.consumer}"
         self._session = app.session(action.client, self._begin, number)
-        self._puller = Puller(app, action, self._session, self._take, turn)
+        self._puller = Puller(app, action, self._session, self._on_message, turn)
         self._free_at: Nanos = 0  # the time at which the client finishes processing its received messages
         self._in_hand: dict[Subject, Seq] = {}
 
@@ -63,23 +63,23 @@ class Handler:
 
     def _begin(self) -> None:
         if self._pushed.subject:
-            self._session.listen(self._take, *self._pushed)
-            self._look_for_life()
+            self._session.listen(self._on_message, *self._pushed)
+            self._probe_server()
         else:
             self._puller.pull()
 
-    def _look_for_life(self) -> None:
+    def _probe_server(self) -> None:
         """Send a periodic probe request, because a client that only subscribes cannot detect a dead server."""
         if self._session.usable:
-            self._session.request(b"is.there.life", b"", self._lives, timeout_ns=PULL_EXPIRES_NS)
+            self._session.request(b"is.there.life", b"", self._on_probe_response, timeout_ns=PULL_EXPIRES_NS)
 
-    def _lives(self, answer: Answer) -> None:
+    def _on_probe_response(self, answer: Answer) -> None:
         if answer is NoAnswer.TIMED_OUT:
             self._session.move_on()
         elif isinstance(answer, MsgReceived):
-            self._session.later(PULL_EXPIRES_NS, self._look_for_life)
+            self._session.later(PULL_EXPIRES_NS, self._probe_server)
 
-    def _take(self, message: MsgReceived) -> None:
+    def _on_message(self, message: MsgReceived) -> None:
         now, client = self._app.world.now, self._action.client
         if not message.reply.startswith(ACK_PREFIX):
             self._on_status(message)
@@ -89,8 +89,8 @@ class Handler:
         self._app.history.add(Delivered(now, client, self._consumer, metadata.seq, metadata.delivery, *details))
         self._free_at = max(now, self._free_at) + self._action.work_ms * MILLISECOND
         self._in_hand[message.reply] = metadata.seq
-        self._session.later(self._free_at - now, partial(self._answer, message.reply, metadata.delivery))
-        self._go_on(message.reply)
+        self._session.later(self._free_at - now, partial(self._settle_message, message.reply, metadata.delivery))
+        self._schedule_progress_ack(message.reply)
         if self._puller.fills() and not self._pushed.subject:
             self._puller.pull_after(self._free_at - now)
 
@@ -104,17 +104,17 @@ class Handler:
         if not self._action.is_deaf:
             self._puller.pull_after(RETRY_NS)
 
-    def _go_on(self, reply: Subject) -> None:
+    def _schedule_progress_ack(self, reply: Subject) -> None:
         """Schedule the next in-progress acknowledgement for a message that is being processed."""
         if self._action.progress_ms:
-            self._session.later(self._action.progress_ms * MILLISECOND, partial(self._report, reply))
+            self._session.later(self._action.progress_ms * MILLISECOND, partial(self._send_progress_ack, reply))
 
-    def _report(self, reply: Subject) -> None:
+    def _send_progress_ack(self, reply: Subject) -> None:
         if reply in self._in_hand:
-            self._send(reply, self._in_hand[reply], "progress")
-            self._go_on(reply)
+            self._send_ack(reply, self._in_hand[reply], "progress")
+            self._schedule_progress_ack(reply)
 
-    def _answer(self, reply: Subject, delivery: int) -> None:
+    def _settle_message(self, reply: Subject, delivery: int) -> None:
         """Acknowledge, nak, terminate or ignore a processed message, as the client's configuration specifies.
 
         After a limited number of naks or missed acks, the client acknowledges the message so that redelivery ends.
@@ -129,18 +129,18 @@ class Handler:
             kind = "nak"
         elif first and _is_one_in(self._action.term_one_in, seq):
             kind = "term"
-        self._send(reply, seq, kind)
+        self._send_ack(reply, seq, kind)
 
-    def _send(self, reply: Subject, seq: Seq, kind: Reply) -> None:
+    def _send_ack(self, reply: Subject, seq: Seq, kind: Reply) -> None:
         now, client = self._app.world.now, self._action.client
         delay = self._action.nak_delay_ms * MILLISECOND if kind == "nak" else 0
         if self._session.usable:
             self._app.history.add(Acked(now, client, self._consumer, seq, kind))
         body = _WORDS[kind] + (b' {"delay":%d}' % delay if delay else b"")
-        done = partial(self._confirmed, seq, kind, now, delay)
+        done = partial(self._on_ack_response, seq, kind, now, delay)
         self._session.request(reply, body, done, timeout_ns=API_TIMEOUT_NS)
 
-    def _confirmed(self, seq: Seq, kind: Reply, since: Nanos, delay: Nanos, answer: Answer) -> None:
+    def _on_ack_response(self, seq: Seq, kind: Reply, since: Nanos, delay: Nanos, answer: Answer) -> None:
         if not isinstance(answer, MsgReceived) or no_responders(answer):
             return
         now, client = self._app.world.now, self._action.client

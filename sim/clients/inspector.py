@@ -60,7 +60,7 @@ class Inspector:
         """Connect to a server and start polling."""
         self.up = True
         self._session.open()
-        self._ask()
+        self._poll_info()
 
     def stop(self) -> None:
         """Ignore the stop request, because polling for stream and consumer info does not modify any state."""
@@ -70,18 +70,18 @@ class Inspector:
         self.up = False
         self._session.crash()
 
-    def _ask(self) -> None:
+    def _poll_info(self) -> None:
         now, stream = self._app.world.now, self._action.stream
         self._request(f"STREAM.INFO.{stream}", partial(self._record_stream_info, now))
         for consumer in self._consumers:
             self._request(f"CONSUMER.INFO.{stream}.{consumer}", partial(self._record_consumer_info, now, consumer))
-        self._session.later(self._action.every_ms * MILLISECOND, self._ask)
+        self._session.later(self._action.every_ms * MILLISECOND, self._poll_info)
 
     def _request(self, subject: str, done: Callable[[Answer], None]) -> None:
         self._session.request(f"$JS.API.{subject}".encode(), b"", done, timeout_ns=API_TIMEOUT_NS)
 
     def _record_stream_info(self, since: Nanos, answer: Answer) -> None:
-        info = _STREAM.decode(self._payload(answer))
+        info = _STREAM.decode(self._response_payload(answer))
         if info.config is None:
             return
         state, client = info.state, self._action.client
@@ -98,14 +98,14 @@ class Inspector:
             state.num_deleted,
             state.num_subjects,
             state.consumer_count,
-            _when(state.first_ts, self._app.epoch_ns),
-            _when(state.last_ts, self._app.epoch_ns),
+            _parse_timestamp(state.first_ts, self._app.epoch_ns),
+            _parse_timestamp(state.last_ts, self._app.epoch_ns),
             info.config,
         )
         self._app.history.add(reported)
 
     def _record_consumer_info(self, since: Nanos, consumer: str, answer: Answer) -> None:
-        info = _CONSUMER.decode(self._payload(answer))
+        info = _CONSUMER.decode(self._response_payload(answer))
         if info.config is None:
             return
         reported = ConsumerInfoSeen(
@@ -125,13 +125,13 @@ class Inspector:
         )
         self._app.history.add(reported)
 
-    def _payload(self, answer: Answer) -> bytes:
+    def _response_payload(self, answer: Answer) -> bytes:
         """Return the response payload, or ``{}`` if no response arrived. Switch servers after a timeout."""
         if answer is NoAnswer.TIMED_OUT:
             self._session.move_on()
         return answer.payload if isinstance(answer, MsgReceived) and not no_responders(answer) else b"{}"
 
 
-def _when(text: str, epoch_ns: Nanos) -> Nanos:
+def _parse_timestamp(text: str, epoch_ns: Nanos) -> Nanos:
     """Convert a message timestamp to nanoseconds since the start of the run, or return 0 if it is empty."""
     return max(0, parse_time(text) - epoch_ns) if text else 0

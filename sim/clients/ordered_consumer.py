@@ -34,7 +34,7 @@ class OrderedConsumer:
         self.up = False
         self._app = app
         self._action = action
-        self._session = app.session(action.client, self._begin, number)
+        self._session = app.session(action.client, self._create_consumer, number)
         self._view = f"{action.stream}/{action.client}"
         self._life = 0  # the number of consumers that this client has created
         self._last: Seq = 0
@@ -59,38 +59,38 @@ class OrderedConsumer:
         self.up = False
         self._session.crash()
 
-    def _begin(self) -> None:
+    def _create_consumer(self) -> None:
         """Create a consumer that starts after the last message received."""
         self._life += 1
         self._expected = 1
         stream, name = self._action.stream, f"{self._action.client}-{self._life}"
         body = _CONFIG % (stream.encode(), name.encode(), self._last + 1, 30 * SECOND)
         subject = f"$JS.API.CONSUMER.CREATE.{stream}.{name}".encode()
-        self._session.request(subject, body, partial(self._made, self._life), timeout_ns=API_TIMEOUT_NS)
+        self._session.request(subject, body, partial(self._on_create_response, self._life), timeout_ns=API_TIMEOUT_NS)
 
-    def _made(self, life: int, answer: Answer) -> None:
+    def _on_create_response(self, life: int, answer: Answer) -> None:
         if life != self._life:
             return
         heard = isinstance(answer, MsgReceived) and not no_responders(answer)
         if heard and isinstance(answer, MsgReceived) and read_response(answer.payload).error is None:
             self._pull(life)
         elif self._session.usable:
-            self._session.later(RETRY_NS, partial(self._again, life))
+            self._session.later(RETRY_NS, partial(self._recreate_consumer, life))
 
-    def _again(self, life: int) -> None:
+    def _recreate_consumer(self, life: int) -> None:
         if life == self._life and self._session.usable:
-            self._begin()
+            self._create_consumer()
 
     def _pull(self, life: int) -> None:
         if life != self._life or not self._session.usable:
             return
         self._heard_at = self._app.world.now
-        inbox = self._session.listen(partial(self._take, life))
+        inbox = self._session.listen(partial(self._on_message, life))
         subject = f"$JS.API.CONSUMER.MSG.NEXT.{self._action.stream}.{self._action.client}-{life}".encode()
         self._session.publish(subject, b'{"batch":%d,"expires":%d}' % (_BATCH, _EXPIRES_NS), inbox)
-        self._session.later(_EXPIRES_NS + SECOND, partial(self._late, life, self._heard_at))
+        self._session.later(_EXPIRES_NS + SECOND, partial(self._on_pull_timeout, life, self._heard_at))
 
-    def _take(self, life: int, message: MsgReceived) -> None:
+    def _on_message(self, life: int, message: MsgReceived) -> None:
         if life != self._life:
             return
         if not message.reply.startswith(ACK_PREFIX):
@@ -98,14 +98,14 @@ class OrderedConsumer:
             return
         _, seq, consumer_seq = read_ack_subject(message.reply)
         if consumer_seq != self._expected:
-            self._begin()
+            self._create_consumer()
             return
         self._expected += 1
         self._last = seq
         value = message.payload.decode()
         self._app.history.add(Delivered(self._app.world.now, self._action.client, self._view, seq, 1, value))
 
-    def _late(self, life: int, asked_at: Nanos) -> None:
+    def _on_pull_timeout(self, life: int, asked_at: Nanos) -> None:
         """Switch to the next server if a pull request has expired without a status message."""
         if life == self._life and self._heard_at == asked_at:
             self._session.move_on()

@@ -80,19 +80,19 @@ class Puller:
         self._received = 0
         self._heard = False
         action = self._action
-        inbox = self._session.listen(self._hear)
+        inbox = self._session.listen(self._on_message)
         subject = f"$JS.API.CONSUMER.MSG.NEXT.{action.stream}.{action.consumer}".encode()
         asked = f'{{"batch":{action.batch},"expires":{PULL_EXPIRES_NS}{self._turn.asked(self._pin)}}}'
         self._session.publish(subject, asked.encode(), inbox)
         self.asked = self._pulls
         consumer = f"{action.stream}/{action.consumer}"
         self._app.history.add(Pulled(self._app.world.now, action.client, consumer, self._pulls, action.batch))
-        self._session.later(LATE_NS, partial(self._late, self._pulls))
+        self._session.later(LATE_NS, partial(self._on_pull_timeout, self._pulls))
 
     def pull_after(self, wait: Nanos) -> None:
         """Request the next batch after a delay, and cancel the timeout of the previous pull request."""
         self._pulls += 1
-        self._session.later(wait, partial(self._resume, self._pulls))
+        self._session.later(wait, partial(self._resume_pulling, self._pulls))
 
     def fills(self) -> bool:
         """Count a received message, and return whether it completes the batch."""
@@ -104,18 +104,18 @@ class Puller:
         status = message.headers.partition(b"\r\n")[0].removeprefix(b"NATS/1.0 ")
         self._app.history.add(PullEnded(self._app.world.now, self._action.client, self.asked, status.decode()))
 
-    def _hear(self, message: MsgReceived) -> None:
+    def _on_message(self, message: MsgReceived) -> None:
         self._heard = True
         if self._turn.group:
             pin = headers.get(message.headers, b"Nats-Pin-Id") or b""
             self._pin = "" if message.headers.startswith(_WRONG_PIN) else pin.decode() or self._pin
         self._take(message)
 
-    def _resume(self, pulls: int) -> None:
+    def _resume_pulling(self, pulls: int) -> None:
         if pulls == self._pulls:
             self.pull()
 
-    def _late(self, pulls: int) -> None:
+    def _on_pull_timeout(self, pulls: int) -> None:
         """Handle a pull request that has neither completed nor expired in time.
 
         If the server has sent any message or status for the overdue pull request, pull again. If the server has sent no

@@ -88,13 +88,13 @@ class LiveLine:
     def send(self, data: bytes) -> None:
         """Send ``data`` to the server."""
         if not self._is_over:
-            self._carry(0, partial(self._connection.send, data), len(data))
+            self._send_through_pipe(0, partial(self._connection.send, data), len(data))
 
     def hang_up(self) -> None:
         """Close the connection without calling the client's ``disconnected`` callback."""
         if not self._is_over:
             self._is_over = True
-            self._carry(0, self._connection.close, 0)
+            self._send_through_pipe(0, self._connection.close, 0)
 
     def refuse(self) -> None:
         """Close a new connection, and report it to the client as refused."""
@@ -102,9 +102,9 @@ class LiveLine:
         self._live.soon(partial(self._read, b""))
 
     def _read(self, data: bytes) -> None:
-        self._carry(1, partial(self._deliver, data), len(data))
+        self._send_through_pipe(1, partial(self._deliver, data), len(data))
 
-    def _carry(self, direction: int, deliver: Callable[[], None], size: int) -> None:
+    def _send_through_pipe(self, direction: int, deliver: Callable[[], None], size: int) -> None:
         if self._pipes is None:
             deliver()
         else:

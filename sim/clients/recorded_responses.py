@@ -26,7 +26,7 @@ _RANDOM_PER_FILE: Final = 200
 def responses_to(script: Script) -> Observations | None:
     """Return a script's recorded responses, or None if the archive has none that match the recorded digest."""
     key = key_of(script.trace)
-    line = _read(_file_of(script.name)).get(key)
+    line = _read_responses(_file_of(script.name)).get(key)
     responses: Observations | None = None if line is None else json.loads(line)
     return responses if responses is not None and digest_of(responses) == recorded().get(key) else None
 
@@ -39,7 +39,7 @@ def write_archive(scripts: Iterable[tuple[Script, Observations]]) -> None:
     with ZipFile(ARCHIVE, "w") as archive:
         for name, lines in files.items():
             archive.writestr(ZipInfo(name), "".join(lines), ZIP_LZMA)
-    _read.cache_clear()
+    _read_responses.cache_clear()
 
 
 def _file_of(name: str) -> str:
@@ -49,7 +49,7 @@ def _file_of(name: str) -> str:
 
 
 @lru_cache(maxsize=4)
-def _read(name: str) -> Mapping[str, str]:
+def _read_responses(name: str) -> Mapping[str, str]:
     with ZipFile(ARCHIVE) as archive:
         lines = archive.read(name).decode().splitlines() if name in archive.namelist() else []
     return dict(line.split(" ", 1) for line in lines)

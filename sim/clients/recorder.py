@@ -96,7 +96,7 @@ class _Nemesis:
 
     def inject_at(self, when: Nanos) -> None:
         """Kill whichever server is the stream leader at time ``when``, and restart that server later."""
-        self._live.at(when, self._ask)
+        self._live.at(when, self._request_stream_info)
 
     def heal(self) -> None:
         """Restart the killed server, if any."""
@@ -105,14 +105,14 @@ class _Nemesis:
             self._servers.start(self._down)
             self._down = ""
 
-    def _ask(self) -> None:
+    def _request_stream_info(self) -> None:
         subject = f"$JS.API.STREAM.INFO.{STREAM}".encode()
-        self._session.request(subject, b"", self._kill, timeout_ns=API_TIMEOUT_NS)
+        self._session.request(subject, b"", self._kill_leader, timeout_ns=API_TIMEOUT_NS)
 
-    def _kill(self, answer: Answer) -> None:
+    def _kill_leader(self, answer: Answer) -> None:
         info = msgspec.json.decode(answer.payload, type=_Info) if isinstance(answer, MsgReceived) else _Info()
         if not info.cluster.leader:
-            self._live.after(RETRY_NS, self._ask)
+            self._live.after(RETRY_NS, self._request_stream_info)
             return
         self._down = info.cluster.leader
         self._history.mark(Mark.KILLED, self._down)

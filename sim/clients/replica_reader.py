@@ -42,7 +42,7 @@ class ReplicaReader:
         self._session = app.session(f"reader.{self.server}.{stream}.{app.world.now}", lambda: None)
         self._session.open()
         self._window = 1
-        self._next()
+        self._request_next_message()
 
     @property
     def is_over(self) -> bool:
@@ -62,27 +62,27 @@ class ReplicaReader:
         last_seq = max(self._messages, default=0) if last_seq is None else last_seq
         return Observed(at, self.server, self.stream, last_seq, sha256(repr(found).encode()).hexdigest(), held)
 
-    def _next(self) -> None:
+    def _request_next_message(self) -> None:
         seq = next(self._unasked, None)
         if seq is not None:
-            self._ask(seq)
+            self._request_message(seq)
 
-    def _ask(self, seq: Seq) -> None:
+    def _request_message(self, seq: Seq) -> None:
         subject = f"$JS.API.DIRECT.GET.{self.stream}".encode()
-        self._session.request(subject, b'{"seq":%d}' % seq, partial(self._take, seq), timeout_ns=_TIMEOUT_NS)
+        self._session.request(subject, b'{"seq":%d}' % seq, partial(self._on_response, seq), timeout_ns=_TIMEOUT_NS)
 
-    def _take(self, seq: Seq, answer: Answer) -> None:
+    def _on_response(self, seq: Seq, answer: Answer) -> None:
         if not isinstance(answer, MsgReceived) or no_responders(answer):
-            self._session.later(RETRY_NS, partial(self._ask, seq))
+            self._session.later(RETRY_NS, partial(self._request_message, seq))
             return
         if not answer.headers.startswith(_NOT_FOUND):
             if headers.get(answer.headers, b"Nats-Stream") != self.stream.encode():  # an error, or a mirror's answer
-                self._session.later(RETRY_NS, partial(self._ask, seq))
+                self._session.later(RETRY_NS, partial(self._request_message, seq))
                 return
             stored = (headers.get(answer.headers, name) or b"" for name in (b"Nats-Subject", b"Nats-Time-Stamp"))
             self._messages[seq] = (*stored, answer.payload)
         self._heard = self._world.now
         self._left -= 1
         for _ in range(_WINDOW - self._window + 1):
-            self._next()
+            self._request_next_message()
         self._window = _WINDOW

@@ -62,15 +62,15 @@ class Requester:
 
     def granted(self, endpoint: str, kind: type[T], body: Object | None = None) -> T:
         """Send an API request that must succeed, and return the decoded response."""
-        return read(self._api(endpoint, body), kind, endpoint)
+        return read(self._request_api(endpoint, body), kind, endpoint)
 
     def refused(self, endpoint: str, code: int, body: Object | None = None) -> None:
         """Send an API request that must fail with the error code ``code``."""
-        answer = self._api(endpoint, body)
+        answer = self._request_api(endpoint, body)
         if error_code(answer) != code:
             raise UnexpectedResponseError(f"error {code} for {endpoint}", answer.decode(errors="replace"))
 
-    def _api(self, endpoint: str, body: Object | None) -> bytes:
+    def _request_api(self, endpoint: str, body: Object | None) -> bytes:
         return self.request(f"$JS.API.{endpoint}", msgspec.json.encode(body) if body else b"")
 
 

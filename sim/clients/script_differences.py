@@ -31,15 +31,15 @@ class Difference(NamedTuple):
 
 def first_difference(trace: Trace, expected: Observations, actual: Observations, tolerance: int) -> Difference | None:
     """Return the earliest difference between two sets of responses to ``trace``, or None if they match."""
-    expected, actual = _in_order(expected), _in_order(actual)
+    expected, actual = _sort_equal_messages(expected), _sort_equal_messages(actual)
     found = [
-        Difference(_time_of(trace, each, expected, actual, tolerance), each)
+        Difference(_mismatch_time(trace, each, expected, actual, tolerance), each)
         for each in find_all(trace, DEFAULT, expected, actual, tolerance, strict=True)
     ]
     return min(found, key=lambda each: each.at, default=None)
 
 
-def _in_order(lanes: Observations) -> Observations:
+def _sort_equal_messages(lanes: Observations) -> Observations:
     """Sort equal messages of an unordered lane by time. The members of a queue group get them in any combination."""
     return {
         lane: sorted(heard, key=lambda each: (without_times(each), arrival_of(each) or 0))
@@ -49,7 +49,9 @@ def _in_order(lanes: Observations) -> Observations:
     }
 
 
-def _time_of(trace: Trace, mismatch: Mismatch, expected: Observations, actual: Observations, tolerance: int) -> int:
+def _mismatch_time(
+    trace: Trace, mismatch: Mismatch, expected: Observations, actual: Observations, tolerance: int
+) -> int:
     ours, theirs = expected.get(mismatch.lane, []), actual.get(mismatch.lane, [])
     if mismatch.lane.startswith(UNORDERED):
         odd = find_unmatched(ours, theirs)

@@ -137,11 +137,11 @@ class ScriptPlayer:
                 )
             try:
                 for script in scripts:
-                    self._play(script)
+                    self._play_script(script)
             except RunOverError:
                 return
 
-    def _playable(self, script: Script, numbers: Sequence[int]) -> Sequence[int]:
+    def _select_playable_steps(self, script: Script, numbers: Sequence[int]) -> Sequence[int]:
         """Return those of a script's steps whose responses can be compared on this deployment."""
         if not script.is_recorded and has_copies(script.trace):  # Each fault replaces their consumers, which it counts.
             numbers = [n for n in numbers if getattr(script.trace.steps[n - 1], "subject", "") != _ACCOUNT_INFO]
@@ -153,15 +153,15 @@ class ScriptPlayer:
         trace = replace(script.trace, steps=steps)
         return [numbers[n] for n in comparable_steps(trace, has_exact_clocks=self._operator.has_exact_clocks)]
 
-    def _play(self, script: Script) -> None:
+    def _play_script(self, script: Script) -> None:
         world, wanted = self._app.world, numbers_of(script, self._action)
-        numbers = self._playable(script, wanted)
+        numbers = self._select_playable_steps(script, wanted)
         if not numbers:
             return
-        since, pair = world.now, self._pair(script, numbers)
+        since, pair = world.now, self._build_trace_pair(script, numbers)
         baseline, faulted, positions = pair
         restarts = bool(positions) or has_restarts(faulted)
-        actual = anywhere(self._heard(pair), restarts=restarts)
+        actual = anywhere(self._collect_responses(pair), restarts=restarts)
         known = None if positions else recorded().get(key_of(baseline))
         wrong, count = None, len(numbers)
         if not self._is_standalone or known != digest_of(actual):  # skip the reference server on a match
@@ -170,9 +170,9 @@ class ScriptPlayer:
                 actual = as_on_one_server(
                     baseline, expected, up_to(faulted.end, actual, expected), self._action.replicas
                 )
-            wrong, count = self._difference(script, pair, expected, actual, known)
+            wrong, count = self._describe_difference(script, pair, expected, actual, known)
         if wrong is None and self._action.steps and len(wanted) < len(script.trace.steps):
-            wrong = _unlike_recording(script, wanted)
+            wrong = _compare_with_full_script(script, wanted)
         said = sha256(json.dumps(actual).encode()).hexdigest()[:16]
         skipped = tuple(sorted({*wanted} - {*numbers[:count]}))
         record = VectorPlayed(world.now, self._action.client, script.name, since, said, skipped=skipped)
@@ -188,7 +188,7 @@ class ScriptPlayer:
             )
         self._app.history.add(record)
 
-    def _difference(
+    def _describe_difference(
         self, script: Script, pair: _Pair, expected: Observations, actual: Observations, known: str | None
     ) -> tuple[WrongResponse | None, int]:
         """Describe how the simulated responses differ from the reference server's or from the recorded responses.
@@ -203,7 +203,7 @@ class ScriptPlayer:
                 return WrongResponse("the connection", "a server that works", str(responses[lane][0]), ""), count
         found = first_difference(baseline, expected, actual, self._tolerance)
         if found is None:
-            return None if known in (None, digest_of(actual)) else _against_recording(script, actual), count
+            return None if known in (None, digest_of(actual)) else _describe_recording_diff(script, actual), count
         restarts = bool(pair.restarts) or has_restarts(baseline)
         until = unsteady_from(baseline, expected, restarts=restarts, has_exact_clocks=self._operator.has_exact_clocks)
         if pair.restarts and not (script.is_recorded and self._is_standalone):
@@ -214,7 +214,7 @@ class ScriptPlayer:
             return None, sum(step.at < until for step in baseline.steps)
         return wrong_response(script.trace, found.mismatch, actual, _REFERENCE), count
 
-    def _pair(self, script: Script, numbers: Sequence[int]) -> _Pair:
+    def _build_trace_pair(self, script: Script, numbers: Sequence[int]) -> _Pair:
         """Return two versions of a script's steps, one for the reference server and one for the simulated servers.
 
         Pauses that let the cluster recover are inserted only into scripts that do not depend on timing.
@@ -223,18 +223,18 @@ class ScriptPlayer:
         has_pauses = script.is_recorded and need_of(whole) is Need.NOTHING and not has_short_waits(whole)
         is_timed = not has_pauses if script.is_recorded else has_timers(whole)
         if not self._is_standalone:
-            trace = portable(self._with_recovery(trace), action.replicas)
+            trace = portable(self._extend_restarts(trace), action.replicas)
             trace = with_pauses(trace, rests(trace), _RECOVERY_MS) if has_pauses else trace
         pair = _Pair(trace, trace)
         keeps_memory = action.ending in _OF_LEADERS and action.replicas >= _SURVIVING
         is_possible = keeps_memory or (action.ending is not Ending.STEP_DOWN and (self._is_standalone or not is_timed))
         if is_possible and (action.restarts or action.restart_before):
-            pair = self._interrupted(trace if keeps_memory else configured(trace, {"storage": "file"}), numbers)
+            pair = self._insert_restarts(trace if keeps_memory else configured(trace, {"storage": "file"}), numbers)
         if action.replicas == 1:
             return pair
         return pair._replace(faulted=configured(pair.faulted, {"num_replicas": action.replicas}))
 
-    def _with_recovery(self, trace: Trace) -> Trace:
+    def _extend_restarts(self, trace: Trace) -> Trace:
         """Return a trace whose own restarts last until the cluster has elected its leaders."""
         positions = [position + 1 for position, step in enumerate(trace.steps[:-1]) if isinstance(step, Restart)]
         trace = with_pauses(trace, positions, _RECOVERY_MS)
@@ -244,7 +244,7 @@ class ScriptPlayer:
         ]
         return Trace(steps=steps, end=trace.end + _RECOVERY_MS * isinstance(steps[-1], Restart))
 
-    def _interrupted(self, trace: Trace, numbers: Sequence[int]) -> _Pair:
+    def _insert_restarts(self, trace: Trace, numbers: Sequence[int]) -> _Pair:
         steps_down = self._action.ending is Ending.STEP_DOWN
         quiet, rng = safe_restart_points(trace, try_here(trace), is_handover=steps_down), Rng(self._app.world.now)
         positions = [quiet.pop(rng.below(len(quiet))) for _ in range(min(self._action.restarts, len(quiet)))]
@@ -259,7 +259,7 @@ class ScriptPlayer:
 
         return _Pair(with_pauses(trace, positions, takes), with_pauses(trace, positions, takes, fault), positions)
 
-    def _unplugged(self, trace: Trace) -> Sequence[str]:
+    def _servers_to_power_off(self, trace: Trace) -> Sequence[str]:
         """Return the servers that should lose power when the script restarts the servers.
 
         If the script uses consumers or asynchronous persistence, a standalone server is restarted without a power
@@ -273,7 +273,7 @@ class ScriptPlayer:
             return [servers[Rng(self._app.world.now).below(len(servers))]]
         return ()
 
-    def _heard(self, pair: _Pair) -> Observations:
+    def _collect_responses(self, pair: _Pair) -> Observations:
         """Play a trace against the simulated servers and return their responses."""
         link = SimulatedLink(self._app, self._action.client, {}, self._number, spreads=True)
         if self._is_set_up:
@@ -293,7 +293,7 @@ class ScriptPlayer:
                 link.restart_one(victims[Rng(link.now()).below(len(victims))], step.takes * MILLISECOND)
             else:
                 wipe = self._action.ending is Ending.LOST_DISK
-                link.restart_all(step.takes * MILLISECOND, self._unplugged(trace), wipe=wipe)
+                link.restart_all(step.takes * MILLISECOND, self._servers_to_power_off(trace), wipe=wipe)
 
         if len(self._action.scripts) == 1:  # The script deletes its streams before the final audit.
             self._app.world.after(trace.end * MILLISECOND, self._operator.compare_replicas)
@@ -307,7 +307,7 @@ class ScriptPlayer:
         return {lane: heard for lane, heard in observe(recording).items() if not lane.startswith(STEP_DOWN)}
 
 
-def _against_recording(script: Script, actual: Observations) -> WrongResponse:
+def _describe_recording_diff(script: Script, actual: Observations) -> WrongResponse:
     """Describe the first difference between a script's responses and the recorded ones, whose digests differ."""
     responses = responses_to(script)
     mismatch = None if responses is None else compare(responses, actual, ANY_TIME)
@@ -316,7 +316,7 @@ def _against_recording(script: Script, actual: Observations) -> WrongResponse:
     return wrong_response(script.trace, mismatch, actual, _RECORDED)
 
 
-def _unlike_recording(script: Script, numbers: Sequence[int]) -> WrongResponse | None:
+def _compare_with_full_script(script: Script, numbers: Sequence[int]) -> WrongResponse | None:
     """Compare the reference server's responses to some steps of a script with the responses to the whole script."""
     responses = responses_to(script)
     if responses is None:

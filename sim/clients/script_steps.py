@@ -95,8 +95,8 @@ def comparable(trace: Trace, numbers: Sequence[int], recorded: Observations, hea
     is_audited = any(matches(subject, _AUDIT) for subject in subjects)
     changes = [step.at for step in omitted if is_audited or not _changes_nothing(step, recorded)]
     end = min(changes, default=trace.end + 1)
-    lanes = [_lane(step) for step in excerpt(trace, numbers).steps if step.at < end]
-    return [{lane: _before(end, each.get(lane, [])) for lane in lanes} for each in (recorded, heard)]
+    lanes = [_lane_of(step) for step in excerpt(trace, numbers).steps if step.at < end]
+    return [{lane: _messages_before(end, each.get(lane, [])) for lane in lanes} for each in (recorded, heard)]
 
 
 def _changes_nothing(step: Step, recorded: Observations) -> bool:
@@ -110,12 +110,12 @@ def _changes_nothing(step: Step, recorded: Observations) -> bool:
     )
 
 
-def _before(end: int, messages: Sequence[Json]) -> list[Json]:
+def _messages_before(end: int, messages: Sequence[Json]) -> list[Json]:
     """Return the messages that are known to have arrived before the time ``end``. A heartbeat has no time."""
     return [each for each in messages if (at := arrival_of(each)) is not None and at < end]
 
 
-def _lane(step: Step) -> str:
+def _lane_of(step: Step) -> str:
     return "" if isinstance(step, Restart) else step.lane
 
 
@@ -123,8 +123,8 @@ def wrong_response(trace: Trace, mismatch: Mismatch, heard: Observations, source
     """Describe a mismatch. ``trace`` is the whole script, and ``source`` says where the expected value comes from."""
     found = _PLACE.fullmatch(mismatch.place)
     index, field = (0, mismatch.place) if found is None else (int(found[1]), found[2])
-    expected, actual = _contrasted(mismatch.ours, mismatch.theirs, is_message=not field)
-    steps = [(number, step) for number, step in enumerate(trace.steps, 1) if _lane(step) == mismatch.lane]
+    expected, actual = _format_difference(mismatch.ours, mismatch.theirs, is_message=not field)
+    steps = [(number, step) for number, step in enumerate(trace.steps, 1) if _lane_of(step) == mismatch.lane]
     if not steps:
         return WrongResponse("the connection", f"{expected} {source}", actual, "")
     number, step = steps[0]
@@ -140,7 +140,7 @@ def wrong_response(trace: Trace, mismatch: Mismatch, heard: Observations, source
     )
 
 
-def _contrasted(expected: Json, actual: Json, *, is_message: bool) -> tuple[str, str]:
+def _format_difference(expected: Json, actual: Json, *, is_message: bool) -> tuple[str, str]:
     """Format two different values without the fields that they share."""
     if isinstance(expected, dict) and isinstance(actual, dict):
         if expected.keys() == actual.keys():
@@ -148,13 +148,13 @@ def _contrasted(expected: Json, actual: Json, *, is_message: bool) -> tuple[str,
         only = {name: value for name, value in expected.items() if name not in actual}
         extra = {name: value for name, value in actual.items() if name not in expected}
         return (
-            _shown(only) if only else f"no field {', '.join(extra)}",
-            _shown(extra) if extra else f"no field {', '.join(only)}",
+            _format_value(only) if only else f"no field {', '.join(extra)}",
+            _format_value(extra) if extra else f"no field {', '.join(only)}",
         )
     if isinstance(expected, list) and isinstance(actual, list):
         none = "no such message" if is_message else "no such element"
-        return _shown(expected[0]) if expected else none, _shown(actual[0]) if actual else none
-    return _shown(expected), _shown(actual)
+        return _format_value(expected[0]) if expected else none, _format_value(actual[0]) if actual else none
+    return _format_value(expected), _format_value(actual)
 
 
 def plain(text: str) -> str:
@@ -162,7 +162,7 @@ def plain(text: str) -> str:
     return text.replace(f"{MARK}.", "x.").replace(MARK, "")
 
 
-def _shown(value: Json) -> str:
+def _format_value(value: Json) -> str:
     return clipped(_TIME.sub(r"<\1 ms>", plain(json.dumps(value))))
 
 

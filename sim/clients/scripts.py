@@ -202,9 +202,13 @@ def safe_restart_points(trace: Trace, heard: Observations, *, is_handover: bool 
     written = [msgspec.json.encode(step) for step in trace.steps]
     written = [_HANDED_OVER.sub(b"", each) for each in written] if is_handover else written
     batches = [position for position, step in enumerate(written) if _IN_BATCHES.search(step)]
-    lost = (n for n, step in enumerate(trace.steps) if _IN_MEMORY.search(written[n]) or _lasts_one_connection(step))
-    last = min(next(lost, len(written) - 1), _first_change_of_group(trace))
-    waits = [] if is_handover and not any(b"idle_heartbeat" in each for each in written) else [*_waits(trace, heard)]
+    lost = (n for n, step in enumerate(trace.steps) if _IN_MEMORY.search(written[n]) or _is_connection_bound(step))
+    last = min(next(lost, len(written) - 1), _find_deliver_group_change(trace))
+    waits = (
+        []
+        if is_handover and not any(b"idle_heartbeat" in each for each in written)
+        else [*_pull_wait_intervals(trace, heard)]
+    )
     # A client that reconnects repeats a refused subscription, and gets the error again.
     refusals = [arrival_of(each) for lane in heard.values() for each in lane if _REFUSED_SUB.search(str(each))]
     waits += [(at, trace.end) for at in refusals if at is not None and not is_handover]
@@ -222,7 +226,7 @@ def safe_restart_points(trace: Trace, heard: Observations, *, is_handover: bool 
     ]
 
 
-def _first_change_of_group(trace: Trace) -> int:
+def _find_deliver_group_change(trace: Trace) -> int:
     """Return the index of the first step that changes a consumer's ``deliver_group``, or the number of steps.
 
     The server ignores the new group until it restarts, so a restart after that step would change the deliveries.
@@ -237,13 +241,13 @@ def _first_change_of_group(trace: Trace) -> int:
     return len(trace.steps)
 
 
-def _lasts_one_connection(step: Step) -> bool:
+def _is_connection_bound(step: Step) -> bool:
     """Return whether a step has an effect that the client does not restore, or repeats, when it reconnects."""
     is_verbose = isinstance(step, Connect) and bool(step.options.get("verbose"))
     return is_verbose or isinstance(step, Send) or (isinstance(step, Unsubscribe) and step.max > 0)
 
 
-def _waits(trace: Trace, heard: Observations) -> Iterator[tuple[int, int]]:
+def _pull_wait_intervals(trace: Trace, heard: Observations) -> Iterator[tuple[int, int]]:
     """Yield the start and end time, in milliseconds, of each pull request's wait."""
     for step in trace.steps:
         if isinstance(step, Request) and step.subject.startswith(_PULL):
@@ -288,7 +292,7 @@ def with_pauses(
     steps = list(trace.steps)
     for position in sorted(positions, reverse=True):
         at = steps[position].at
-        steps[position:] = *fill(position), *(_later(step, at, takes) for step in steps[position:])
+        steps[position:] = *fill(position), *(_delay_step(step, at, takes) for step in steps[position:])
     return Trace(steps=steps, end=trace.end + takes * len(positions))
 
 
@@ -307,5 +311,5 @@ def step_downs(trace: Trace, position: int) -> list[Step]:
     ]
 
 
-def _later(step: Step, since: int, delay: int) -> Step:
+def _delay_step(step: Step, since: int, delay: int) -> Step:
     return moved(replace(step, at=step.at + delay), lambda at: at + delay if at >= since else at)

@@ -49,7 +49,7 @@ class Sender:
         self.up = False
         self._app = app
         self._action = action
-        self._session = app.session(action.client, self._connected, number)
+        self._session = app.session(action.client, self._on_connected, number)
         self._fields = [(name.encode(), value.encode()) for name, value in action.headers.items()]
         self._since = 0
         self._count = 0
@@ -64,7 +64,7 @@ class Sender:
         self.up = True
         self._since = self._app.world.now
         self._session.open()
-        self._create()
+        self._create_stream()
 
     def stop(self) -> None:
         """Stop publishing, purge any message schedules, and record a digest of the responses."""
@@ -83,33 +83,33 @@ class Sender:
         self.up = False
         self._session.crash()
 
-    def _connected(self) -> None:
+    def _on_connected(self) -> None:
         """Subscribe to fast batch responses or republished messages. Each new connection starts a new batch."""
         self._position = 0
         heard = (
             f"_INBOX.{self._action.client}.fast.>" if self._action.fast else f"{self._action.stream.lower()}-again.>"
         )
-        self._session.listen(self._hear, heard.encode())
+        self._session.listen(self._hash_response, heard.encode())
 
-    def _create(self) -> None:
+    def _create_stream(self) -> None:
         name = self._action.stream
         usual = {"name": name, "subjects": [f"{name.lower()}.>"], "num_replicas": self._action.replicas}
         body = msgspec.json.encode(usual | self._action.config)
         subject = f"$JS.API.STREAM.CREATE.{name}".encode()
-        self._session.request(subject, body, self._created, timeout_ns=API_TIMEOUT_NS)
+        self._session.request(subject, body, self._on_create_response, timeout_ns=API_TIMEOUT_NS)
 
-    def _created(self, answer: Answer) -> None:
+    def _on_create_response(self, answer: Answer) -> None:
         if isinstance(answer, MsgReceived) and not no_responders(answer) and b'"error"' not in answer.payload:
-            self._send()
+            self._send_next()
             return
         if answer is NoAnswer.TIMED_OUT:
             self._session.move_on()
-        self._session.later(RETRY_NS, self._create)
+        self._session.later(RETRY_NS, self._create_stream)
 
-    def _send(self) -> None:
+    def _send_next(self) -> None:
         is_over = self._stopped or self._count == self._action.count
         if len(self._secrets) > (0 if is_over else _SECRETS_KEPT):
-            self._erase(*self._secrets.popleft())
+            self._erase_message(*self._secrets.popleft())
         elif not is_over:
             self._publish()
 
@@ -119,29 +119,33 @@ class Sender:
         block = headers.build(b"", self._fields) if self._fields else b""
         body = self._action.text.encode()
         if self._action.fast:
-            self._session.publish(subject, body, self._reply(), block)
-            self._go_on()
+            self._session.publish(subject, body, self._fast_batch_reply_subject(), block)
+            self._schedule_next_send()
         elif self._action.erase_one_in and self._count % self._action.erase_one_in == 0:
             secret = f"secret {self._count} of {self._action.client}."
-            self._session.request(subject, secret.encode(), partial(self._stored, secret), timeout_ns=API_TIMEOUT_NS)
+            self._session.request(
+                subject, secret.encode(), partial(self._on_publish_ack, secret), timeout_ns=API_TIMEOUT_NS
+            )
         else:
-            self._session.request(subject, body, self._answered, timeout_ns=API_TIMEOUT_NS, headers=block)
+            self._session.request(subject, body, self._on_response, timeout_ns=API_TIMEOUT_NS, headers=block)
 
-    def _stored(self, secret: str, answer: Answer) -> None:
+    def _on_publish_ack(self, secret: str, answer: Answer) -> None:
         if seq := _read(answer).seq:
             self._secrets.append((seq, secret))
-        self._answered(answer)
+        self._on_response(answer)
 
-    def _erase(self, seq: Seq, secret: str) -> None:
+    def _erase_message(self, seq: Seq, secret: str) -> None:
         subject = f"$JS.API.STREAM.MSG.DELETE.{self._action.stream}".encode()
-        self._session.request(subject, b'{"seq":%d}' % seq, partial(self._erased, secret), timeout_ns=API_TIMEOUT_NS)
+        self._session.request(
+            subject, b'{"seq":%d}' % seq, partial(self._on_erase_response, secret), timeout_ns=API_TIMEOUT_NS
+        )
 
-    def _erased(self, secret: str, answer: Answer) -> None:
+    def _on_erase_response(self, secret: str, answer: Answer) -> None:
         if _read(answer).success:
             self._app.history.add(Erased(self._app.world.now, self._action.client, secret))
-        self._answered(answer)
+        self._on_response(answer)
 
-    def _reply(self) -> bytes:
+    def _fast_batch_reply_subject(self) -> bytes:
         """Return the reply subject that encodes the next message's position in a fast batch."""
         self._batch += self._position == 0
         self._position += 1
@@ -150,18 +154,18 @@ class Sender:
         self._position %= _BATCH
         return f"_INBOX.{self._action.client}.fast.{position}.$FI".encode()
 
-    def _answered(self, answer: Answer) -> None:
+    def _on_response(self, answer: Answer) -> None:
         if isinstance(answer, MsgReceived):
-            self._hear(answer)
+            self._hash_response(answer)
         elif answer is NoAnswer.TIMED_OUT:
             self._session.move_on()
-        self._go_on()
+        self._schedule_next_send()
 
-    def _hear(self, message: MsgReceived) -> None:
+    def _hash_response(self, message: MsgReceived) -> None:
         self._said.update(message.headers + message.payload)
 
-    def _go_on(self) -> None:
-        self._session.later(self._action.every_ms * MILLISECOND, self._send)
+    def _schedule_next_send(self) -> None:
+        self._session.later(self._action.every_ms * MILLISECOND, self._send_next)
 
 
 def _read(answer: Answer) -> _Response:

@@ -138,20 +138,20 @@ class Session:
         self._servers = [*self._servers[1:], server]
         self._parser = ClientParser()
         connection = self._connection = self._dialer.dial(self, server)
-        self._world.after(CONNECT_TIMEOUT_NS, partial(self._give_up, connection))
+        self._world.after(CONNECT_TIMEOUT_NS, partial(self._on_handshake_timeout, connection))
 
     def move_on(self) -> None:
         """Switch to the next server. All pending requests fail with ``NoAnswer.DISCONNECTED``."""
         if self._connection is not None:
             self._connection.hang_up()
-            self._lose()
+            self._on_connection_lost()
 
     def crash(self) -> None:
         """Simulate a client crash by dropping the connection, all pending requests and all scheduled callbacks."""
         self._life += 1
         if self._connection is not None:
             self._connection.hang_up()
-        self._forget()
+        self._clear_connection()
         self._requests.clear()
 
     def later(self, delay: Nanos, action: Callable[[], None]) -> None:
@@ -218,7 +218,7 @@ class Session:
         self._requests[inbox] = done
         self._subjects[inbox] = subject
         self.publish(subject, payload, inbox, headers)
-        self._world.after(timeout_ns, partial(self._answer, inbox, NoAnswer.TIMED_OUT))
+        self._world.after(timeout_ns, partial(self._complete_request, inbox, NoAnswer.TIMED_OUT))
 
     # -- connection callbacks
 
@@ -233,12 +233,12 @@ class Session:
             match event:
                 case MsgReceived():
                     if event.sid == _REQUESTS_SID:
-                        self._take(event)
+                        self._dispatch_response(event)
                     elif event.sid == b"%d" % self._listening:
                         self._on_message(event)
                 case InfoReceived():
                     if not self.usable:
-                        self._introduce(connection)
+                        self._send_connect(connection)
                 case PingReceived():
                     connection.send(wire.PONG)
                 case PongReceived():
@@ -251,9 +251,9 @@ class Session:
     def disconnected(self, connection: Line) -> None:
         """Fail all pending requests, and connect to the next server after a short delay."""
         if connection is self._connection:
-            self._lose()
+            self._on_connection_lost()
 
-    def _introduce(self, connection: Line) -> None:
+    def _send_connect(self, connection: Line) -> None:
         options = b'{"verbose":false,"pedantic":false,"headers":true,"no_responders":true,"name":"%b"%b}'
         subscribe = wire.sub(self._prefix + b"*", _REQUESTS_SID)
         connection.send(wire.connect(options % (self.name.encode(), self.login)) + subscribe + wire.PING)
@@ -263,33 +263,33 @@ class Session:
             self.connected_to = connection.server
             self._ready()
 
-    def _give_up(self, connection: Line) -> None:
+    def _on_handshake_timeout(self, connection: Line) -> None:
         """Switch to the next server if the handshake has not completed in time."""
         if connection is self._connection and not self.usable:
             self.move_on()
 
-    def _lose(self) -> None:
-        self._forget()
+    def _on_connection_lost(self) -> None:
+        self._clear_connection()
         self.later(RECONNECT_NS, self.open)
         for inbox in list(self._requests):
-            self._answer(inbox, NoAnswer.DISCONNECTED)
+            self._complete_request(inbox, NoAnswer.DISCONNECTED)
 
-    def _forget(self) -> None:
+    def _clear_connection(self) -> None:
         self._connection = None
         self.connected_to = ""
         self._listening = 0
 
-    def _take(self, answer: MsgReceived) -> None:
+    def _dispatch_response(self, answer: MsgReceived) -> None:
         """Pass a response to its pending request, or report a duplicate. Responses after a timeout are ignored."""
         if answer.subject in self._requests:
             self._answered.add(answer.subject)
             if self.watcher is not None:
                 self.watcher(self.name, self._subjects[answer.subject], answer.subject, answer.payload)
-            self._answer(answer.subject, answer)
+            self._complete_request(answer.subject, answer)
         elif answer.subject in self._answered and self._repeated is not None:
             self._repeated(self._subjects[answer.subject], answer)
 
-    def _answer(self, inbox: Subject, answer: Answer) -> None:
+    def _complete_request(self, inbox: Subject, answer: Answer) -> None:
         done = self._requests.pop(inbox, None)
         if done is not None:
             done(answer)

@@ -147,11 +147,11 @@ class StreamProbe:
 
     def use(self) -> None:
         """Check each stream's replicas and consumers, publish to its subjects, and verify the account's totals."""
-        _expect("well-formed advisories that match their subjects", self._malformed, "")
+        _expect_equal("well-formed advisories that match their subjects", self._malformed, "")
         names = self._requester.granted("STREAM.NAMES", _Names).streams or ()
         for name in names:
-            reported = self._info(name)
-            _expect(f"all replicas of {name} to be current", reported.cluster.is_current, wanted=True)
+            reported = self._request_stream_info(name)
+            _expect_equal(f"all replicas of {name} to be current", reported.cluster.is_current, wanted=True)
             for pattern in reported.config.subjects if name in self._own else ():
                 subject = pattern.replace("*", "last")
                 stored = read(self._requester.request(subject, b'{"last":true}'), _Stored, subject).stream
@@ -159,13 +159,13 @@ class StreamProbe:
                     raise UnexpectedResponseError(f"{name} alone to store {pattern}", f"an ack from {stored}")
             for consumer in self._requester.granted(f"CONSUMER.NAMES.{name}", _Names).consumers or ():
                 self._requester.granted(f"CONSUMER.INFO.{name}.{consumer}", _Stored)
-        self._add_up([self._info(name) for name in names])
+        self._check_account_totals([self._request_stream_info(name) for name in names])
 
-    def _add_up(self, streams: list[_Stream]) -> None:
+    def _check_account_totals(self, streams: list[_Stream]) -> None:
         """Check that the account's usage figures equal the totals over its streams."""
         account = self._requester.granted("INFO", _Account)
-        _expect("the stream count of the account", account.streams, len(streams))
-        _expect(
+        _expect_equal("the stream count of the account", account.streams, len(streams))
+        _expect_equal(
             "the consumer count of the account", account.consumers, sum(each.state.consumer_count for each in streams)
         )
         for kind, used, reserved in (
@@ -173,12 +173,12 @@ class StreamProbe:
             ("memory", account.memory, account.reserved_memory),
         ):
             such = [each for each in streams if each.config.storage == kind]
-            _expect(
+            _expect_equal(
                 f"the bytes in {kind} storage",
                 used,
                 sum(each.state.bytes * len(each.cluster.servers) for each in such),
             )
-            _expect(  # Each replica reserves ``max_bytes`` (CLU-ACC-003).
+            _expect_equal(  # Each replica reserves ``max_bytes`` (CLU-ACC-003).
                 f"the bytes reserved in {kind} storage",
                 reserved,
                 sum(max(each.config.max_bytes, 0) * each.config.num_replicas for each in such),
@@ -186,7 +186,7 @@ class StreamProbe:
         self._requester.refused("STREAM.INFO.NONE", table.STREAM_NOT_FOUND.code)
         later = self._requester.granted("INFO", _Account).api
         counted = later.total - account.api.total, later.errors - account.api.errors
-        _expect("the increase in the API request and error counts of the account", counted, (2, 1))
+        _expect_equal("the increase in the API request and error counts of the account", counted, (2, 1))
 
     def change(self) -> None:
         """Force a leader change on a test stream, remove one of the stream's peers, and delete the stream."""
@@ -194,25 +194,29 @@ class StreamProbe:
         if not names:
             return
         name = names[0]
-        if len(self._info(name).cluster.servers) > 1:
-            self._step_down(name)
-            self._remove_peer(name)
+        if len(self._request_stream_info(name).cluster.servers) > 1:
+            self._test_step_down(name)
+            self._test_peer_removal(name)
         self._advised.clear()
         self._requester.granted(f"STREAM.DELETE.{name}", _Stored)
         self._requester.refused(f"STREAM.DELETE.{name}", table.STREAM_NOT_FOUND.code)
-        self._await(f"an advisory that {name} is deleted", lambda: self._advisory_of("DELETED", name).action)
+        self._wait_until(f"an advisory that {name} is deleted", lambda: self._advisory_of("DELETED", name).action)
 
-    def _step_down(self, name: str) -> None:
-        former = self._info(name).cluster.leader
+    def _test_step_down(self, name: str) -> None:
+        former = self._request_stream_info(name).cluster.leader
         self._advised.clear()
         self._requester.granted(f"STREAM.LEADER.STEPDOWN.{name}", _Stored)
-        self._await(f"a leader election advisory for {name}", lambda: self._advisory_of("LEADER_ELECTED", name).leader)
-        leader = self._info(name).cluster.leader
-        _expect(f"the leader in the advisory for {name}", leader, self._advisory_of("LEADER_ELECTED", name).leader)
-        _expect(f"{former} to stop leading {name}", leader != former, wanted=True)
+        self._wait_until(
+            f"a leader election advisory for {name}", lambda: self._advisory_of("LEADER_ELECTED", name).leader
+        )
+        leader = self._request_stream_info(name).cluster.leader
+        _expect_equal(
+            f"the leader in the advisory for {name}", leader, self._advisory_of("LEADER_ELECTED", name).leader
+        )
+        _expect_equal(f"{former} to stop leading {name}", leader != former, wanted=True)
 
-    def _remove_peer(self, name: str) -> None:
-        before, endpoint = self._info(name), f"STREAM.PEER.REMOVE.{name}"
+    def _test_peer_removal(self, name: str) -> None:
+        before, endpoint = self._request_stream_info(name), f"STREAM.PEER.REMOVE.{name}"
         others = [server for server in self._servers if server not in before.cluster.servers]
         for server in ("nobody", *others[:1]):
             self._requester.refused(endpoint, table.CLUSTER_PEER_NOT_MEMBER.code, {"peer": server})
@@ -222,21 +226,21 @@ class StreamProbe:
         self._requester.granted(endpoint, _Stored, {"peer": leaving})
 
         def is_replaced() -> bool:
-            group = self._info(name).cluster
+            group = self._request_stream_info(name).cluster
             return (
                 leaving not in group.servers and group.is_current and len(group.servers) == before.config.num_replicas
             )
 
-        self._await(f"another server to replace {leaving} as a replica of {name}", is_replaced)
-        _expect(f"the state of {name} to be unchanged", self._info(name).state, before.state)
+        self._wait_until(f"another server to replace {leaving} as a replica of {name}", is_replaced)
+        _expect_equal(f"the state of {name} to be unchanged", self._request_stream_info(name).state, before.state)
 
-    def _info(self, name: str) -> _Stream:
+    def _request_stream_info(self, name: str) -> _Stream:
         return self._requester.granted(f"STREAM.INFO.{name}", _Stream)
 
     def _advisory_of(self, event: str, name: str) -> _Advisory:
         return self._advised.get(f"STREAM.{event}.{name}", _Advisory("", "", ""))
 
-    def _await(self, what: str, has_come: Callable[[], object]) -> None:
+    def _wait_until(self, what: str, has_come: Callable[[], object]) -> None:
         until = self._world.now + _SOON_NS
         while not has_come():
             if self._world.now > until:
@@ -244,6 +248,6 @@ class StreamProbe:
             self._requester.pause(_LOOK_NS)
 
 
-def _expect(what: str, actual: object, wanted: object) -> None:
+def _expect_equal(what: str, actual: object, wanted: object) -> None:
     if actual != wanted:
         raise UnexpectedResponseError(f"{what}: {wanted}" if wanted not in ("", True) else what, str(actual))

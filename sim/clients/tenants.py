@@ -52,13 +52,13 @@ class Tenants:
     def start(self) -> None:
         """Start the operator and the users."""
         self._session.open()
-        self._app.world.after(SECOND, self._change)
+        self._app.world.after(SECOND, self._change_account)
         for server in self._app.servers:
             for account in _ACCOUNTS:
                 probe = _Probe(self._app, self, server, account)
                 self._app.world.after(self._rng.below(_PROBE_EVERY_NS), probe.run)
 
-    def _change(self) -> None:
+    def _change_account(self) -> None:
         now = self._app.history.now
         if now >= self._until:
             return
@@ -66,27 +66,29 @@ class Tenants:
         account, change = _ACCOUNTS[self._rng.below(len(_ACCOUNTS))], _CHANGES[self._rng.below(len(_CHANGES))]
         self._app.history.add(AccountChangeSent(now, self._number, account, change))
         if change == "delete":
-            self._send(b"$SYS.REQ.CLAIMS.DELETE", realm.deletion_jwt(account, now))
+            self._send_change(b"$SYS.REQ.CLAIMS.DELETE", realm.deletion_jwt(account, now))
         else:
             token = realm.account_jwt(
                 account, now, connections=0 if change == "close" else -1, revokes=change == "revoke"
             )
-            self._send(b"$SYS.REQ.CLAIMS.UPDATE", token)
+            self._send_change(b"$SYS.REQ.CLAIMS.UPDATE", token)
 
-    def _send(self, subject: bytes, token: str) -> None:
-        self._session.request(subject, token.encode(), partial(self._answered, subject, token), timeout_ns=_TIMEOUT_NS)
+    def _send_change(self, subject: bytes, token: str) -> None:
+        self._session.request(
+            subject, token.encode(), partial(self._on_change_response, subject, token), timeout_ns=_TIMEOUT_NS
+        )
 
-    def _answered(self, subject: bytes, token: str, answer: Answer) -> None:
+    def _on_change_response(self, subject: bytes, token: str, answer: Answer) -> None:
         """Repeat a change until a server confirms it, and send the next change through the next server."""
         reply = {} if isinstance(answer, NoAnswer) or no_responders(answer) else json.loads(answer.payload)
         if answer is not NoAnswer.UNSENT:
             self._session.move_on()
         if "data" not in reply:
-            self._app.world.after(RETRY_NS, partial(self._send, subject, token))
+            self._app.world.after(RETRY_NS, partial(self._send_change, subject, token))
             return
         self._app.history.add(AccountChanged(self._app.history.now, self._number, reply["server"]["name"]))
         # JWTs have a resolution of one second, so a shorter pause could give two changes the same issue time.
-        self._app.world.after(SECOND + self._rng.below(2_000) * MILLISECOND, self._change)
+        self._app.world.after(SECOND + self._rng.below(2_000) * MILLISECOND, self._change_account)
 
 
 @final
@@ -129,14 +131,14 @@ class _Probe:
             if isinstance(event, InfoReceived) and b'"connect_info"' not in event.json and self._since is not None:
                 connection.send(self._login + wire.PING)
             elif isinstance(event, PongReceived | ErrReceived):
-                self._record(connection, event.text if isinstance(event, ErrReceived) else "")
+                self._record_login(connection, event.text if isinstance(event, ErrReceived) else "")
 
     def disconnected(self, connection: Line) -> None:
         """Forget a connection that the server has closed."""
         if connection is self._line:
             self._line = self._since = None
 
-    def _record(self, connection: Line, error: str) -> None:
+    def _record_login(self, connection: Line, error: str) -> None:
         if self._since is not None:
             history = self._app.history
             history.add(LoginTried(history.now, self._since, connection.server, self._account, error))

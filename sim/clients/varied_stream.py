@@ -55,7 +55,7 @@ class VariedStream:
         if self._count:  # An update may have changed the configuration before the client crashed.
             self._begin()
         else:
-            _create(self._session, f"STREAM.CREATE.{self._action.stream}", body, self._begin)
+            _create_with_retries(self._session, f"STREAM.CREATE.{self._action.stream}", body, self._begin)
 
     def stop(self) -> None:
         """Stop publishing, and record a digest of the responses. The consumers keep running."""
@@ -72,9 +72,9 @@ class VariedStream:
     def _begin(self) -> None:
         for reader in self._readers:
             reader.session.open()
-        self._step()
+        self._send_next()
 
-    def _step(self) -> None:
+    def _send_next(self) -> None:
         action = self._action
         if self._stopped or self._count == action.count:
             return
@@ -86,7 +86,7 @@ class VariedStream:
                 subject, body = action.requests[self._requests]
                 self._requests += 1
                 self._request(f"$JS.API.{subject}", msgspec.json.encode(body) if body else b"")
-        self._session.later(action.every_ms * MILLISECOND if self._session.usable else RETRY_NS, self._step)
+        self._session.later(action.every_ms * MILLISECOND if self._session.usable else RETRY_NS, self._send_next)
 
     def _publish(self) -> None:
         action = self._action
@@ -101,9 +101,9 @@ class VariedStream:
         self._request(subject, payload, headers.build(b"", fields) if fields else b"")
 
     def _request(self, subject: str, payload: bytes, block: bytes = b"") -> None:
-        self._session.request(subject.encode(), payload, self._answered, timeout_ns=_TIMEOUT_NS, headers=block)
+        self._session.request(subject.encode(), payload, self._on_response, timeout_ns=_TIMEOUT_NS, headers=block)
 
-    def _answered(self, answer: Answer) -> None:
+    def _on_response(self, answer: Answer) -> None:
         if isinstance(answer, MsgReceived):
             self._said.update(answer.headers + answer.payload)
             if answer.payload.startswith(b'{"stream"'):
@@ -117,7 +117,7 @@ class _Reader:
     """A client that creates one push or pull consumer, and replies to its deliveries in every possible way."""
 
     def __init__(self, app: Application, action: Vary, index: int, number: int) -> None:
-        self.session = app.session(action.client, self._connected, number)
+        self.session = app.session(action.client, self._on_connected, number)
         self.session.keep_apart(index)
         self._config = action.consumers[index]
         self._stream = action.stream
@@ -127,14 +127,14 @@ class _Reader:
         self._connections = 0
         self._is_created = False
 
-    def _connected(self) -> None:
+    def _on_connected(self) -> None:
         self._connections += 1
         subject, queue = (str(self._config.get(name, "")).encode() for name in ("deliver_subject", "deliver_group"))
-        self._inbox = self.session.listen(self._take, subject, queue)
+        self._inbox = self.session.listen(self._on_message, subject, queue)
         if not self._is_created:
             self._is_created = True
             body = msgspec.json.encode({"stream_name": self._stream, "config": self._config})
-            _create(self.session, f"CONSUMER.CREATE.{self._name}", body, self._pull)
+            _create_with_retries(self.session, f"CONSUMER.CREATE.{self._name}", body, self._pull)
         self._poll(self._connections)
 
     def _poll(self, connection: int) -> None:
@@ -152,7 +152,7 @@ class _Reader:
         subject = f"$JS.API.CONSUMER.MSG.NEXT.{self._name}".encode()
         self.session.publish(subject, msgspec.json.encode(request), self._inbox)
 
-    def _take(self, message: MsgReceived) -> None:
+    def _on_message(self, message: MsgReceived) -> None:
         self._pin = (headers.get(message.headers, b"Nats-Pin-Id") or b"").decode()
         if not message.reply.startswith(ACK_PREFIX):
             flow = message.reply or headers.get(message.headers, b"Nats-Consumer-Stalled")
@@ -169,7 +169,7 @@ class _Reader:
             self._pull(1)
 
 
-def _create(session: Session, request: str, body: bytes, done: Callable[[], None]) -> None:
+def _create_with_retries(session: Session, request: str, body: bytes, done: Callable[[], None]) -> None:
     """Send an API request, and retry it until it succeeds."""
 
     def answered(answer: Answer) -> None:
@@ -178,6 +178,6 @@ def _create(session: Session, request: str, body: bytes, done: Callable[[], None
             return
         if answer is NoAnswer.TIMED_OUT:
             session.move_on()
-        session.later(RETRY_NS, partial(_create, session, request, body, done))
+        session.later(RETRY_NS, partial(_create_with_retries, session, request, body, done))
 
     session.request(f"$JS.API.{request}".encode(), body, answered, timeout_ns=_TIMEOUT_NS)

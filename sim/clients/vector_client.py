@@ -45,15 +45,15 @@ def held_here() -> list[Entry]:
     ]
 
 
-def _with(vector: Vector, config: dict[str, object]) -> Vector:
+def _with_stream_config(vector: Vector, config: dict[str, object]) -> Vector:
     """Return a copy of the vector with ``config`` merged into the configuration of every stream."""
-    return replace(vector, steps=[_step_with(step, config) for step in vector.steps]) if config else vector
+    return replace(vector, steps=[_step_with_config(step, config) for step in vector.steps]) if config else vector
 
 
-def _step_with(step: Step, config: dict[str, object]) -> Step:
+def _step_with_config(step: Step, config: dict[str, object]) -> Step:
     match step:
         case Repeat():
-            return replace(step, steps=[_step_with(each, config) for each in step.steps])
+            return replace(step, steps=[_step_with_config(each, config) for each in step.steps])
         case Request(json=dict(asked)) if step.subject.startswith(CONFIGURING):
             return replace(step, json=asked | config)
         case _:
@@ -72,10 +72,10 @@ class VectorClient:
     def start(self) -> None:
         """Run every applicable vector, and record each result."""
         for entry in choose(held_here(), list(self._action.vectors), []):
-            if self._suits(entry.vector) and not self._hold(entry):
+            if self._is_applicable(entry.vector) and not self._run_vector(entry):
                 return
 
-    def _suits(self, vector: Vector) -> bool:
+    def _is_applicable(self, vector: Vector) -> bool:
         """Return whether the vector applies to this deployment's type and number of servers."""
         operator, servers = self._app.operator, self._app.servers
         if vector.need is Need.CLUSTER:
@@ -83,7 +83,7 @@ class VectorClient:
         is_standalone = operator is not None and operator.is_standalone
         return is_standalone or (vector.need is None and vector.id not in _STANDALONE)
 
-    def _hold(self, entry: Entry) -> bool:
+    def _run_vector(self, entry: Entry) -> bool:
         """Run one vector, and return whether it finished before the end of the run."""
         world, client, vector = self._app.world, self._action.client, entry.vector
         since = world.now
@@ -92,7 +92,7 @@ class VectorClient:
         talk = VectorRun(link, {"u": token_of(f"{client} {since} {vector.id}")})
         position = expected = actual = request = ""
         try:
-            failure = talk.run(_with(vector, self._action.config))
+            failure = talk.run(_with_stream_config(vector, self._action.config))
         except RunOverError:
             return False
         except PatternError as error:

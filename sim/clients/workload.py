@@ -75,7 +75,7 @@ Client: TypeAlias = (
 )
 
 
-def _nothing() -> None:
+def _do_nothing() -> None:
     """Do nothing when a request succeeds."""
 
 
@@ -96,7 +96,7 @@ class Workload:
         self._actions = actions
         self._administrator = Administrator(app, ADMINISTRATOR)
         self._clients: dict[str, list[Client]] = {}
-        self._awaited = {_added(action) for action in actions} - {""}
+        self._awaited = {_created_name(action) for action in actions} - {""}
         self._waiting: dict[str, list[Callable[[], None]]] = {}
         self._configs: dict[str, dict[str, object]] = {}
         self._vector_clients: deque[VectorClient | ScriptPlayer | BackupClient | ConcurrentAdmin] = deque()
@@ -105,7 +105,7 @@ class Workload:
         """Schedule every action of the plan."""
         self._administrator.start()
         for action in self._actions:
-            self._app.world.at(action.at_ms * MILLISECOND, partial(self._act, action))
+            self._app.world.at(action.at_ms * MILLISECOND, partial(self._run_action, action))
 
     def finish(self) -> None:
         """Stop publishers from sending new messages. Consumer clients keep running."""
@@ -128,37 +128,37 @@ class Workload:
         config["num_replicas"] = replicas
         self._administrator.retry_until_done(f"$JS.API.STREAM.UPDATE.{stream}", msgspec.json.encode(config))
 
-    def _act(self, action: Action) -> None:
+    def _run_action(self, action: Action) -> None:
         match action:
             case AddStream():
                 config = _stream_config(action)
                 self._configs[action.stream] = config
-                self._ask(f"STREAM.CREATE.{action.stream}", config, action.stream)
+                self._queue_setup_request(f"STREAM.CREATE.{action.stream}", config, action.stream)
             case AddConsumer():
-                self._ask(*_consumer_request(action, action.config), _added(action))
+                self._queue_setup_request(*_consumer_request(action, action.config), _created_name(action))
             case Scale():
-                self._when_there(action.stream, partial(self.scale, action.stream, action.replicas))
+                self._run_when_created(action.stream, partial(self.scale, action.stream, action.replicas))
             case Ask():
-                self._ask(action.request, action.body, "")
+                self._queue_setup_request(action.request, action.body, "")
             case Purge() | Update() | DeleteMessages() | RemovePeer():
-                self._when_there(action.stream, partial(self._administer, action))
+                self._run_when_created(action.stream, partial(self._run_admin_action, action))
             case UpdateConsumer() | PauseConsumer() | Delete():
                 needed = f"{action.stream}/{action.consumer}".rstrip("/")
-                self._when_there(needed, partial(self._administer, action))
+                self._run_when_created(needed, partial(self._run_admin_action, action))
             case Crash():
-                self._crash(action)
+                self._crash_client(action)
             case Converse() | Play() | Meddle():
-                self._examine(action)
+                self._queue_blocking_client(action)
             case Backup():
-                self._when_there(action.stream, partial(self._examine, action))
+                self._run_when_created(action.stream, partial(self._queue_blocking_client, action))
             case CrashService():
                 raise BadPlanError(f"the crash_service at {action.at_ms} ms is valid only for an application")
             case Step():
                 raise BadPlanError(f"the step at {action.at_ms} ms is valid only in the raft_steps scenario")
             case _:
-                self._begin(action)
+                self._start_client(action)
 
-    def _examine(self, action: Examination) -> None:
+    def _queue_blocking_client(self, action: Examination) -> None:
         """Queue a client that makes blocking calls, and run the queued clients one after another."""
         number = len(self._clients)
         if isinstance(action, Backup):
@@ -178,14 +178,14 @@ class Workload:
                 self._vector_clients[0].start()
                 self._vector_clients.popleft()
 
-    def _begin(self, action: Serving) -> None:
+    def _start_client(self, action: Serving) -> None:
         """Create a client, and start it once its stream or consumer exists."""
-        client = self._client(action, len(self._clients))
+        client = self._create_client(action, len(self._clients))
         self._clients.setdefault(action.client, []).append(client)
         needed = f"{action.stream}/{action.consumer}" if isinstance(action, Pull | Work) else action.stream
-        self._when_there(needed, client.start)
+        self._run_when_created(needed, client.start)
 
-    def _client(self, action: Serving, number: int) -> Client:
+    def _create_client(self, action: Serving, number: int) -> Client:
         match action:
             case Publish():
                 return Publisher(self._app, action, number)
@@ -198,9 +198,9 @@ class Workload:
             case Vary():
                 return VariedStream(self._app, action, number)
             case Pull():
-                return Worker(self._app, action, number, self._turn(action))
+                return Worker(self._app, action, number, self._priority_position(action))
             case Work():
-                return Handler(self._app, action, number, self._pushed(action), self._turn(action))
+                return Handler(self._app, action, number, self._push_target(action), self._priority_position(action))
             case Follow():
                 return OrderedConsumer(self._app, action, number)
             case Inspect():
@@ -210,15 +210,15 @@ class Workload:
             case _:
                 assert_never(action)
 
-    def _pushed(self, work: Work) -> Pushed:
+    def _push_target(self, work: Work) -> Pushed:
         """Return the deliver subject and queue group of the action's consumer. Both are empty for a pull consumer."""
-        config = self._config_of(work)
+        config = self._consumer_config_of(work)
         subject, queue = config.get("deliver_subject", ""), config.get("deliver_group", "")
         return Pushed(str(subject).encode(), str(queue).encode())
 
-    def _turn(self, work: Pull | Work) -> Turn:
+    def _priority_position(self, work: Pull | Work) -> Turn:
         """Return a client's position in its consumer's priority group, based on the order of actions in the plan."""
-        config = self._config_of(work)
+        config = self._consumer_config_of(work)
         groups = config.get("priority_groups")
         if not isinstance(groups, list | tuple):
             return Turn()
@@ -228,63 +228,67 @@ class Workload:
         ]
         return Turn(str(config.get("priority_policy", "")), str(groups[0]), others.index(work))
 
-    def _config_of(self, work: Pull | Work | UpdateConsumer) -> dict[str, object]:
+    def _consumer_config_of(self, work: Pull | Work | UpdateConsumer) -> dict[str, object]:
         """Return the configuration that the plan specifies for an action's consumer."""
         name = f"{work.stream}/{work.consumer}"
-        added = (each for each in self._actions if isinstance(each, AddConsumer) and _added(each) == name)
+        added = (each for each in self._actions if isinstance(each, AddConsumer) and _created_name(each) == name)
         return next((each.config for each in added), {})
 
-    def _administer(self, action: Administration) -> None:
+    def _run_admin_action(self, action: Administration) -> None:
         """Send the API requests for a one-off administrative action."""
         match action:
             case Purge():
                 purge = {"filter": action.subject, "keep": action.keep, "seq": action.seq}
                 said = {name: value for name, value in purge.items() if value}
-                self._order(f"STREAM.PURGE.{action.stream}", said)
+                self._send_admin_request(f"STREAM.PURGE.{action.stream}", said)
             case Update():
                 config = self._configs.setdefault(action.stream, _stream_config(AddStream(0, action.stream)))
                 changed = partial(config.update, action.config)
-                self._order(f"STREAM.UPDATE.{action.stream}", config | action.config, changed)
+                self._send_admin_request(f"STREAM.UPDATE.{action.stream}", config | action.config, changed)
             case UpdateConsumer():
-                subject, request = _consumer_request(action, self._config_of(action) | action.config)
-                self._order(subject, request | {"action": "update"})
+                subject, request = _consumer_request(action, self._consumer_config_of(action) | action.config)
+                self._send_admin_request(subject, request | {"action": "update"})
             case PauseConsumer():
                 until = format_time(self._app.world.now + self._app.epoch_ns + action.lasting_ms * MILLISECOND)
                 pause: dict[str, object] = {"pause_until": until} if action.lasting_ms else {}
-                self._order(f"CONSUMER.PAUSE.{action.stream}.{action.consumer}", pause)
+                self._send_admin_request(f"CONSUMER.PAUSE.{action.stream}.{action.consumer}", pause)
             case Delete():
                 kind = "CONSUMER" if action.consumer else "STREAM"
                 name = f"{action.stream}.{action.consumer}".rstrip(".")
-                self._administrator.order(f"$JS.API.{kind}.DELETE.{name}", b"", _nothing)
+                self._administrator.order(f"$JS.API.{kind}.DELETE.{name}", b"", _do_nothing)
             case RemovePeer():
-                self._order(f"STREAM.PEER.REMOVE.{action.stream}", {"peer": action.server})
+                self._send_admin_request(f"STREAM.PEER.REMOVE.{action.stream}", {"peer": action.server})
             case DeleteMessages():
                 for number in range(action.count):
-                    self._order(f"STREAM.MSG.DELETE.{action.stream}", {"seq": action.first + number * action.step})
+                    self._send_admin_request(
+                        f"STREAM.MSG.DELETE.{action.stream}", {"seq": action.first + number * action.step}
+                    )
             case _:
                 assert_never(action)
 
-    def _order(self, subject: str, request: dict[str, object], done: Callable[[], None] = _nothing) -> None:
+    def _send_admin_request(
+        self, subject: str, request: dict[str, object], done: Callable[[], None] = _do_nothing
+    ) -> None:
         self._administrator.order(f"$JS.API.{subject}", msgspec.json.encode(request), done)
 
-    def _crash(self, crash: Crash) -> None:
+    def _crash_client(self, crash: Crash) -> None:
         for client in self._clients.get(crash.client, []):
             if client.up:
                 client.crash()
                 self._app.world.after(crash.lasting_ms * MILLISECOND, client.start)
 
-    def _ask(self, subject: str, request: dict[str, object], added: str) -> None:
+    def _queue_setup_request(self, subject: str, request: dict[str, object], added: str) -> None:
         body = msgspec.json.encode(request)
-        self._administrator.ask(f"$JS.API.{subject}", body, partial(self._there, added))
+        self._administrator.ask(f"$JS.API.{subject}", body, partial(self._on_created, added))
 
-    def _when_there(self, needed: str, action: Callable[[], None]) -> None:
+    def _run_when_created(self, needed: str, action: Callable[[], None]) -> None:
         """Run ``action`` as soon as the stream or consumer named ``needed`` has been created."""
         if needed in self._awaited:
             self._waiting.setdefault(needed, []).append(action)
         else:
             action()
 
-    def _there(self, added: str) -> None:
+    def _on_created(self, added: str) -> None:
         if not added:
             return
         self._awaited.discard(added)
@@ -307,7 +311,7 @@ def _check_streams(actions: tuple[Action, ...]) -> None:
             )
 
 
-def _added(action: Action) -> str:
+def _created_name(action: Action) -> str:
     """Return the ``stream`` or ``stream/consumer`` name that an action creates, or an empty string."""
     match action:
         case AddStream():

@@ -35,7 +35,7 @@ class _Writer(Generic[A]):
         self.up = False
         self._app = app
         self._action = action
-        self._session = app.session(action.client, self._connected, number)
+        self._session = app.session(action.client, self._on_connected, number)
         self._connections = 0
         self._count = 0
         self._stopped = False
@@ -55,17 +55,17 @@ class _Writer(Generic[A]):
         self.up = False
         self._session.crash()
 
-    def _connected(self) -> None:
+    def _on_connected(self) -> None:
         self._connections += 1
 
     def _begin(self) -> None:
         if not self._stopped and self._count != self._action.count:
-            self._round()
+            self._run_round()
 
-    def _round(self) -> None:
+    def _run_round(self) -> None:
         raise NotImplementedError
 
-    def _complete(self, operation: int, answer: Answer) -> None:
+    def _record_outcome(self, operation: int, answer: Answer) -> None:
         outcome, seq, error = outcome_of(answer)
         self._app.history.complete(self._action.client, operation, outcome, seq=seq, error=error)
 
@@ -83,15 +83,15 @@ class KeyWriter(_Writer[Contend | KeyValue]):
         self._reader = KeyReader(app, self._session, action.client, action.stream)
         self._is_bucket = isinstance(action, KeyValue)
 
-    def _round(self) -> None:
+    def _run_round(self) -> None:
         self._count += 1
         key = f"{self._action.stream.lower()}.k{self._count % self._action.keys}"
         if self._is_bucket and self._count % len(_MARKERS) == 0:  # an unconditional put needs no read
-            self._write(key, None)
+            self._write_key(key, None)
         else:
-            self._reader.read(key, self._write, self._schedule)
+            self._reader.read(key, self._write_key, self._schedule_next_round)
 
-    def _write(self, key: str, revision: Seq | None) -> None:
+    def _write_key(self, key: str, revision: Seq | None) -> None:
         client, marker = self._action.client, _MARKERS[self._count % len(_MARKERS)] if self._is_bucket else b""
         operation, value = self._app.history.number(), f"{client}-{self._count}"
         fields: list[tuple[bytes, bytes]] = []
@@ -104,14 +104,14 @@ class KeyWriter(_Writer[Contend | KeyValue]):
         request = self._app.world.now, client, operation, self._action.stream, value
         self._app.history.add(Invoked(*request, subject=key, expects=revision, rolls_up=marker == b"PURGE"))
         block = headers.build(b"", fields) if fields else b""
-        done = partial(self._wrote, operation)
+        done = partial(self._on_write_response, operation)
         self._session.request(key.encode(), value.encode(), done, timeout_ns=_TIMEOUT_NS, headers=block)
 
-    def _wrote(self, operation: int, answer: Answer) -> None:
-        self._complete(operation, answer)
-        self._schedule()
+    def _on_write_response(self, operation: int, answer: Answer) -> None:
+        self._record_outcome(operation, answer)
+        self._schedule_next_round()
 
-    def _schedule(self) -> None:
+    def _schedule_next_round(self) -> None:
         self._session.later(self._action.every_ms * MILLISECOND if self._session.usable else SECOND, self._begin)
 
 
@@ -126,9 +126,9 @@ class Burster(_Writer[Burst]):
     def crash(self) -> None:
         super().crash()
         for operation in sorted(self._in_flight):
-            self._ended(operation, NoAnswer.DISCONNECTED)
+            self._on_publish_response(operation, NoAnswer.DISCONNECTED)
 
-    def _round(self) -> None:
+    def _run_round(self) -> None:
         if self._session.usable:
             self._count += 1
             if self._action.together:
@@ -142,8 +142,8 @@ class Burster(_Writer[Burst]):
 
     def _send_each(self) -> None:
         for number in range(1, self._action.size + 1):
-            value, operation = self._invoke(number)
-            done = partial(self._ended, operation)
+            value, operation = self._record_invocation(number)
+            done = partial(self._on_publish_response, operation)
             often = self._action.headed_one_in
             block = headers.build(b"", [(b"Note", b"headed")]) if often and number % often == 0 else b""
             self._session.request(self._subject(), value.encode(), done, timeout_ns=_TIMEOUT_NS, headers=block)
@@ -152,17 +152,17 @@ class Burster(_Writer[Burst]):
         operations: list[int] = []
         name = f"{self._action.client}-b{self._count}"
         for number in range(1, self._action.size + 1):
-            value, operation = self._invoke(number, name)
+            value, operation = self._record_invocation(number, name)
             operations.append(operation)
             fields = [(b"Nats-Batch-Id", name.encode()), (b"Nats-Batch-Sequence", b"%d" % number)]
             if number < self._action.size:
                 self._session.publish(self._subject(), value.encode(), headers=headers.build(b"", fields))
                 continue
             block = headers.build(b"", [*fields, (b"Nats-Batch-Commit", b"1")])
-            done = partial(self._committed, operations)
+            done = partial(self._on_commit_response, operations)
             self._session.request(self._subject(), value.encode(), done, timeout_ns=_TIMEOUT_NS, headers=block)
 
-    def _invoke(self, number: int, batch: str = "") -> tuple[str, int]:
+    def _record_invocation(self, number: int, batch: str = "") -> tuple[str, int]:
         value, operation = f"{self._action.client}-{self._count}.{number}", self._app.history.number()
         connection = "" if batch else f"{self._action.client}#{self._connections}"
         now, client = self._app.world.now, self._action.client
@@ -175,11 +175,11 @@ class Burster(_Writer[Burst]):
     def _subject(self) -> bytes:
         return f"{self._action.stream.lower()}.burst".encode()
 
-    def _ended(self, operation: int, answer: Answer) -> None:
+    def _on_publish_response(self, operation: int, answer: Answer) -> None:
         self._in_flight.remove(operation)
-        self._complete(operation, answer)
+        self._record_outcome(operation, answer)
 
-    def _committed(self, operations: list[int], answer: Answer) -> None:
+    def _on_commit_response(self, operations: list[int], answer: Answer) -> None:
         """Record the outcome of an atomic batch, whose acknowledgement holds the sequence of its last message."""
         outcome, seq, error = outcome_of(answer)
         self._in_flight.difference_update(operations)

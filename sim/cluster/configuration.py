@@ -39,7 +39,7 @@ class Configuration:
             self.server = settings
             return None
         self.account = settings
-        return SecurityChanged(_security(settings))
+        return SecurityChanged(_build_security_config(settings))
 
     def options(self, name: str) -> BrokerOptions:
         """Return the broker options for the server ``name``."""
@@ -48,13 +48,13 @@ class Configuration:
         options = BrokerOptions(server_name=name, server_id=name, bounds=bounds)
         options.sync_interval = server.sync_interval_ms * MILLISECOND or options.sync_interval
         if self.account is not None:
-            options.security = _security(self.account)
+            options.security = _build_security_config(self.account)
         if self.script is not None:
             options.security, options.bounds = self.script.security, self.script.bounds
         return options
 
 
-def _security(account: AccountSettings) -> SecurityConfig:
+def _build_security_config(account: AccountSettings) -> SecurityConfig:
     size = account.max_bytes or NO_LIMIT
     limits = JetStreamLimits(size, size, account.max_streams or NO_LIMIT, account.max_consumers or NO_LIMIT)
     accounts = (

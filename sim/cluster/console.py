@@ -41,28 +41,30 @@ class Console:
 
     def ask(self, request: str, body: dict[str, object], heard: Callable[[Reply], None]) -> None:
         """Send one request to ``$JS.API.<request>`` as soon as a connection is available, without retrying."""
-        session = self._session(system=request.startswith(_OF_THE_SYSTEM))
+        session = self._get_session(system=request.startswith(_OF_THE_SYSTEM))
         if not session.usable:
             self._waiting.append(partial(self.ask, request, body, heard))
             return
-        subject, answered = f"$JS.API.{request}".encode(), partial(_answered, session, heard)
+        subject, answered = f"$JS.API.{request}".encode(), partial(_on_response, session, heard)
         session.request(subject, msgspec.json.encode(body) if body else b"", answered, timeout_ns=_TIMEOUT_NS)
 
-    def _session(self, *, system: bool) -> Session:
+    def _get_session(self, *, system: bool) -> Session:
         if system not in self._sessions:
             name = f"{ADMINISTRATOR}.{'system' if system else 'console'}"
-            session = self._sessions[system] = Session(self._app.world, self, name, self._app.servers, self._go_on)
+            session = self._sessions[system] = Session(
+                self._app.world, self, name, self._app.servers, self._send_queued_requests
+            )
             session.login = _LOGIN if system else b""
             session.open()
         return self._sessions[system]
 
-    def _go_on(self) -> None:
+    def _send_queued_requests(self) -> None:
         waiting, self._waiting = self._waiting, []
         for ask in waiting:
             ask()
 
 
-def _answered(session: Session, heard: Callable[[Reply], None], answer: Answer) -> None:
+def _on_response(session: Session, heard: Callable[[Reply], None], answer: Answer) -> None:
     if answer is NoAnswer.TIMED_OUT:
         session.move_on()
     if isinstance(answer, NoAnswer):

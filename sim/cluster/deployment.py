@@ -77,7 +77,7 @@ class Port:
 
     def hung_up(self, connection: TcpConnection) -> None:
         """Notify the server that the client closed the connection."""
-        number = self._forget(connection)
+        number = self._remove_connection(connection)
         self._server.receive(ConnectionClosed(number))
 
     def powered(self) -> bool:
@@ -94,21 +94,21 @@ class Port:
         """Close a connection at the server's request, and deliver ``ConnectionClosed`` to the server."""
         connection = self._connections.get(number)
         if connection is not None:
-            self._forget(connection)
+            self._remove_connection(connection)
             connection.close()
             self._server.receive(ConnectionClosed(number))
 
     def drop_all(self, *, power: bool) -> None:
         """Drop all client connections. If ``power`` is true, the power has failed, so clients are not notified."""
         for connection in list(self._numbers):
-            self._forget(connection)
+            self._remove_connection(connection)
             if power:
                 connection.vanish()
             else:
                 connection.close()
         self.without_power = power
 
-    def _forget(self, connection: TcpConnection) -> ConnId:
+    def _remove_connection(self, connection: TcpConnection) -> ConnId:
         number = self._numbers.pop(connection)
         del self._connections[number]
         del self._parsers[number]

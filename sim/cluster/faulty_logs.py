@@ -32,31 +32,31 @@ def prepare(disk: SimDisk, group: str, peers: Peers, profile: Profile) -> None:
     elif recovery.damage is not None and KnownBug.SKIP_HOLES in known_bugs:
         _skip_unreadable(wal, recovery, before)
     if KnownBug.SNAPSHOT_UNAPPLIED in known_bugs:
-        _make_up_snapshot(disk, group, peers)
+        _fabricate_snapshot(disk, group, peers)
 
 
 def _forget_snapshot(wal: Wal, data: bytes, peers: Peers) -> None:
     """Rewrite the log as an empty snapshot followed by the entries that are still readable."""
-    entries = _entries(_readable(data, 0, wal.salt_in(data)))
+    entries = _decode_entries(_find_intact_records(data, 0, wal.salt_in(data)))
     if not entries:
         wal.reset(1, b"", [])
         return
     first = min(entries)
     members = Members(peers)
     checkpoint = encode_snapshot(Snapshot(first - 1, entries[first].term, members, b"")) if first > 1 else b""
-    wal.reset(first, checkpoint, _without_holes(entries, first))
+    wal.reset(first, checkpoint, _fill_gaps_with_noops(entries, first))
 
 
 def _skip_unreadable(wal: Wal, recovery: Recovery, data: bytes) -> None:
     """Rewrite the log with no-op entries in place of the unreadable entries."""
     assert recovery.damage is not None
     found = {recovery.first_index + at: record for at, record in enumerate(recovery.records)}
-    entries = _entries(found | _readable(data, recovery.damage.at, wal.salt))
+    entries = _decode_entries(found | _find_intact_records(data, recovery.damage.at, wal.salt))
     if entries:
-        wal.reset(recovery.first_index, recovery.checkpoint, _without_holes(entries, recovery.first_index))
+        wal.reset(recovery.first_index, recovery.checkpoint, _fill_gaps_with_noops(entries, recovery.first_index))
 
 
-def _without_holes(entries: dict[int, Entry], first: int) -> list[bytes]:
+def _fill_gaps_with_noops(entries: dict[int, Entry], first: int) -> list[bytes]:
     """Return the encoded entries starting at index ``first``, filling each gap with a no-op entry."""
     term = entries[min(entries)].term
     records: list[bytes] = []
@@ -67,7 +67,7 @@ def _without_holes(entries: dict[int, Entry], first: int) -> list[bytes]:
     return records
 
 
-def _readable(data: bytes, begin: int, salt: int) -> dict[int, bytes]:
+def _find_intact_records(data: bytes, begin: int, salt: int) -> dict[int, bytes]:
     """Return all intact records at or after byte offset ``begin``, keyed by record number."""
     found: dict[int, bytes] = {}
     at, solid = begin, written_size(data)
@@ -81,11 +81,13 @@ def _readable(data: bytes, begin: int, salt: int) -> dict[int, bytes]:
     return found
 
 
-def _entries(records: dict[int, bytes]) -> dict[int, Entry]:
-    return {index: entry for index, record in records.items() if (entry := _entry(record, index)) is not None}
+def _decode_entries(records: dict[int, bytes]) -> dict[int, Entry]:
+    return {
+        index: entry for index, record in records.items() if (entry := _try_decode_entry(record, index)) is not None
+    }
 
 
-def _entry(record: bytes, index: int) -> Entry | None:
+def _try_decode_entry(record: bytes, index: int) -> Entry | None:
     try:
         entry = decode_entry(record)
     except CorruptData:
@@ -93,7 +95,7 @@ def _entry(record: bytes, index: int) -> Entry | None:
     return entry if entry.index == index else None
 
 
-def _make_up_snapshot(disk: SimDisk, group: str, peers: Peers) -> None:
+def _fabricate_snapshot(disk: SimDisk, group: str, peers: Peers) -> None:
     """Replace the entire log with an empty snapshot, if the log has never been compacted."""
     store = DiskStore(disk, group)
     recovered = store.recover()

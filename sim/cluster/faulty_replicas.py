@@ -214,18 +214,20 @@ class _KeepOldCatchUp(_BugBehaviour):
     _term = 0
 
     def before(self, event: Event, now: Nanos) -> None:
-        raft, message = self.replica.raft, _heard(event)
+        raft, message = self.replica.raft, _received_message(event)
         self._term = 0
         if isinstance(message, AppendEntries) and message.source == self._source and message.term < raft.term:
             self._term = raft.term
             raft.state.hard_state = replace(raft.state.hard_state, term=message.term)
 
     def after(self, event: Event, effects: list[Effect], now: Nanos) -> list[Effect]:
-        raft, message = self.replica.raft, _heard(event)
+        raft, message = self.replica.raft, _received_message(event)
         if self._term:
             raft.state.hard_state = replace(raft.state.hard_state, term=self._term)
         elif isinstance(message, AppendEntries) and message.term == raft.term:
-            self._source = message.source if _rejects(effects) or message.source == self._source else NOBODY
+            self._source = (
+                message.source if _has_append_rejection(effects) or message.source == self._source else NOBODY
+            )
         return []
 
 
@@ -234,8 +236,8 @@ class _RevertTerm(_BugBehaviour):
     """Simulates a bug that resets a follower's term to the term of its last log entry when catch-up starts."""
 
     def after(self, event: Event, effects: list[Effect], now: Nanos) -> list[Effect]:
-        state, message = self.replica.raft.state, _heard(event)
-        if _rejects(effects) and isinstance(message, AppendEntries) and message.term == state.term:
+        state, message = self.replica.raft.state, _received_message(event)
+        if _has_append_rejection(effects) and isinstance(message, AppendEntries) and message.term == state.term:
             state.hard_state = HardState(state.memory_log.last_term, NOBODY, state.hard_state.fence)
             state.store.save_hard_state(state.hard_state)
         return []
@@ -278,7 +280,7 @@ class _KeepLastEntry(_BugBehaviour):
     """Simulates a bug that keeps a conflicting last log entry, because it compares indexes but not terms."""
 
     def before(self, event: Event, now: Nanos) -> None:
-        message, memory_log = _heard(event), self.replica.raft.state.memory_log
+        message, memory_log = _received_message(event), self.replica.raft.state.memory_log
         if not isinstance(message, AppendEntries) or not message.entries or not isinstance(event, Heard):
             return
         first, last = message.entries[0], memory_log.last_index
@@ -344,11 +346,11 @@ by the functions at the end of this module.
 """
 
 
-def _heard(event: Event) -> Message | None:
+def _received_message(event: Event) -> Message | None:
     return event.message if isinstance(event, Heard) else None
 
 
-def _rejects(effects: list[Effect]) -> bool:
+def _has_append_rejection(effects: list[Effect]) -> bool:
     """Return whether the effects include a rejection of the leader's entries because of a log mismatch."""
     return any(isinstance(effect, SendMessage) and isinstance(effect.message, AppendRejected) for effect in effects)
 

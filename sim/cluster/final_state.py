@@ -22,7 +22,7 @@ _MOMENT: Final = SECOND
 
 def count(history: History, brokers: Mapping[str, Broker]) -> None:
     """Record the counters of every stream replica on every server."""
-    for server, stream, _, replica in _replicas(brokers):
+    for server, stream, _, replica in _list_replicas(brokers):
         store = replica.stream.store
         counts = store.first_seq, store.last_seq, len(store), store.bytes, store.num_deleted
         history.add(Sized(history.now, server, stream, *counts))
@@ -33,8 +33,8 @@ def observe(history: History, brokers: Mapping[str, Broker], applied: Callable[[
 
     ``applied`` takes a server and a group, and returns the server's applied index in that group's log.
     """
-    for server, stream, group, replica in _replicas(brokers):
-        history.add(_observed(history.now, server, stream, replica, applied(server, group)))
+    for server, stream, group, replica in _list_replicas(brokers):
+        history.add(_read_replica(history.now, server, stream, replica, applied(server, group)))
         store = replica.stream.store
         for name, consumer in replica.consumers.items():
             position = (
@@ -48,7 +48,7 @@ def observe(history: History, brokers: Mapping[str, Broker], applied: Callable[[
     placed: dict[str, tuple[str, ...]] = {}
     for server, broker in brokers.items():
         names: list[str] = []
-        for streams in _accounts(broker):
+        for streams in _list_accounts(broker):
             for stream, assignment in streams.assignments.items():
                 own = _name_of(assignment)
                 names.append(own)
@@ -60,7 +60,7 @@ def observe(history: History, brokers: Mapping[str, Broker], applied: Callable[[
         history.add(Placed(history.now, stream, peers))
 
 
-def _observed(now: Nanos, server: str, stream: str, replica: Replica, applied: int) -> Observed:
+def _read_replica(now: Nanos, server: str, stream: str, replica: Replica, applied: int) -> Observed:
     """Return a record of the messages that a server can read from its replica of a stream.
 
     If a server finds at startup that its disk has lost messages, it fetches them from other replicas. A replica that is
@@ -81,10 +81,10 @@ def _observed(now: Nanos, server: str, stream: str, replica: Replica, applied: i
     return Observed(now, server, stream, replica.stream.store.last_seq, digest, tuple(held), applied, busy)
 
 
-def _replicas(brokers: Mapping[str, Broker]) -> Iterator[tuple[str, str, str, Replica]]:
+def _list_replicas(brokers: Mapping[str, Broker]) -> Iterator[tuple[str, str, str, Replica]]:
     """Yield the server name, stream name, group name and replica object for every stream replica."""
     for server, broker in brokers.items():
-        for streams in _accounts(broker):
+        for streams in _list_accounts(broker):
             for host in streams.hosts.values():
                 yield server, _name_of(host.assignment), host.assignment.group, host.replica
 
@@ -95,6 +95,6 @@ def _name_of(assignment: AssignStream) -> str:
     return f"{name} of {account}" if account.startswith(SCRIPT_PREFIX) else name
 
 
-def _accounts(broker: Broker) -> list[AccountStreams]:
+def _list_accounts(broker: Broker) -> list[AccountStreams]:
     assert broker.jetstream is not None, "every simulated server must have JetStream enabled"
     return list(broker.jetstream.streams.values())

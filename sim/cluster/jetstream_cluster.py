@@ -223,9 +223,9 @@ class _Machine(Machine[NodeEvent]):
         elif isinstance(effect, Send):
             self.port.send(effect.conn, effect.data)
         else:
-            self._perform_rare(effect)
+            self._perform_rare_effect(effect)
 
-    def _perform_rare(self, effect: Reload | CheckPassword | CloseConnection | LogLine) -> None:
+    def _perform_rare_effect(self, effect: Reload | CheckPassword | CloseConnection | LogLine) -> None:
         match effect:
             case Reload():
                 pass  # simulated servers have no configuration file to reload
@@ -243,7 +243,7 @@ class _Machine(Machine[NodeEvent]):
         if not power:
             self._cluster.hang_up(self._server.name)
         if self.node is not None:
-            for group, state in _states(self.node) if self._cluster.restarts_like_nats_server else []:
+            for group, state in _list_state_machines(self.node) if self._cluster.restarts_like_nats_server else []:
                 if isinstance(state, Replica) and state.stream.config.storage is StorageKind.MEMORY:
                     self._server.disk.discard(f"{group.name}/")
             self.node.end()
@@ -263,16 +263,16 @@ class _Machine(Machine[NodeEvent]):
             return
         self.node.check_invariants()
         for group in self.node.groups():
-            _finish_counts(self.node, group)
-        self._read_disk(self.node)
-        for group, state in _states(self.node):
+            _finish_pending_recounts(self.node, group)
+        self._audit_disk(self.node)
+        for group, state in _list_state_machines(self.node):
             if state is not None:
                 self._cluster.auditor.look(self._server.name, group.name, group.raft.state.applied, state)
 
-    def _read_disk(self, node: Node) -> None:
+    def _audit_disk(self, node: Node) -> None:
         """Compare each group's in-memory state with the state that a restart would recover from disk."""
         store = Store(self._server.name, self._server.disk, self.configuration.keys)
-        for group, state in _states(node) if self._server.disk.is_healthy else []:
+        for group, state in _list_state_machines(node) if self._server.disk.is_healthy else []:
             self._cluster.auditor.read_disk(
                 store, group.name, group.raft, state if isinstance(state, Replica) else None
             )
@@ -291,13 +291,13 @@ class _Machine(Machine[NodeEvent]):
         groups = node.groups()
         has_left = len(groups) < len(self._seen)
         if has_left:
-            self._leave(groups)
+            self._report_left_groups(groups)
         self._look(node, groups)
         if cluster.restarts_like_nats_server:
             _snapshot_metadata(node)
         self._audit_in -= 1
         if self._audit_in == 0 and not self._server.disk.full:
-            self._read_disk(node)
+            self._audit_disk(node)
         if cluster.capture is not None:
             self._capture_progress(node, cluster.capture)
         if has_left or self._turned != cluster.observer.turned:
@@ -306,7 +306,7 @@ class _Machine(Machine[NodeEvent]):
 
     def _note_leaders(self, node: Node, groups: list[Group]) -> None:
         leads = {group.name: group.raft.term for group in groups if group.raft.role is Role.LEADER}
-        if leads.get(META, 0) > self._leads.get(META, 0) and self._pushes_state():
+        if leads.get(META, 0) > self._leads.get(META, 0) and self._has_push_state_bug():
             self._cluster.send_stream_status(self._server.name, known_streams(node))
         for name, term in self._leads.items():
             if leads.get(name) != term:
@@ -318,7 +318,7 @@ class _Machine(Machine[NodeEvent]):
                     forget_deliveries(node, name)
         self._leads = leads
 
-    def _pushes_state(self) -> bool:
+    def _has_push_state_bug(self) -> bool:
         return KnownBug.PUSH_STATE in self._cluster.profiles[self._server.name].known_bugs
 
     def take_late(self, snapshot: Snapshot) -> None:
@@ -326,7 +326,7 @@ class _Machine(Machine[NodeEvent]):
         if self.node is not None:
             take_late(self.node, snapshot)
 
-    def _leave(self, groups: list[Group]) -> None:
+    def _report_left_groups(self, groups: list[Group]) -> None:
         """Notify the Raft observer of any Raft groups that the server has left."""
         for name in sorted(self._seen.keys() - {group.name for group in groups}):
             if not self._server.disk.list(f"{name}/"):  # a group that still has files reopens after a restart
@@ -339,14 +339,14 @@ class _Machine(Machine[NodeEvent]):
         for group in groups:
             seen = self._seen.get(group.name)
             if seen is None or seen.raft is not group.raft:
-                seen = self._opened(group.name, seen)
+                seen = self._observe_new_group(group.name, seen)
             if self._cluster.as_served and seen.applied != group.raft.state.applied:
                 self._check(node, group)
             if observer.look(seen, group.raft) and jetstream is not None and group.health <= ReplicaHealth.FENCED:
                 state = _state_of(jetstream, group.name)
                 if state is not None:
-                    observer.sum_up(seen, group.raft, sha256(_written(state)).hexdigest())
-                    _finish_counts(node, group)
+                    observer.sum_up(seen, group.raft, sha256(_serialize_state(state)).hexdigest())
+                    _finish_pending_recounts(node, group)
                     auditor.look(self._server.name, group.name, seen.applied, state)
             elif seen.applied >= auditor.due.get(group.name, 0) and jetstream is not None:
                 host = jetstream.host_of(group.name)
@@ -360,7 +360,7 @@ class _Machine(Machine[NodeEvent]):
         if host is not None and group.health <= ReplicaHealth.FENCED and self._server.disk.is_healthy:
             self._cluster.auditor.step(self._server.name, group.name, host.replica)
 
-    def _opened(self, name: str, seen: Seen | None) -> Seen:
+    def _observe_new_group(self, name: str, seen: Seen | None) -> Seen:
         """Start observing a newly opened Raft group, and detect whether the server has left and rejoined it."""
         since = self._server.disk.read(f"{name}/since")
         if seen is not None and self._since[name] != since:
@@ -382,13 +382,13 @@ class _Machine(Machine[NodeEvent]):
                 capture.hold(self._server.name, name, len(host.replica.stream.store))
 
 
-def _written_and_read(messages: list[PeerMessage]) -> list[PeerMessage]:
+def _encode_and_decode(messages: list[PeerMessage]) -> list[PeerMessage]:
     """Encode and decode ``messages``, as sending them over a real route would."""
     writing, reading = codec.LastTarget(), codec.LastTarget()
     return [codec.decode(b"".join(codec.pieces_of(message, writing)), reading) for message in messages]
 
 
-def _arrive_late(server: Server[NodeEvent], generation: int, messages: list[PeerMessage]) -> None:
+def _deliver_delayed_messages(server: Server[NodeEvent], generation: int, messages: list[PeerMessage]) -> None:
     """Deliver the messages that a blocked route delayed.
 
     If the receiving server has restarted in the meantime, routed client messages are dropped.
@@ -398,7 +398,7 @@ def _arrive_late(server: Server[NodeEvent], generation: int, messages: list[Peer
         server.receive(PeersReceived(left))
 
 
-def _send(link: _PeerLink, event: NodeEvent) -> None:
+def _send_route_event(link: _PeerLink, event: NodeEvent) -> None:
     """Deliver a route event to a server, in order with the messages on that route."""
     assert link.pipe is not None
     link.pipe.send(Arrival(link.server, event))
@@ -412,14 +412,14 @@ def _state_of(jetstream: JetStream, group: str) -> JetStream | Replica | None:
     return None if host is None else host.replica
 
 
-def _states(node: Node) -> list[tuple[Group, JetStream | Replica | None]]:
+def _list_state_machines(node: Node) -> list[tuple[Group, JetStream | Replica | None]]:
     """Return each Raft group on the node whose data is not corrupt, together with the group's state machine."""
     jetstream = node.broker.jetstream
     assert jetstream is not None
     return [(each, _state_of(jetstream, each.name)) for each in node.groups() if each.health <= ReplicaHealth.FENCED]
 
 
-def _finish_counts(node: Node, group: Group) -> None:
+def _finish_pending_recounts(node: Node, group: Group) -> None:
     """Finish any background recount of ``num_pending``, so that the value can be compared between replicas."""
     jetstream = node.broker.jetstream
     host = None if jetstream is None else jetstream.host_of(group.name)
@@ -434,12 +434,12 @@ def _snapshot_metadata(node: Node) -> None:
         raft.compact(raft.state.applied, node.broker.jetstream.snapshot())
 
 
-def _how_far(raft: Raft) -> tuple[int, int]:
+def _log_sort_key(raft: Raft) -> tuple[int, int]:
     """Return a sort key that orders Raft logs by how up to date they are."""
     return raft.state.memory_log.last_term, raft.last_index
 
 
-def _written(state: JetStream | Replica) -> bytes:
+def _serialize_state(state: JetStream | Replica) -> bytes:
     """Serialise a state machine so that it can be compared between replicas.
 
     The serialised state omits message bodies, which are compared only at the end of the simulation. Reading all message
@@ -629,7 +629,7 @@ class JetStreamCluster(Served):
         rafts = [machine.node.group(META).raft for machine in self._machines.values() if machine.node is not None]
         if not rafts or self._metadata_leader() is not None:
             return 0
-        voters = max(rafts, key=_how_far).peers
+        voters = max(rafts, key=_log_sort_key).peers
         left = len([voter for voter in voters if voter not in self._gone])
         return left // 2 + 1 if 0 < 2 * left <= len(voters) else 0
 
@@ -647,7 +647,7 @@ class JetStreamCluster(Served):
     def observe(self) -> None:
         """Record and audit the final state of every running server."""
         self._note_copies()
-        final_state.observe(self.history, self._living(), self._applied)
+        final_state.observe(self.history, self._living(), self._applied_index)
         for machine in self._machines.values():
             machine.audit()
         self.auditor.confirm()
@@ -658,7 +658,7 @@ class JetStreamCluster(Served):
     def _living(self) -> dict[str, Broker]:
         return {name: machine.node.broker for name, machine in self._machines.items() if machine.node is not None}
 
-    def _applied(self, server: str, group: str) -> int:
+    def _applied_index(self, server: str, group: str) -> int:
         node = self._machines[server].node
         assert node is not None, "the applied index is available only for a running server"
         return node.group(group).raft.state.applied
@@ -670,12 +670,12 @@ class JetStreamCluster(Served):
     def send(self, link: _PeerLink, messages: list[PeerMessage]) -> None:
         """Send the messages that a server produced for one peer while processing one event."""
         if self.as_served:
-            messages = _written_and_read(messages)
+            messages = _encode_and_decode(messages)
         event = PeerReceived(messages[0]) if len(messages) == 1 else PeersReceived(messages)
         deliver: Deliver = Arrival(link.server, event)
         if self.as_served and link.pipe is not None:
             if link.link.cuts or link.link.clogs:
-                deliver = partial(_arrive_late, link.server, link.generation, messages)
+                deliver = partial(_deliver_delayed_messages, link.server, link.generation, messages)
             else:
                 link.generation = link.server.generation
         if self.capture is not None:
@@ -699,7 +699,7 @@ class JetStreamCluster(Served):
 
     def hang_up(self, name: str) -> None:
         """Notify every other server that its route to ``name`` has closed."""
-        self._notify(name, PeerLost(ServerId(name)))
+        self._notify_peers(name, PeerLost(ServerId(name)))
 
     def greet(self, name: str) -> None:
         """Notify every other server that ``name`` has opened its routes.
@@ -707,18 +707,18 @@ class JetStreamCluster(Served):
         If a server was added to the running cluster, both ends of each of its routes are notified. An added server and
         its peers have no other way to discover each other.
         """
-        self._notify(name, PeerFound(ServerId(name)))
+        self._notify_peers(name, PeerFound(ServerId(name)))
         machine = self._machines[name]
         for peer, link in machine.pipes.items():
             other = self._machines[peer]
             if other.node is not None and (machine.joins or other.joins):
                 if not self._routes_end:
-                    _send(link, PeerFound(ServerId(name)))
-                _send(other.pipes[ServerId(name)], PeerFound(peer))
+                    _send_route_event(link, PeerFound(ServerId(name)))
+                _send_route_event(other.pipes[ServerId(name)], PeerFound(peer))
 
-    def _notify(self, name: str, event: NodeEvent) -> None:
+    def _notify_peers(self, name: str, event: NodeEvent) -> None:
         for link in self._machines[name].pipes.values() if self._routes_end else ():
-            _send(link, event)
+            _send_route_event(link, event)
 
     def _build(self, world: World, name: str) -> None:
         rng = world.stream(f"server {name}")
@@ -732,10 +732,10 @@ class JetStreamCluster(Served):
         self._machines[name] = machine
         for other in self._servers:
             if other != name:
-                self._link(name, other)
-                self._link(other, name)
+                self._link_servers(name, other)
+                self._link_servers(other, name)
 
-    def _link(self, source: str, target: str) -> None:
+    def _link_servers(self, source: str, target: str) -> None:
         machine, server, link = self._machines[source], self._servers[target], self._network.link(source, target)
         machine.packets[ServerId(target)] = _PeerLink(source, server, link)
         machine.pipes[ServerId(target)] = _PeerLink(source, server, link, self._network.pipe(source, target))

@@ -37,17 +37,17 @@ class _Cipher:
         self._key = key
 
     def seal(self, data: bytes, context: bytes) -> bytes:
-        return self._masked(data, context) + self._tag(data, context)
+        return self._xor_with_keystream(data, context) + self._auth_tag(data, context)
 
     def open(self, sealed: bytes, context: bytes) -> bytes:
-        data = self._masked(sealed[:-_TAG], context)
-        if self._tag(data, context) != sealed[-_TAG:]:
+        data = self._xor_with_keystream(sealed[:-_TAG], context)
+        if self._auth_tag(data, context) != sealed[-_TAG:]:
             raise WrongKey("the stored data was encrypted with another key")
         return data
 
-    def _masked(self, data: bytes, context: bytes) -> bytes:
+    def _xor_with_keystream(self, data: bytes, context: bytes) -> bytes:
         mask = shake_128(self._key + context).digest(len(data))
         return (int.from_bytes(data) ^ int.from_bytes(mask)).to_bytes(len(data))
 
-    def _tag(self, data: bytes, context: bytes) -> bytes:
+    def _auth_tag(self, data: bytes, context: bytes) -> bytes:
         return blake2b(self._key + context + data, digest_size=_TAG).digest()

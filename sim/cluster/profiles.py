@@ -180,15 +180,15 @@ class ServerProfiles:
     def install(self, disk: SimDisk, release: Release) -> None:
         """Change the release of the server that owns ``disk``. The server keeps its ``sync_interval``."""
         self._releases[disk.server] = PROFILES[release]
-        self._update(disk)
+        self._update_profile(disk)
 
     def configure(self, disk: SimDisk, settings: Settings) -> None:
         """Apply the ``sync_interval`` in ``settings``, if any, to the server that owns ``disk``."""
         if isinstance(settings, ServerSettings):
             self._reconfigured[disk.server] = settings.sync_interval_ms * MILLISECOND
-            self._update(disk)
+            self._update_profile(disk)
 
-    def _update(self, disk: SimDisk) -> None:
+    def _update_profile(self, disk: SimDisk) -> None:
         interval = self._reconfigured.get(disk.server) or self._sync_interval
         profile = self._current[disk.server] = self._releases.get(disk.server, self._first).configured(interval)
         disk.adopt(profile.disk_behaviour)

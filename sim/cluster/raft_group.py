@@ -212,7 +212,9 @@ class RaftGroup:
         for name in setup.server_names:
             self._build(world, name)
         self._world = world
-        self._proposers = [Proposer(self, world, _appending(action), setup.server_names) for action in actions]
+        self._proposers = [
+            Proposer(self, world, _require_plain_publish(action), setup.server_names) for action in actions
+        ]
 
     @property
     def hosts(self) -> Sequence[Server[Event]]:
@@ -342,51 +344,53 @@ class Proposer:
             return
         self._count += 1
         self._operation = self._group.history.invoke(self.name, STREAM, f"{self.name}-{self._count}")
-        self._try()
+        self._attempt_proposal()
 
     def stop(self) -> None:
         """Stop proposing new values."""
         self._stopped = True
 
-    def _try(self) -> None:
+    def _attempt_proposal(self) -> None:
         self._attempt += 1
         attempt, server, back = self._attempt, self._target, self._back[self._target]
 
         def answer(index: int, leader: str) -> None:
             text = f"stored as {index}" if index else f"not the leader, try {leader or 'another server'}"
-            deliver = partial(self._answered, attempt, index, leader)
-            back.send(self._captured(server, self.name, Frame("answer", text), deliver))
+            deliver = partial(self._on_response, attempt, index, leader)
+            back.send(self._capture_delivery(server, self.name, Frame("answer", text), deliver))
 
         value = f"{self.name}-{self._count}"
         deliver = partial(self._group.servers[server].receive, Asked(value.encode(), answer))
-        self._there[server].send(self._captured(self.name, server, Frame("publish", f"append {value}"), deliver))
-        self._world.after(_TIMEOUT_NS, partial(self._timed_out, attempt))
+        self._there[server].send(
+            self._capture_delivery(self.name, server, Frame("publish", f"append {value}"), deliver)
+        )
+        self._world.after(_TIMEOUT_NS, partial(self._on_timeout, attempt))
 
-    def _captured(self, source: str, target: str, frame: Frame, deliver: Deliver) -> Deliver:
+    def _capture_delivery(self, source: str, target: str, frame: Frame, deliver: Deliver) -> Deliver:
         capture = self._group.history.capture
         return deliver if capture is None else capture.follow(source, target, frame, deliver)
 
-    def _answered(self, attempt: int, index: int, leader: str) -> None:
+    def _on_response(self, attempt: int, index: int, leader: str) -> None:
         if attempt != self._attempt:
             return
         if index:
-            self._complete(Outcome.OK, index)
+            self._complete_proposal(Outcome.OK, index)
             return
         self._attempt += 1
-        self._target = leader or self._next()
-        self._world.after(_RETRY_NS, self._try)
+        self._target = leader or self._next_server()
+        self._world.after(_RETRY_NS, self._attempt_proposal)
 
-    def _timed_out(self, attempt: int) -> None:
+    def _on_timeout(self, attempt: int) -> None:
         if attempt == self._attempt:
-            self._target = self._next()
-            self._complete(Outcome.UNKNOWN, 0)
+            self._target = self._next_server()
+            self._complete_proposal(Outcome.UNKNOWN, 0)
 
-    def _complete(self, outcome: Outcome, index: int) -> None:
+    def _complete_proposal(self, outcome: Outcome, index: int) -> None:
         self._attempt += 1
         self._group.history.complete(self.name, self._operation, outcome, seq=index)
         self._world.after(self._every_ns, self.start)
 
-    def _next(self) -> str:
+    def _next_server(self) -> str:
         return self._servers[(self._servers.index(self._target) + 1) % len(self._servers)]
 
 
@@ -402,7 +406,7 @@ def _with_setup(config: RaftConfig, setup: Setup) -> RaftConfig:
     )
 
 
-def _appending(action: Action) -> Publish:
+def _require_plain_publish(action: Action) -> Publish:
     """Return the action if it is a plain publish, and raise ``BadPlanError`` otherwise."""
     if not isinstance(action, Publish) or action.ids is not Ids.NONE or action.again_one_in or action.padding:
         raise BadPlanError(

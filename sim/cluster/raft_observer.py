@@ -226,14 +226,14 @@ class RaftObserver:
         if self.listener is not None:
             self.listener.looked(seen.name, raft)
         if self._asserts:
-            _hold_to_invariants(seen, raft)
+            _check_invariants(seen, raft)
         state = raft.state
         memory_log, chain = state.memory_log, seen.chain
         before = chain.last
         if seen.raft is not raft:
-            self._restarted(seen, raft)
+            self._reset_after_restart(seen, raft)
         elif memory_log.last_index != before or memory_log.last_term != chain.terms[-1]:
-            self._follow(seen, raft)
+            self._update_checksum_chain(seen, raft)
         if state.snapshot is not None and state.snapshot.index > seen.base:
             seen.base = state.snapshot.index
             self._cues.give(Cue.COMPACTS_ITS_LOG if seen.base <= before else Cue.INSTALLS_A_SNAPSHOT, seen.server)
@@ -248,12 +248,12 @@ class RaftObserver:
             self.turned += 1
             if leading:
                 self._cues.give(Cue.WINS, seen.server)
-                self._elected(seen, leading, state.members.quorum)
+                self._record_election(seen, leading, state.members.quorum)
         if state.commit != seen.commit:
-            self._commit(seen, raft, before)
-        return state.applied != seen.applied and self._applied(seen, raft)
+            self._record_commit(seen, raft, before)
+        return state.applied != seen.applied and self._record_applied_index(seen, raft)
 
-    def _applied(self, seen: Seen, raft: Raft) -> bool:
+    def _record_applied_index(self, seen: Seen, raft: Raft) -> bool:
         """Record a new applied index, and return whether any server has a snapshot at that index."""
         state = raft.state
         seen.applied = state.applied
@@ -280,15 +280,15 @@ class RaftObserver:
         if self.listener is not None:
             self.listener.on_send(name, message)
         if isinstance(message, AppendAccepted):
-            self._accepted(name, message)
+            self._check_append_durable(name, message)
         elif isinstance(message, VoteReply):
             if message.granted and not message.pre:
                 self._cues.give(Cue.VOTES, message.source)
-                self._voted(message.source, name, message.term, message.target)
+                self._record_vote(message.source, name, message.term, message.target)
         elif isinstance(message, RequestVote):
             if not message.pre:
                 self._cues.give(Cue.CAMPAIGNS, message.source)
-                self._voted(message.source, name, message.term, message.source)
+                self._record_vote(message.source, name, message.term, message.source)
         elif isinstance(message, AppendRejected):
             self._cues.give(Cue.REJECTS_ENTRIES, message.source)
         elif isinstance(message, InstallSnapshot):
@@ -309,7 +309,7 @@ class RaftObserver:
         is_restored = applied == memory_log.base_index
         self._history.add(Summed(self._history.now, seen.server, seen.name, applied, digest, is_restored))
 
-    def _voted(self, server: str, name: str, term: int, vote: str) -> None:
+    def _record_vote(self, server: str, name: str, term: int, vote: str) -> None:
         group = self._groups.get(name)
         seen = None if group is None else group.seen.get(server)
         if seen is not None:
@@ -320,7 +320,7 @@ class RaftObserver:
         if seen is not None and (seen.saved.term, seen.saved.vote) != (term, vote) and seen.saved.term <= term:
             self._history.add(Promised(self._history.now, server, name, "vote", term, seen.saved.term))
 
-    def _accepted(self, name: str, message: AppendAccepted) -> None:
+    def _check_append_durable(self, name: str, message: AppendAccepted) -> None:
         """Record a violation if a follower acknowledges log entries that are not yet durable."""
         if message.fenced:
             self._cues.give(Cue.REFILLS_ITS_LOG, message.source)
@@ -343,22 +343,22 @@ class RaftObserver:
             self._history.add(Promised(self._history.now, seen.server, seen.name, "fence", due, seen.durable))
         seen.due = {}
 
-    def _restarted(self, seen: Seen, raft: Raft) -> None:
+    def _reset_after_restart(self, seen: Seen, raft: Raft) -> None:
         """Reset the observed state to the log that a restarted server recovered, which may lack unsynced entries."""
         self.turned += 1
         seen.raft, seen.commit, seen.applied, seen.leading, seen.syncing = raft, 0, 0, 0, {}
         seen.base = 0 if raft.state.snapshot is None else raft.state.snapshot.index
-        agreed = self._agreed(seen, raft)
+        agreed = self._last_unchanged_index(seen, raft)
         if agreed < seen.durable:
             seen.due = seen.group.reached.copy()
         seen.cut_to(agreed)
         seen.committed = min(seen.committed, seen.chain.last)
-        self._follow(seen, raft)
+        self._update_checksum_chain(seen, raft)
 
-    def _follow(self, seen: Seen, raft: Raft) -> None:
+    def _update_checksum_chain(self, seen: Seen, raft: Raft) -> None:
         """Update the checksum chain to match the server's log, and record any truncation."""
         memory_log = raft.state.memory_log
-        agreed = self._agreed(seen, raft)
+        agreed = self._last_unchanged_index(seen, raft)
         if agreed < seen.chain.last:
             leading = raft.state.term if seen.leading == raft.state.term else 0
             self._history.add(CutBack(self._history.now, seen.server, seen.name, agreed, seen.committed, leading))
@@ -371,7 +371,7 @@ class RaftObserver:
             if raft.state.members.last_change > agreed:
                 self._cues.give(Cue.CHANGES_MEMBERS, seen.server)
 
-    def _agreed(self, seen: Seen, raft: Raft) -> int:
+    def _last_unchanged_index(self, seen: Seen, raft: Raft) -> int:
         """Return the last index up to which a log is unchanged since the previous observation.
 
         The compacted part of the log is assumed to equal the group's committed log.
@@ -389,7 +389,7 @@ class RaftObserver:
             agreed -= 1
         return agreed
 
-    def _elected(self, seen: Seen, term: int, quorum: int) -> None:
+    def _record_election(self, seen: Seen, term: int, quorum: int) -> None:
         """Record whether a new leader's log contains all entries that were committed in earlier terms.
 
         Entries from later terms are ignored, because a delayed vote can elect a server after a later term already has a
@@ -405,7 +405,7 @@ class RaftObserver:
             for other in seen.group.seen.values():
                 other.due = {known: min(upto, index) for known, upto in other.due.items()}
 
-    def _commit(self, seen: Seen, raft: Raft, before: int) -> None:
+    def _record_commit(self, seen: Seen, raft: Raft, before: int) -> None:
         """Record an advance of the commit index in the history, unless the checkers do not need the record.
 
         ``before`` is the log's last index at the start of the step.
@@ -426,10 +426,12 @@ class RaftObserver:
         voters: tuple[str, ...] = ()
         durable: tuple[str, ...] = ()
         if raft.state.role is Role.LEADER and is_first:  # count copies now, before any server can leave
-            copies = {each for each, other in group.seen.items() if _holds(other, index, seen.chain.sums[index])}
-            voters, durable = _count(raft, before, copies)
+            copies = {
+                each for each, other in group.seen.items() if _has_durable_entry(other, index, seen.chain.sums[index])
+            }
+            voters, durable = _find_commit_quorum(raft, before, copies)
             if raft.state.members.last_change > before:
-                self._note_between(seen, raft, voters)
+                self._note_intermediate_voters(seen, raft, voters)
         changed = voters and (2 * len(durable) <= len(voters) or voters != group.voters)
         if changed or back or not agrees or index >= seen.noted + EVERY:
             seen.noted = index
@@ -439,7 +441,7 @@ class RaftObserver:
                 Logged(self._history.now, seen.server, seen.name, *log, committed=True, voters=voters, durable=durable)
             )
 
-    def _note_between(self, seen: Seen, raft: Raft, voters: tuple[str, ...]) -> None:
+    def _note_intermediate_voters(self, seen: Seen, raft: Raft, voters: tuple[str, ...]) -> None:
         """Record the intermediate voter set if the leader changed the membership twice while processing one event."""
         members, group, chain = raft.state.members, seen.group, seen.chain
         index = members.last_change - 1
@@ -450,14 +452,14 @@ class RaftObserver:
             return
         while index - 1 > raft.state.memory_log.base_index and members.at(index - 1).voters == between:
             index -= 1  # walk back to the committed entry that created the intermediate voter set
-        copies = {each for each, other in group.seen.items() if _holds(other, index, chain.sums[index])}
+        copies = {each for each, other in group.seen.items() if _has_durable_entry(other, index, chain.sums[index])}
         durable = tuple([each for each in between if each in copies])
         group.voters = between
         log = seen.server, seen.name, *chain.at(index)
         self._history.add(Logged(self._history.now, *log, committed=True, voters=between, durable=durable))
 
 
-def _hold_to_invariants(seen: Seen, raft: Raft) -> None:
+def _check_invariants(seen: Seen, raft: Raft) -> None:
     """Check Raft's invariants: follower progress on every step, and the whole log periodically.
 
     Raft's invariants must be checked often, because many violations disappear again after a few steps.
@@ -471,7 +473,7 @@ def _hold_to_invariants(seen: Seen, raft: Raft) -> None:
         progress.check(memory_log.last_index)
 
 
-def _count(raft: Raft, before: int, copies: set[str]) -> tuple[Peers, Peers]:
+def _find_commit_quorum(raft: Raft, before: int, copies: set[str]) -> tuple[Peers, Peers]:
     """Return the voter set that the leader used for its latest commit, and the voters that hold a durable copy.
 
     If the membership changed in the same step as the commit, the commit may have used either the old or the new voter
@@ -485,6 +487,6 @@ def _count(raft: Raft, before: int, copies: set[str]) -> tuple[Peers, Peers]:
     return voters, tuple([each for each in voters if each in copies])
 
 
-def _holds(seen: Seen, index: int, digest: int) -> bool:
+def _has_durable_entry(seen: Seen, index: int, digest: int) -> bool:
     """Return whether a server's log is durable up to ``index`` and has the checksum ``digest`` at that index."""
     return seen.durable >= index and seen.chain.sums[index] == digest

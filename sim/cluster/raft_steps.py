@@ -68,14 +68,14 @@ class _Machine(Machine[StepAction]):
         store = DiskStore(self._server.disk, GROUP)
         config = replace(self._group.config, me=ServerId(self._server.name))
         self.raft = Raft.start(config, store, store.recover(), self._rng.split(), now)
-        self._take()
+        self._flush_raft_output()
 
     def step(self, event: StepAction, now: Nanos) -> None:
         assert self.raft is not None
         event(self.raft, now)
-        self._take()
+        self._flush_raft_output()
 
-    def _take(self) -> None:
+    def _flush_raft_output(self) -> None:
         """Send Raft's pending messages and start any requested fsync."""
         assert self.raft is not None
         ready = self.raft.ready()
@@ -84,11 +84,11 @@ class _Machine(Machine[StepAction]):
         if ready.sync:
             done = self._server.receiver(partial(_end_sync, ready.sync))
             if self._group.has_slow_disks and self.raft.state.open:
-                self.late_sync = partial(self._sync, done)
+                self.late_sync = partial(self._start_sync, done)
             else:
-                self._sync(done)
+                self._start_sync(done)
 
-    def _sync(self, done: Callable[[], None]) -> None:
+    def _start_sync(self, done: Callable[[], None]) -> None:
         self._look()
         self._server.disk.sync(self._group.observer.syncing(self._server.name, done))
 
@@ -143,7 +143,7 @@ class RaftSteps:
         self._world = world
         self._outbox: dict[tuple[str, str], Message] = {}
         """Every message sent so far, keyed by its target server and its text description."""
-        self._steps = [(action, found) for action in actions if (found := self._understood(action)) is not None]
+        self._steps = [(action, found) for action in actions if (found := self._parse_step(action)) is not None]
         if not self._steps:
             raise BadPlanError("raft_steps needs a plan with steps: generate one with `refjs models --plans FOLDER`")
         self.servers: dict[str, Server[StepAction]] = {}
@@ -154,7 +154,7 @@ class RaftSteps:
             self.servers[name], self.machines[name] = server, _Machine(self, server, rng)
             server.install(self.machines[name])
 
-    def _understood(self, action: Action) -> re.Match[str] | None:
+    def _parse_step(self, action: Action) -> re.Match[str] | None:
         """Parse a step. If the step is a setting for all servers, apply the setting and return ``None``."""
         event = action.event if isinstance(action, Step) else ""
         terms, found = _TERMS.fullmatch(event), _EVENT.fullmatch(event)
@@ -176,7 +176,7 @@ class RaftSteps:
             self.config = replace(self.config, prevote=True)
         elif terms["voters"]:
             self._check(action, terms["voters"].split(", "))
-            self.config = replace(self.config, peers=_peers(terms["voters"]))
+            self.config = replace(self.config, peers=_parse_peers(terms["voters"]))
         self.has_slow_disks = self.has_slow_disks or terms["slow"] is not None
         return None
 
@@ -208,7 +208,7 @@ class RaftSteps:
                 )
             server.receive(lambda raft, now: raft.step(message, now))
         elif found["voters"]:
-            server.receive(lambda raft, _now: raft.change_peers(_peers(found["voters"])))
+            server.receive(lambda raft, _now: raft.change_peers(_parse_peers(found["voters"])))
         elif does == "campaigns":
             server.receive(_campaign)
         elif does == "proposes":
@@ -218,9 +218,9 @@ class RaftSteps:
             if late is not None:
                 late()
         else:
-            self._end(server, does)
+            self._crash_and_restart(server, does)
 
-    def _end(self, server: Server[StepAction], does: str) -> None:
+    def _crash_and_restart(self, server: Server[StepAction], does: str) -> None:
         """Stop a server with a kill, a power failure or log corruption, and then restart the server."""
         if does == "restarts":
             self.history.mark(Mark.KILLED, server.name)
@@ -295,5 +295,5 @@ class RaftSteps:
         """Do nothing, because the plan's steps define how the servers behave."""
 
 
-def _peers(names: str) -> Peers:
+def _parse_peers(names: str) -> Peers:
     return tuple(sorted(ServerId(name) for name in names.split(", ")))

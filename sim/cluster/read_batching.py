@@ -15,32 +15,34 @@ def gathered(waiting: deque[NodeEvent]) -> NodeEvent:
     """Dequeue the first event, and merge into it all later events of the same kind that can safely be reordered."""
     first = waiting.popleft()
     if isinstance(first, PeerReceived | PeersReceived):
-        arrivals = [each for each in _ahead(waiting) if isinstance(each, PeerReceived | PeersReceived)]
-        _drop(waiting, arrivals)
-        return PeersReceived([message for each in (first, *arrivals) for message in _messages(each)])
+        arrivals = [each for each in _reorderable_events(waiting) if isinstance(each, PeerReceived | PeersReceived)]
+        _remove_events(waiting, arrivals)
+        return PeersReceived([message for each in (first, *arrivals) for message in _peer_messages_of(each)])
     if isinstance(first, DiskSynced):
-        syncs = [each for each in _ahead(waiting) if isinstance(each, DiskSynced)]
-        _drop(waiting, syncs)
+        syncs = [each for each in _reorderable_events(waiting) if isinstance(each, DiskSynced)]
+        _remove_events(waiting, syncs)
         return SyncsDone([each.ticket for each in (first, *syncs)])
     if isinstance(first, Received):
-        reads = [each for each in _ahead(waiting) if isinstance(each, Received) and each.conn == first.conn]
-        _drop(waiting, reads)
+        reads = [
+            each for each in _reorderable_events(waiting) if isinstance(each, Received) and each.conn == first.conn
+        ]
+        _remove_events(waiting, reads)
         return Received(first.conn, [operation for each in (first, *reads) for operation in each.operations])
     return first
 
 
-def _ahead(waiting: deque[NodeEvent]) -> list[NodeEvent]:
+def _reorderable_events(waiting: deque[NodeEvent]) -> list[NodeEvent]:
     """Return the queued events up to the first one that cannot be reordered, such as a connection close."""
     usual = PeerReceived, PeersReceived, DiskSynced, Received, DeadlineReached
     return list(takewhile(lambda event: isinstance(event, usual), waiting))
 
 
-def _drop(waiting: deque[NodeEvent], taken: Sequence[NodeEvent]) -> None:
+def _remove_events(waiting: deque[NodeEvent], taken: Sequence[NodeEvent]) -> None:
     gone = {id(event) for event in taken}
     left = [event for event in waiting if id(event) not in gone]
     waiting.clear()
     waiting.extend(left)
 
 
-def _messages(event: PeerReceived | PeersReceived) -> list[PeerMessage]:
+def _peer_messages_of(event: PeerReceived | PeersReceived) -> list[PeerMessage]:
     return [event.message] if isinstance(event, PeerReceived) else event.messages

@@ -77,7 +77,7 @@ def small_sizes() -> Iterator[None]:
         (space, name, space[name], small)
         for module, constants in SMALL.items()
         for name, small in constants.items()
-        for space in _spaces(module, name)
+        for space in _find_module_globals(module, name)
     ]
     for space, name, _, small in positions:
         space[name] = small
@@ -88,7 +88,7 @@ def small_sizes() -> Iterator[None]:
             space[name] = usual
 
 
-def _spaces(module: str, name: str) -> list[dict[str, object]]:
+def _find_module_globals(module: str, name: str) -> list[dict[str, object]]:
     """Return the globals of the module that defines a constant, and of every module that imported it."""
     own = vars(import_module(module))
     if name.startswith("_"):

@@ -104,7 +104,7 @@ class _Machine(Machine[Event]):
             return
         self._steps += 1
         if self._sync_always and disk.is_healthy and not disk.is_lax and not disk.full:
-            self._hold_to_answers(effects, settled)
+            self._check_responses_durable(effects, settled)
         for host in self.hosts() if self._incremental and disk.is_healthy else []:
             self._auditor.step(self._server.name, host.assignment.group, host.replica)
         if self._steps >= _FIRST_AUDIT and self._steps.bit_count() == 1:
@@ -115,10 +115,10 @@ class _Machine(Machine[Event]):
     def read_disk(self) -> None:
         """Compare each file-backed stream with the state that a restart would recover from disk."""
         if self._server.disk.is_healthy and not self._server.disk.full:
-            for host in self._in_files():
+            for host in self._file_stream_hosts():
                 self._auditor.read_files(self._store, host)
 
-    def _hold_to_answers(self, effects: list[Effect], settled: int) -> None:
+    def _check_responses_durable(self, effects: list[Effect], settled: int) -> None:
         """Check that stream changes are durable if the server responds to clients while writes are unsynced.
 
         ``settled`` is the number of durable writes before the step. The durability check is expensive, and every
@@ -129,7 +129,7 @@ class _Machine(Machine[Event]):
         lags = disk.durable_writes < disk.written
         if lags and not any(isinstance(each, Send) for each in effects):
             return
-        for host in self._in_files():
+        for host in self._file_stream_hosts():
             group, promises = host.assignment.group, promises_of(host.replica)
             if promises != self._last_promises.get(group):
                 self._last_promises[group] = promises
@@ -142,7 +142,7 @@ class _Machine(Machine[Event]):
         jetstream = None if self.broker is None else self.broker.jetstream
         return [] if jetstream is None else [h for each in jetstream.streams.values() for h in each.hosts.values()]
 
-    def _in_files(self) -> list[StreamHost]:
+    def _file_stream_hosts(self) -> list[StreamHost]:
         return [host for host in self.hosts() if host.replica.stream.config.storage is StorageKind.FILE]
 
     def next_deadline(self) -> Nanos:

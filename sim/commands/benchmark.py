@@ -40,16 +40,16 @@ def measure() -> dict[str, float]:
     hundred = default_workload(publishers=10, workers=0, every_ms=92, count=_ENDLESS)
     appends = appending(publishers=1, every_ms=94, count=_ENDLESS)
     return {
-        "simulated s/s, 3 servers idle": _speed(cluster, default_workload(publishers=0, workers=0), _IDLE),
-        "simulated s/s, 3 servers, 10 pub/s and a worker": _speed(cluster, worked_on, _BUSY),
-        "simulated s/s, 3 servers, 10 pub/s": _speed(cluster, ten, _BUSY),
-        "simulated s/s, 3 servers, 100 pub/s": _speed(cluster, hundred, _BUSIEST),
+        "simulated s/s, 3 servers idle": _measure_speed(cluster, default_workload(publishers=0, workers=0), _IDLE),
+        "simulated s/s, 3 servers, 10 pub/s and a worker": _measure_speed(cluster, worked_on, _BUSY),
+        "simulated s/s, 3 servers, 10 pub/s": _measure_speed(cluster, ten, _BUSY),
+        "simulated s/s, 3 servers, 100 pub/s": _measure_speed(cluster, hundred, _BUSIEST),
         "runs/s, 3 servers, chaos of 120 s, 5 pub/s": _short_profiles_per_second(),
-        "simulated s/s, 3 Raft replicas idle": _speed(raft, (), _IDLE),
-        "simulated s/s, 3 Raft replicas, 10 pub/s": _speed(raft, appends, _BUSY),
+        "simulated s/s, 3 Raft replicas idle": _measure_speed(raft, (), _IDLE),
+        "simulated s/s, 3 Raft replicas, 10 pub/s": _measure_speed(raft, appends, _BUSY),
         "runs/s, Raft chaos of 90 s": _runs_per_second(raft),
-        "operations/s, P1 linearizable appends": _checked_per_second("P1"),
-        "operations/s, P3 nothing lost on 3 servers": _checked_per_second("P3"),
+        "operations/s, P1 linearizable appends": _measure_checker_rate("P1"),
+        "operations/s, P3 nothing lost on 3 servers": _measure_checker_rate("P3"),
     }
 
 
@@ -58,12 +58,12 @@ def exercise() -> None:
     _short_profiles_per_second()
     _runs_per_second(scenario_named("chaos"))
     for publishers in range(2):
-        _speed(
+        _measure_speed(
             scenario_named("leader_crash"), default_workload(publishers=publishers, workers=0, every_ms=92), _PROFILE_MS
         )
 
 
-def _speed(scenario: Scenario, clients: tuple[Action, ...], end_ms: int) -> float:
+def _measure_speed(scenario: Scenario, clients: tuple[Action, ...], end_ms: int) -> float:
     return run(scenario, 1, Plan(heal_ms=1_000, end_ms=end_ms, clients=clients)).speed
 
 
@@ -91,7 +91,7 @@ def _runs_per_second(scenario: Scenario) -> float:
     return _CHAOS_SEEDS / (process_time() - started)
 
 
-def _checked_per_second(property_id: str) -> float:
+def _measure_checker_rate(property_id: str) -> float:
     publishes = [Publish("p", f"v{n}", 10 * n, f"v{n}") for n in range(_OPERATIONS)]
     for n, publish in enumerate(publishes):
         publish.outcome, publish.completed, publish.seq = Outcome.OK, 10 * n + 15, n + 1

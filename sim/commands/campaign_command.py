@@ -43,16 +43,16 @@ def run_campaign(args: Namespace) -> int:
     tally = _Tally(args)
     started = perf_counter()
     with termination_interrupts():
-        interrupted = any(_run(args, plan, seeds, results, tally) for seeds in _batches(args, tally))
+        interrupted = any(_run_seeds(args, plan, seeds, results, tally) for seeds in _seed_batches(args, tally))
         ordered = [tally.rows[seed] for seed in sorted(tally.rows)]
         if args.json:
             tally.print_rest()
         else:
-            _summarize(ordered, args, tally.new, perf_counter() - started)
+            _print_summary(ordered, args, tally.new, perf_counter() - started)
         if interrupted:
-            print(printable(_how_to_go_on(args, ordered)), file=sys.stderr)
+            print(printable(_format_resume_hint(args, ordered)), file=sys.stderr)
             return INTERRUPTED
-    return Exit[_worst(ordered).name]
+    return Exit[_worst_outcome(ordered).name]
 
 
 def _load_plan(args: Namespace) -> Plan | None:
@@ -107,7 +107,7 @@ class _Tally:
             print(msgspec.json.encode(self.rows[seed]).decode())
 
 
-def _batches(args: Namespace, tally: _Tally) -> Iterator[range]:
+def _seed_batches(args: Namespace, tally: _Tally) -> Iterator[range]:
     """Yield the ranges of seeds to run: the requested range, or ranges of doubling size until a run fails."""
     if args.seeds or not args.until_failure:
         args.seeds = args.seeds or SEEDS
@@ -121,7 +121,7 @@ def _batches(args: Namespace, tally: _Tally) -> Iterator[range]:
         first, size = first + size, 2 * size
 
 
-def _run(args: Namespace, plan: Plan | None, seeds: range, results: Results | None, tally: _Tally) -> bool:
+def _run_seeds(args: Namespace, plan: Plan | None, seeds: range, results: Results | None, tally: _Tally) -> bool:
     """Run the seeds that have no saved result, and add their results to ``tally`` and ``results``.
 
     Return whether the user interrupted the campaign.
@@ -155,7 +155,7 @@ def _run(args: Namespace, plan: Plan | None, seeds: range, results: Results | No
     return False
 
 
-def _how_to_go_on(args: Namespace, rows: list[Row]) -> str:
+def _format_resume_hint(args: Namespace, rows: list[Row]) -> str:
     """Return a message with the command that resumes the campaign.
 
     If ``--out`` was not given, this function first saves the results to a file with a default name.
@@ -179,11 +179,11 @@ def _profile_option(profile: Release | None) -> list[str]:
     return ["--profile", profile] if profile else []
 
 
-def _worst(rows: list[Row]) -> Kind:
+def _worst_outcome(rows: list[Row]) -> Kind:
     return min((row.kind for row in rows), key=SEVERITY.index, default=Kind.OK)
 
 
-def _summarize(rows: list[Row], args: Namespace, new: int, wall_seconds: float) -> None:
+def _print_summary(rows: list[Row], args: Namespace, new: int, wall_seconds: float) -> None:
     console, wanted = make_console(soft_wrap=True), args.seeds or 0
     bad = [row for row in rows if row.kind is not Kind.OK]
     for row in bad[:_FAILURES_SHOWN]:
@@ -199,12 +199,12 @@ def _summarize(rows: list[Row], args: Namespace, new: int, wall_seconds: float) 
         f"{counted(new, 'run')} in {wall_seconds:.1f} s ({new / wall_seconds:.1f} per second)"
     )
     if rows:
-        console.print(_longest_waits(rows))
+        console.print(_describe_longest_waits(rows))
     if bad:
-        console.print(printable(_how_to_investigate(bad[0], args.plan)), style="dim")
+        console.print(printable(_format_failure_hint(bad[0], args.plan)), style="dim")
 
 
-def _how_to_investigate(row: Row, plan: Path | None) -> str:
+def _format_failure_hint(row: Row, plan: Path | None) -> str:
     """Return a message with the command that shrinks a failing run, or that saves the run if its plan was fixed."""
     words = [row.scenario, "--seed", str(row.seed), *_profile_option(row.profile)]
     if plan is None:
@@ -213,7 +213,7 @@ def _how_to_investigate(row: Row, plan: Path | None) -> str:
     return f"To see the first failure: refjs sim run {shlex.join(words)} --story --save-plan failing.yaml"
 
 
-def _longest_waits(rows: list[Row]) -> str:
+def _describe_longest_waits(rows: list[Row]) -> str:
     """Describe the longest publish wait and the longest leaderless period, each with its seed."""
     patient = max(rows, key=lambda row: row.waited_ns)
     said = f"longest wait for a publish: {seconds(patient.waited_ns)} (seed {patient.seed})"

@@ -56,19 +56,19 @@ def add_parser(subparsers: SubParsers) -> None:
     commands = sim.add_subparsers(dest="sim_command", required=True, metavar="COMMAND")
     there = _command(commands, "list", "list the scenarios", "list")
     there.add_argument("--json", action="store_true", help="print one line of JSON per scenario")
-    there.set_defaults(sim_run=_list)
+    there.set_defaults(sim_run=_list_scenarios)
     one = _command(commands, "run", "run a scenario or a plan", "run leader_crash --seed 7 --story")
     one.add_argument("scenario", nargs="?", help=f"{_WHICH} (default: the plan's scenario)")
     one.add_argument("--seed", type=int, help="seed for the plan and all random delays (default: the plan's, or 1)")
     one.add_argument("--plan", type=Path, metavar="FILE", help="run this YAML plan instead of generating one")
     one.add_argument("--trace", type=Path, metavar="FILE", help="play this JSON trace, such as one that a hunt saved")
     size = "with --trace: the number of servers and of each stream's replicas (default: 1, a standalone server)"
-    one.add_argument("--servers", type=_up_to(5), metavar="N", help=size)
-    _profile(one)
+    one.add_argument("--servers", type=_bounded_int_type(5), metavar="N", help=size)
+    _add_profile_option(one)
     one.add_argument("--save-plan", type=Path, metavar="FILE", help="save the plan as YAML, to edit or replay it")
-    _output(one)
-    _real(one)
-    one.set_defaults(sim_run=_later("run_command", "run_one"))
+    _add_output_options(one)
+    _add_real_server_options(one)
+    one.set_defaults(sim_run=_lazy_command("run_command", "run_one"))
     _add_application(commands)
     _add_whatif(commands)
     _add_plan_commands(commands)
@@ -76,20 +76,20 @@ def add_parser(subparsers: SubParsers) -> None:
     again.add_argument("history_file", type=Path, metavar="FILE", help="a history, as JSON lines")
     again.add_argument("--scenario", default="", help="check this scenario's properties, for example mine.py:NAME")
     again.add_argument("--partial", action="store_true", help="accept a history that has no `ended` record")
-    _output(again)
-    again.set_defaults(sim_run=_later("run_command", "check_file"))
+    _add_output_options(again)
+    again.set_defaults(sim_run=_lazy_command("run_command", "check_file"))
     does = "reproduce published bugs of nats-server releases"
     found = _command(commands, "gallery", does, "gallery power_failure")
     names = ", ".join(finding.name for finding in FINDINGS)
     found.add_argument("finding", nargs="*", metavar="FINDING", help=f"the findings to run (default: all): {names}")
     found.add_argument("--json", action="store_true", help="print one line of JSON per finding")
     found.add_argument("--plans", action="store_true", help="print the plan of each finding as YAML")
-    found.set_defaults(sim_run=_later("gallery_command", "show_gallery"))
+    found.set_defaults(sim_run=_lazy_command("gallery_command", "show_gallery"))
     _add_campaign(commands)
     _add_exploration(commands)
 
 
-def _later(module: str, name: str) -> Command:
+def _lazy_command(module: str, name: str) -> Command:
     """Return a command that imports its module only when it runs, so that ``list`` and ``--help`` start quickly."""
 
     def carry_out(args: Namespace) -> int:
@@ -110,13 +110,15 @@ def _command(commands: SubParsers, name: str, does: str, example: str, *aliases:
 def _add_application(commands: SubParsers) -> None:
     app = _command(commands, "app", "run your own asyncio application under faults", "app shop.py:main --seeds 200")
     app.add_argument("application", metavar="FILE.py:FUNCTION", help="an async function that takes the server URLs")
-    app.add_argument("--seeds", type=_up_to(SEEDS_MAX), default=100, metavar="N", help="number of seeds (default: 100)")
+    app.add_argument(
+        "--seeds", type=_bounded_int_type(SEEDS_MAX), default=100, metavar="N", help="number of seeds (default: 100)"
+    )
     app.add_argument("--first", type=int, default=0, metavar="SEED", help="the first seed (default: 0)")
-    _profile(app)
+    _add_profile_option(app)
     app.add_argument("--out", type=Path, metavar="FILE", help="save the shrunk plan of a failure")
     app.add_argument("--json", action="store_true", help="print the result as one JSON object")
     app.add_argument("-v", "--verbose", action="store_true", help="print every event of the failing run")
-    app.set_defaults(sim_run=_later("app_command", "run_app"))
+    app.set_defaults(sim_run=_lazy_command("app_command", "run_app"))
 
 
 def _add_whatif(commands: SubParsers) -> None:
@@ -126,18 +128,28 @@ def _add_whatif(commands: SubParsers) -> None:
     ask.add_argument("files", nargs="*", type=Path, metavar="FILE", help=files)
     which = "simulate only this failure, such as kill or power_all; can be repeated"
     ask.add_argument("--failure", action="append", metavar="NAME", help=which)
-    ask.add_argument("--seeds", type=_up_to(1_000), default=8, metavar="N", help="runs per figure (default: 8)")
-    ask.add_argument("--servers", type=_up_to(9), metavar="N", help="cluster size (default: inferred from the files)")
-    ask.add_argument("--rate", type=_up_to(100), metavar="N", help="messages per second (default: 3; at most 100)")
-    ask.add_argument("--work-ms", type=_up_to(60_000), metavar="MS", help="time to process a message (default: 200)")
-    ask.add_argument("--batch", type=_up_to(1_000), metavar="N", help="messages per pull request (default: 10)")
-    ask.add_argument("--down", type=_up_to(600), metavar="SECONDS", help="length of an outage (default: 20)")
+    ask.add_argument(
+        "--seeds", type=_bounded_int_type(1_000), default=8, metavar="N", help="runs per figure (default: 8)"
+    )
+    ask.add_argument(
+        "--servers", type=_bounded_int_type(9), metavar="N", help="cluster size (default: inferred from the files)"
+    )
+    ask.add_argument(
+        "--rate", type=_bounded_int_type(100), metavar="N", help="messages per second (default: 3; at most 100)"
+    )
+    ask.add_argument(
+        "--work-ms", type=_bounded_int_type(60_000), metavar="MS", help="time to process a message (default: 200)"
+    )
+    ask.add_argument(
+        "--batch", type=_bounded_int_type(1_000), metavar="N", help="messages per pull request (default: 10)"
+    )
+    ask.add_argument("--down", type=_bounded_int_type(600), metavar="SECONDS", help="length of an outage (default: 20)")
     release = "the nats-server release to model (default: nats-2.15)"
-    ask.add_argument("--profile", type=_release, metavar="RELEASE", help=release)
+    ask.add_argument("--profile", type=_parse_release, metavar="RELEASE", help=release)
     ask.add_argument("--plans", type=Path, metavar="FOLDER", help="save the plan of each failure's worst run")
-    ask.add_argument("--jobs", type=_up_to(JOBS_MAX), metavar="N", help=_JOBS)
+    ask.add_argument("--jobs", type=_bounded_int_type(JOBS_MAX), metavar="N", help=_JOBS)
     ask.add_argument("--json", action="store_true", help="print the report as one JSON object")
-    ask.set_defaults(sim_run=_later("whatif_command", "run_whatif"))
+    ask.set_defaults(sim_run=_lazy_command("whatif_command", "run_whatif"))
 
 
 def _add_plan_commands(commands: SubParsers) -> None:
@@ -146,21 +158,21 @@ def _add_plan_commands(commands: SubParsers) -> None:
     )
     again.add_argument("file", type=Path, metavar="FILE", help="a plan or a history")
     again.add_argument("--json", action="store_true", help="print the verdicts as one JSON object")
-    _verbose(again)
-    again.set_defaults(sim_run=_later("plan_commands", "replay"))
+    _add_verbose_option(again)
+    again.set_defaults(sim_run=_lazy_command("plan_commands", "replay"))
     less = _command(commands, "shrink", "reduce a failing plan to a minimal one", "shrink failing.yaml")
     which = "a plan, a history, or a scenario (a name or FILE.py:NAME) to run with --seed"
     less.add_argument("what", metavar="FILE|SCENARIO", help=which)
     less.add_argument("--seed", type=int, default=1, help="seed for the scenario (default: 1)")
-    _profile(less)
+    _add_profile_option(less)
     less.add_argument("--out", type=Path, metavar="FILE", help="save the minimal plan instead of printing it")
     less.add_argument("--json", action="store_true", help="print the verdicts and the plan as one JSON object")
-    less.set_defaults(sim_run=_later("plan_commands", "shrink_plan"))
+    less.set_defaults(sim_run=_lazy_command("plan_commands", "shrink_plan"))
     two = _command(commands, "diff", "show the first difference between two runs", "diff one.jsonl other.yaml")
     two.add_argument("one", type=Path, metavar="A", help="a history, or a plan to run")
     two.add_argument("other", type=Path, metavar="B", help="the history or plan to compare it with")
     two.add_argument("--json", action="store_true", help="print the differences as one JSON object")
-    two.set_defaults(sim_run=_later("plan_commands", "diff"))
+    two.set_defaults(sim_run=_lazy_command("plan_commands", "diff"))
 
 
 def _add_campaign(commands: SubParsers) -> None:
@@ -169,36 +181,39 @@ def _add_campaign(commands: SubParsers) -> None:
     many.add_argument("scenario", nargs="?", help=f"{_WHICH} (default: the plan's scenario)")
     many.add_argument("--plan", type=Path, metavar="FILE", help="run this YAML plan with every seed")
     how_many = f"number of seeds (default: 100, or unlimited with --until-failure; at most {SEEDS_MAX:,})"
-    many.add_argument("--seeds", type=_up_to(SEEDS_MAX), metavar="N", help=how_many)
+    many.add_argument("--seeds", type=_bounded_int_type(SEEDS_MAX), metavar="N", help=how_many)
     many.add_argument("--until-failure", action="store_true", help="stop at the first run that fails")
     many.add_argument("--first", type=int, default=0, metavar="SEED", help="the first seed (default: 0)")
-    _profile(many)
+    _add_profile_option(many)
     many.add_argument(
         "--out", type=Path, metavar="FILE", help="save results to this .jsonl or .parquet file, or resume from it"
     )
-    many.add_argument("--jobs", type=_up_to(JOBS_MAX), metavar="N", help=_JOBS)
+    many.add_argument("--jobs", type=_bounded_int_type(JOBS_MAX), metavar="N", help=_JOBS)
     many.add_argument(
         "--scheduler", default="", metavar="ADDRESS", help="address of a Dask scheduler, such as tcp://host:8786"
     )
     many.add_argument("--json", action="store_true", help="print one line of JSON per run, in seed order")
-    many.set_defaults(sim_run=_later("campaign_command", "run_campaign"))
+    many.set_defaults(sim_run=_lazy_command("campaign_command", "run_campaign"))
 
 
 def _add_exploration(commands: SubParsers) -> None:
     does = "search for bugs by mutating the plans that cover new code"
     new = _command(commands, "explore", does, "explore --minutes 10")
     new.add_argument(
-        "--minutes", type=_up_to(MINUTES_MAX), metavar="N", help="time limit (default: run until interrupted)"
+        "--minutes",
+        type=_bounded_int_type(MINUTES_MAX),
+        metavar="N",
+        help="time limit (default: run until interrupted)",
     )
-    new.add_argument("--runs", type=_up_to(INT64_MAX), metavar="N", help="maximum number of runs")
+    new.add_argument("--runs", type=_bounded_int_type(INT64_MAX), metavar="N", help="maximum number of runs")
     where = "save plans in this folder, and resume from the plans in it (default: exploration)"
     new.add_argument("--out", type=Path, default=Path("exploration"), metavar="FOLDER", help=where)
-    new.add_argument("--jobs", type=_up_to(JOBS_MAX), metavar="N", help=_JOBS)
+    new.add_argument("--jobs", type=_bounded_int_type(JOBS_MAX), metavar="N", help=_JOBS)
     which = "explore only this scenario; can be repeated (default: all fully randomised scenarios)"
     new.add_argument("--scenario", action="append", type=current_name, metavar="NAME", help=which)
     new.add_argument("--seed", type=int, help="seed for generating plans (default: the current time)")
     new.add_argument("--json", action="store_true", help="print one line of JSON per violation")
-    new.set_defaults(sim_run=_later("explore_command", "run_exploration"))
+    new.set_defaults(sim_run=_lazy_command("explore_command", "run_exploration"))
 
 
 def run(args: Namespace) -> int:
@@ -214,16 +229,16 @@ def run(args: Namespace) -> int:
     return BAD_INPUT
 
 
-def _output(parser: ArgumentParser) -> None:
+def _add_output_options(parser: ArgumentParser) -> None:
     parser.add_argument("--json", action="store_true", help="print the verdicts as one JSON object")
     parser.add_argument("--history", type=Path, metavar="FILE", help="save the history as JSON lines")
     parser.add_argument("--picture", type=Path, metavar="FILE", help="save a timeline of the run (.png, .svg or .pdf)")
     parser.add_argument("--report", type=Path, metavar="FILE", help="save an interactive report (.html)")
     parser.add_argument("--story", action="store_true", help="also print a timeline of the faults and their effects")
-    _verbose(parser)
+    _add_verbose_option(parser)
 
 
-def _real(parser: ArgumentParser) -> None:
+def _add_real_server_options(parser: ArgumentParser) -> None:
     real = parser.add_argument_group("real servers", "play the plan in real time against processes on this machine")
     real.add_argument("--start", metavar="COMMAND", help="how to start one server, such as 'nats-server -c {config}'")
     real.add_argument("--upgrade-to", metavar="COMMAND", help="how to start a server after an `upgrade` fault")
@@ -232,23 +247,23 @@ def _real(parser: ArgumentParser) -> None:
     real.add_argument("--keep", type=Path, metavar="FOLDER", help=where)
 
 
-def _verbose(parser: ArgumentParser) -> None:
+def _add_verbose_option(parser: ArgumentParser) -> None:
     parser.add_argument("-v", "--verbose", action="store_true", help="also print the verdict on every property")
 
 
-def _profile(parser: ArgumentParser) -> None:
+def _add_profile_option(parser: ArgumentParser) -> None:
     does = f"make the servers imitate a release: {', '.join(Release)}"
-    parser.add_argument("--profile", type=_release, metavar="RELEASE", help=does)
+    parser.add_argument("--profile", type=_parse_release, metavar="RELEASE", help=does)
 
 
-def _release(text: str) -> Release:
+def _parse_release(text: str) -> Release:
     try:
         return Release(text)
     except ValueError:
         raise argparse.ArgumentTypeError(f"unknown release {text!r}; choose from {', '.join(Release)}") from None
 
 
-def _up_to(most: int) -> Callable[[str], int]:
+def _bounded_int_type(most: int) -> Callable[[str], int]:
     """Return an argument type that accepts the whole numbers from 1 to ``most``."""
 
     def count(text: str) -> int:
@@ -260,7 +275,7 @@ def _up_to(most: int) -> Callable[[str], int]:
     return count
 
 
-def _list(args: Namespace) -> int:
+def _list_scenarios(args: Namespace) -> int:
     if args.json:
         for scenario in SCENARIOS.values():
             servers = scenario.setup.servers

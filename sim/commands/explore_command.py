@@ -77,13 +77,13 @@ class _Journal:
         if run.is_smallest:
             self._shrinking -= 1
             with progress.paused():
-                self._report(run, self._save(run))
+                self._report_failure(run, self._save_plan(run))
             return
         self._kinds[run.kind] += 1
         if run.is_new_failure:
             self._shrinking += 1
             with progress.paused():
-                self._report(run, None)
+                self._report_failure(run, None)
 
     def is_over(self) -> bool:
         """Return whether the time or run limit is reached and every violation has been shrunk and reported."""
@@ -101,7 +101,7 @@ class _Journal:
         coverage = f"{len(self._corpus.hits):,} features covered by {counted(len(self._corpus.entries), 'plan')}"
         return f"{counted(self._kinds.total(), 'run')}, {failing:,} failing; {coverage}"
 
-    def _save(self, run: Execution) -> Path:
+    def _save_plan(self, run: Execution) -> Path:
         name = run.violated[0] if run.violated else run.kind.value
         path: Path = self._args.out / f"{name}.yaml"
         while path.exists():
@@ -110,7 +110,7 @@ class _Journal:
         path.write_text(run.plan.dump(), encoding="utf-8")
         return path
 
-    def _report(self, run: Execution, path: Path | None) -> None:
+    def _report_failure(self, run: Execution, path: Path | None) -> None:
         console = make_console(stderr=True, soft_wrap=True)
         if self._args.json:
             if path is not None:

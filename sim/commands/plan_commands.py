@@ -94,7 +94,7 @@ def replay(args: Namespace) -> int:
     """Rerun a saved plan or history, and report whether the new history is identical."""
     with Progress(f"replaying {args.file}"):
         kept = read(args.file)
-        outcome = run_plan(_plan_in(kept, args.file))
+        outcome = run_plan(_require_replayable_plan(kept, args.file))
     same = kept.fingerprint == outcome.history.fingerprint()
     if args.json:
         more = {"scenario": outcome.scenario, "seed": outcome.seed, "expected": kept.fingerprint, "same": same}
@@ -118,7 +118,7 @@ def replay(args: Namespace) -> int:
 def diff(args: Namespace) -> int:
     """Show the first difference between two runs. Return exit code 1 if the runs differ."""
     with Progress("comparing the runs"):
-        one, other = (_history(path) for path in (args.one, args.other))
+        one, other = (_load_history(path) for path in (args.one, args.other))
     plans = [plan.as_data() if (plan := plan_of(history)) else {} for history in (one, other)]
     differences, parting = plan_differences(*plans), first_divergence(one, other)
     if args.json:
@@ -140,12 +140,12 @@ def shrink_plan(args: Namespace) -> int:
     if args.out:
         args.out.parent.resolve(strict=True)  # report a missing folder before shrinking, not after
     with Progress("shrinking") as progress:
-        failing = _failing(args)
+        failing = _load_failing_run(args)
         best, interrupted = failing, False
         try:
             for shrunk in shrink(failing, run_plan):
                 best = shrunk.best
-                progress.update(description=_progress(shrunk))
+                progress.update(description=_format_progress(shrunk))
         except KeyboardInterrupt:
             interrupted = True
     plan = with_result(best)
@@ -154,13 +154,13 @@ def shrink_plan(args: Namespace) -> int:
     if args.json:
         print(as_json(best.result, best.history, scenario=best.scenario, seed=best.seed, plan=plan.as_data()))
     else:
-        _print_shrunk(failing, best, args.out)
+        _print_shrunk_plan(failing, best, args.out)
     if interrupted:
         print("Interrupted. This is the smallest plan found so far.", file=sys.stderr)
     return INTERRUPTED if interrupted else best.result.exit_code
 
 
-def _failing(args: Namespace) -> Run:
+def _load_failing_run(args: Namespace) -> Run:
     if args.what in SCENARIOS or file_of(args.what) is not None:
         scenario = scenario_named(args.what)
         return run(scenario, args.seed, generate_plan(scenario, args.seed, args.profile))
@@ -168,10 +168,10 @@ def _failing(args: Namespace) -> Run:
     if not path.exists():
         there = ", ".join(SCENARIOS)
         raise BadPlanError(f"{args.what!r} is neither a file nor a scenario; the scenarios are {there}")
-    return run_plan(with_profile(_plan_in(read(path), path), args.profile))
+    return run_plan(with_profile(_require_replayable_plan(read(path), path), args.profile))
 
 
-def _plan_in(kept: Kept, path: Path) -> Plan:
+def _require_replayable_plan(kept: Kept, path: Path) -> Plan:
     if kept.plan is None:
         raise BadPlanError(f"{path} was not recorded by the simulator, so it cannot be run again")
     if kept.history is not None and next(kept.history.of(Began)).real:
@@ -179,10 +179,10 @@ def _plan_in(kept: Kept, path: Path) -> Plan:
     return kept.plan
 
 
-def _history(path: Path) -> History:
+def _load_history(path: Path) -> History:
     """Return the history stored in a file. If the file holds a plan, run the plan and return its history."""
     kept = read(path)
-    return kept.history if kept.history is not None else run_plan(_plan_in(kept, path)).history
+    return kept.history if kept.history is not None else run_plan(_require_replayable_plan(kept, path)).history
 
 
 def _print_divergence(console: Console, one: History, other: History) -> None:
@@ -191,20 +191,20 @@ def _print_divergence(console: Console, one: History, other: History) -> None:
         return
     console.print(f"The histories first differ at line {parting.line}:")
     for record in parting.before:
-        console.print(f"    {_line(record)}", style="dim")
-    console.print(f"  - {_line(parting.one)}", style="red")
-    console.print(f"  + {_line(parting.other)}", style="green")
+        console.print(f"    {_format_record(record)}", style="dim")
+    console.print(f"  - {_format_record(parting.one)}", style="red")
+    console.print(f"  + {_format_record(parting.other)}", style="green")
     for name, (mine, theirs) in parting.fields().items():
         console.print(printable(f"    {name}: {mine} vs. {theirs}"))
 
 
-def _line(record: Record | None) -> str:
+def _format_record(record: Record | None) -> str:
     return "(end of history)" if record is None else msgspec.json.encode(record).decode()
 
 
-def _print_shrunk(failing: Run, best: Run, out: Path | None) -> None:
+def _print_shrunk_plan(failing: Run, best: Run, out: Path | None) -> None:
     console = make_console(soft_wrap=True)
-    console.print(f"Reduced {_measure(failing.plan)} to {_measure(best.plan)}:", style="bold")
+    console.print(f"Reduced {_describe_plan_size(failing.plan)} to {_describe_plan_size(best.plan)}:", style="bold")
     for line in (*in_words(best.plan), *story.script_steps(best.plan)):
         console.print(f"  {printable(line)}")
     for paragraph in story.narrate(best.history, best.result)[-2:]:
@@ -215,10 +215,10 @@ def _print_shrunk(failing: Run, best: Run, out: Path | None) -> None:
         console.print(with_result(best).dump(), end="")
 
 
-def _measure(plan: Plan) -> str:
+def _describe_plan_size(plan: Plan) -> str:
     faults, publishes, _, _ = size(plan)
     return f"{counted(faults, 'fault')} and {counted(publishes, 'publish')}"
 
 
-def _progress(shrunk: Shrunk) -> str:
-    return f"shrinking: {_measure(shrunk.best.plan)} left after {counted(shrunk.runs, 'run')}"
+def _format_progress(shrunk: Shrunk) -> str:
+    return f"shrinking: {_describe_plan_size(shrunk.best.plan)} left after {counted(shrunk.runs, 'run')}"

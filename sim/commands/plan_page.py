@@ -79,13 +79,13 @@ def updated(text: str) -> str:
 def page() -> str:
     """Generate the Markdown from the fault and action classes."""
     faults, actions = (
-        "".join(_row(member, common) for member in get_args(union))
+        "".join(_format_row(member, common) for member in get_args(union))
         for union, common in ((Fault, _COMMON), (Action, _COMMON[:1]))
     )
-    return f"{_HEAD}{_FAULTS}{faults}{_ACTIONS}{actions}{_YAML}{_LIMITS}{_limits()}"
+    return f"{_HEAD}{_FAULTS}{faults}{_ACTIONS}{actions}{_YAML}{_LIMITS}{_format_limit_rows()}"
 
 
-def _limits() -> str:
+def _format_limit_rows() -> str:
     """Return a table row for each range of valid values, listing the plan fields that have that range.
 
     If a field name has different ranges in different classes, the row also names the classes.
@@ -96,7 +96,7 @@ def _limits() -> str:
         assert isinstance(info, inspect.StructType), "every part of a plan must be a msgspec struct"
         for field in info.fields:
             owner = str(info.tag or kind.__name__.lower())
-            owners.setdefault(field.name, {}).setdefault(_range(field.type), []).append(owner)
+            owners.setdefault(field.name, {}).setdefault(_format_range(field.type), []).append(owner)
     rows: dict[str, list[str]] = {}
     for name, ranges in sorted(owners.items()):
         for valid, users in ranges.items():
@@ -105,54 +105,56 @@ def _limits() -> str:
     return "".join(f"| {valid} | {', '.join(fields)} |\n" for valid, fields in sorted(rows.items()))
 
 
-def _range(kind: inspect.Type) -> str:
+def _format_range(kind: inspect.Type) -> str:
     match kind:
         case inspect.IntType(ge=int(least), le=int(most)):
             return f"{least:,} to {'2^63 - 1' if most == INT64_MAX else f'{most:,}'}"
         case inspect.StrType(max_length=int(length)):
             return f"{PATTERNS.get(kind.pattern or '', 'text')}, up to {length:,} characters"
         case inspect.VarTupleType(item_type=inner) | inspect.DictType(value_type=inner):
-            return _range(inner)
+            return _format_range(inner)
         case _:
             return ""
 
 
-def _row(kind: type[msgspec.Struct], common: tuple[str, ...]) -> str:
-    fields = [_field(field) for field in msgspec.structs.fields(kind) if field.name not in common]
-    explained = _explained(kind)
-    for choices in (field.type for field in msgspec.structs.fields(kind) if _is_choice(field.type)):
-        explained |= {vars(choices)[name].value: said for name, said in _explained(choices).items()}
-    reported = " ".join([_prose(kind.__doc__ or ""), *(f"`{name}`: {said}" for name, said in explained.items())])
+def _format_row(kind: type[msgspec.Struct], common: tuple[str, ...]) -> str:
+    fields = [_format_field(field) for field in msgspec.structs.fields(kind) if field.name not in common]
+    explained = _field_docstrings(kind)
+    for choices in (field.type for field in msgspec.structs.fields(kind) if _is_enum(field.type)):
+        explained |= {vars(choices)[name].value: said for name, said in _field_docstrings(choices).items()}
+    reported = " ".join(
+        [_docstring_to_markdown(kind.__doc__ or ""), *(f"`{name}`: {said}" for name, said in explained.items())]
+    )
     return f"| `{kind.__struct_config__.tag}` | {', '.join(fields)} | {reported} |\n"
 
 
-def _field(field: msgspec.structs.FieldInfo) -> str:
+def _format_field(field: msgspec.structs.FieldInfo) -> str:
     """Format a field's name, its default value in YAML syntax, and its allowed values."""
     if field.required:
-        return f"**`{field.name}`**{_choices(field.type)}"
+        return f"**`{field.name}`**{_format_choices(field.type)}"
     default = field.default if field.default is not msgspec.NODEFAULT else field.default_factory()
-    return f"`{field.name}: {_yaml(default)}`{_choices(field.type)}"
+    return f"`{field.name}: {_format_yaml(default)}`{_format_choices(field.type)}"
 
 
-def _yaml(value: object) -> str:
+def _format_yaml(value: object) -> str:
     if isinstance(value, Enum):
         return str(value.value)
     if isinstance(value, tuple):
-        return f"[{', '.join(map(_yaml, value))}]"
+        return f"[{', '.join(map(_format_yaml, value))}]"
     return value if isinstance(value, str) and value else msgspec.json.encode(value).decode()
 
 
-def _is_choice(kind: object) -> TypeGuard[type[Enum]]:
+def _is_enum(kind: object) -> TypeGuard[type[Enum]]:
     return isinstance(kind, type) and issubclass(kind, Enum)
 
 
-def _choices(kind: object) -> str:
-    if not _is_choice(kind):
+def _format_choices(kind: object) -> str:
+    if not _is_enum(kind):
         return ""
     return f" (one of {', '.join(f'`{choice.value}`' for choice in kind)})"
 
 
-def _explained(kind: type) -> dict[str, str]:
+def _field_docstrings(kind: type) -> dict[str, str]:
     """Return the docstrings of a class's fields or enum members, keyed by name."""
     (definition,) = ast.parse(dedent(getsource(kind))).body
     assert isinstance(definition, ast.ClassDef), "the source of a struct must be a class definition"
@@ -164,11 +166,11 @@ def _explained(kind: type) -> dict[str, str]:
         elif isinstance(line, ast.Assign) and isinstance(line.targets[0], ast.Name):
             name = line.targets[0].id
         elif name and isinstance(line, ast.Expr) and isinstance(line.value, ast.Constant):
-            found[name] = _prose(str(line.value.value))
+            found[name] = _docstring_to_markdown(str(line.value.value))
     return found
 
 
-def _prose(docstring: str) -> str:
+def _docstring_to_markdown(docstring: str) -> str:
     return " ".join(cleandoc(docstring).split()).replace("``", "`")
 
 

@@ -49,7 +49,7 @@ def run_one(args: Namespace) -> int:
     seed = next(seed for seed in (args.seed, plan.seed if plan else None, 1) if seed is not None)
     plan = generate_plan(scenario, seed) if plan is None else complete(scenario, seed, plan)
     if args.start is not None:
-        return _run_real(args, scenario, seed, plan)
+        return _run_on_real_servers(args, scenario, seed, plan)
     for option in ("upgrade_to", "config", "keep"):
         if vars(args)[option] is not None:
             raise UsageError(f"--{option.replace('_', '-')} applies only to real servers; add --start")
@@ -61,12 +61,12 @@ def run_one(args: Namespace) -> int:
         progress.update(description="writing files")
         if args.save_plan:
             args.save_plan.write_text(with_result(outcome).dump(), encoding="utf-8")
-        _keep(args, outcome.history, outcome.result, scenario.question)
+        _save_outputs(args, outcome.history, outcome.result, scenario.question)
     if args.json:
         print(as_json(outcome.result, outcome.history, scenario=outcome.scenario, seed=outcome.seed))
     else:
         _print_run(scenario, outcome, verbose=args.verbose)
-        _narrate(args, outcome.history, outcome.result)
+        _print_story(args, outcome.history, outcome.result)
     return outcome.result.exit_code
 
 
@@ -88,7 +88,7 @@ def _chosen_plan(args: Namespace) -> Plan | None:
     return single_trace(Play(FAULT_FREE_MS, "x1", (name,), servers, traces=traces), servers)
 
 
-def _run_real(args: Namespace, scenario: Scenario, seed: int, plan: Plan) -> int:
+def _run_on_real_servers(args: Namespace, scenario: Scenario, seed: int, plan: Plan) -> int:
     """Play a plan against real processes, print the result, and write the requested files."""
     from sim.commands import real_output  # noqa: PLC0415 - a simulation needs no sockets or processes
     from sim.real.runner import run_real  # noqa: PLC0415
@@ -101,14 +101,14 @@ def _run_real(args: Namespace, scenario: Scenario, seed: int, plan: Plan) -> int
         outcome = real.run
         if args.save_plan:
             args.save_plan.write_text(plan.dump(), encoding="utf-8")
-        _keep(args, outcome.history, outcome.result, scenario.question)
+        _save_outputs(args, outcome.history, outcome.result, scenario.question)
     if args.json:
         print(
             as_json(outcome.result, outcome.history, scenario=scenario.name, seed=seed, real=real_output.as_data(real))
         )
     else:
         real_output.print_run(real, verbose=args.verbose)
-        _narrate(args, outcome.history, outcome.result)
+        _print_story(args, outcome.history, outcome.result)
     return outcome.result.exit_code
 
 
@@ -116,18 +116,18 @@ def check_file(args: Namespace) -> int:
     """Check a saved history."""
     _check_outputs(args)
     with Progress(f"checking {args.history_file}"):
-        history = _load(args.history_file, require_end=not args.partial)
+        history = _load_history(args.history_file, require_end=not args.partial)
         result = recheck(history, args.scenario)
-        _keep(args, history, result)
+        _save_outputs(args, history, result)
     if args.json:
         print(as_json(result, history))
     else:
         show(make_console(), result, verbose=args.verbose)
-        _narrate(args, history, result)
+        _print_story(args, history, result)
     return result.exit_code
 
 
-def _load(path: Path, *, require_end: bool) -> History:
+def _load_history(path: Path, *, require_end: bool) -> History:
     """Load a history file.
 
     Raise ``UsageError`` if the file holds a plan instead of a history, or ``BadHistoryError`` if the file is otherwise
@@ -159,14 +159,14 @@ def _check_outputs(args: Namespace) -> None:
                 raise UsageError(f"{other} and {option} name the same file, {path}")
 
 
-def _narrate(args: Namespace, history: History, result: CheckResult) -> None:
+def _print_story(args: Namespace, history: History, result: CheckResult) -> None:
     if args.story:
         print()
         for paragraph in story.narrate(history, result):
             make_console(soft_wrap=True).print(printable(paragraph))
 
 
-def _keep(args: Namespace, history: History, result: CheckResult, question: str = "") -> None:
+def _save_outputs(args: Namespace, history: History, result: CheckResult, question: str = "") -> None:
     if args.history:
         history.save(args.history)
     if args.picture:

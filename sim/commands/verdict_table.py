@@ -34,19 +34,24 @@ def show(console: Console, result: CheckResult, *, verbose: bool = False) -> Non
     for note in dict.fromkeys(v.note for v in result.verdicts if v.kind is Kind.ALLOWED_LOSS and v.note):
         console.print(Text(f"No cluster could prevent this loss: {printable(note)}."), soft_wrap=True)
     if verbose:
-        console.print(_table(result))
+        console.print(_build_table(result))
     hint = "" if verbose else " (--verbose lists them)"
     counts = summary(result)
     console.print(Text(f"{counts[0].upper()}{counts[1:]}{hint}."), soft_wrap=True)
 
 
-def _table(result: CheckResult) -> Table:
+def _build_table(result: CheckResult) -> Table:
     """Return a row for every property, including those that the run did not check."""
     table = Table(box=None, pad_edge=False)
     for title in ("property", "verdict", "examined", "what must hold"):
         table.add_column(title, justify="right" if title == "examined" else "left")
     for verdict in result.verdicts:
-        table.add_row(Text(verdict.property_id), _word(verdict), f"{verdict.examined:,}", printable(_title(verdict)))
+        table.add_row(
+            Text(verdict.property_id),
+            _format_status(verdict),
+            f"{verdict.examined:,}",
+            printable(_format_title(verdict)),
+        )
     present = {verdict.property_id for verdict in result.verdicts}
     for name, reason in not_checked(result).items():
         if name not in present:
@@ -54,11 +59,11 @@ def _table(result: CheckResult) -> Table:
     return table
 
 
-def _word(verdict: Verdict) -> Text:
+def _format_status(verdict: Verdict) -> Text:
     return Text(verdict.word, style=COLORS[verdict.kind] if verdict.examined or not verdict.ok else "dim")
 
 
-def _title(verdict: Verdict) -> str:
+def _format_title(verdict: Verdict) -> str:
     note = why_not(verdict) or verdict.note
     return f"{verdict.title} ({note})" if note else verdict.title
 

@@ -27,7 +27,7 @@ def run_whatif(args: Namespace) -> int:
     release: Release = args.profile or COMPARED_RELEASE
     if release is Release.SAFE:
         raise BadSettingsError("--profile selects the nats-server release; the rules of refjs are always simulated too")
-    failures = _failures(args.failure)
+    failures = _select_failures(args.failure)
     given = {
         "rate": args.rate,
         "work_ms": args.work_ms,
@@ -55,7 +55,7 @@ def run_whatif(args: Namespace) -> int:
             report, plans = study.answer(settings, notes)
             reports.append(report)
             if args.plans:
-                _save(args.plans, settings.stream, plans)
+                _save_plans(args.plans, settings.stream, plans)
     if args.json:
         about = {"model": about_the_model(release), "profile": release, "seeds": args.seeds, "load": load}
         print(msgspec.json.encode(about | {"streams": reports}).decode())
@@ -67,14 +67,14 @@ def run_whatif(args: Namespace) -> int:
     return Exit.OK
 
 
-def _failures(names: list[str] | None) -> list[Failure]:
+def _select_failures(names: list[str] | None) -> list[Failure]:
     for name in names or ():
         if name not in FAILURES:
             raise BadSettingsError(f"there is no failure {name!r}; choose from {', '.join(FAILURES)}")
     return [failure for name, failure in FAILURES.items() if not names or name in names]
 
 
-def _save(folder: Path, stream: str, plans: dict[str, Plan]) -> None:
+def _save_plans(folder: Path, stream: str, plans: dict[str, Plan]) -> None:
     prefix = re.sub(r"[^\w-]", "_", stream)[:100]
     for failure, plan in plans.items():
         (folder / f"{prefix}-{failure}.yaml").write_text(plan.dump(), encoding="utf-8")

@@ -70,7 +70,7 @@ class Corpus:
             for line in whole.splitlines():
                 entry = msgspec.json.decode(line, type=Entry)
                 plan = msgspec.structs.replace(entry.plan, scenario=current_name(entry.plan.scenario))
-                self._take(msgspec.structs.replace(entry, plan=plan))
+                self._add_entry(msgspec.structs.replace(entry, plan=plan))
                 self.hits.update(self.entries[-1].new)
         except msgspec.MsgspecError as error:
             self.close()
@@ -84,7 +84,7 @@ class Corpus:
         self.hits.update(coverage)
         if new:
             entry = Entry(plan, new, round(cpu_seconds, 3))
-            self._take(entry)
+            self._add_entry(entry)
             if self._file is not None:
                 self._file.write(msgspec.json.encode(entry) + b"\n")
                 self._file.flush()
@@ -100,6 +100,6 @@ class Corpus:
         candidates = [one(rng, self.scenarios[scenario]) for _ in range(_CANDIDATES)]
         return min(candidates, key=lambda entry: min((self.hits[feature] for feature in entry.new), default=0)).plan
 
-    def _take(self, entry: Entry) -> None:
+    def _add_entry(self, entry: Entry) -> None:
         self.entries.append(entry)
         self.scenarios.setdefault(entry.plan.scenario, []).append(entry)

@@ -79,31 +79,31 @@ class Features:
             cluster = deploy(world, network, history, setup, actions)
             self._history, self._actions = history, actions
             if isinstance(cluster, JetStreamCluster):
-                cluster.observer.on_commit.append(self._commit)
+                cluster.observer.on_commit.append(self._record_commit)
             return cluster
 
         return build
 
     def covered(self, history: History) -> frozenset[str]:
         """Return the coverage features of the finished run."""
-        self._catch_up(history.records)
+        self._process_new_records(history.records)
         transitions = {
-            f"{kind}: {before} > {then}{_bucket(times)}"
+            f"{kind}: {before} > {then}{_bucket_label(times)}"
             for (kind, before, then), times in self._pairs.items()
             if before
         }
         return frozenset({*transitions, *self._client_features(history), *self._coincidences, *self._option_features()})
 
-    def _commit(self, group: str, entries: Sequence[Entry]) -> None:
+    def _record_commit(self, group: str, entries: Sequence[Entry]) -> None:
         """Record a group's committed entries, after processing the history records that preceded them."""
         assert self._history is not None
-        self._catch_up(self._history.records)
+        self._process_new_records(self._history.records)
         for entry in entries:
-            name = self._name(group, entry)
-            self._follow(group, name)
+            name = self._entry_type_name(group, entry)
+            self._count_event_sequence(group, name)
             self._committed[group] = self._history.now, name
 
-    def _catch_up(self, records: Sequence[Record]) -> None:
+    def _process_new_records(self, records: Sequence[Record]) -> None:
         """Process the history records that were added since the last call."""
         for record in records[self._read :]:
             match record:
@@ -123,7 +123,7 @@ class Features:
         if what != Mark.LED or group in self._before:
             self._events.setdefault(group, set()).add(what)
         for each in [group] if group else list(self._before):
-            self._follow(each, what)
+            self._count_event_sequence(each, what)
             at, entry = self._committed.get(each, (0, ""))
             if entry and when - at < _COINCIDES_NS:
                 self._coincidences.add(f"{what} just after {entry}")
@@ -134,23 +134,23 @@ class Features:
             if isinstance(action, AddStream | AddConsumer | Send | Vary):
                 groups = [group for group in self._events if group == _EVERY_GROUP or f"/{action.stream}-" in group]
                 events = {event for group in groups for event in self._events[group]}
-                yield from (f"{option}, {event}" for option in _options(action) for event in events)
+                yield from (f"{option}, {event}" for option in _option_names_of(action) for event in events)
 
-    def _follow(self, group: str, what: str) -> None:
+    def _count_event_sequence(self, group: str, what: str) -> None:
         earlier, before = self._before.get(group, ("", ""))
-        kind = self._kind(group)
+        kind = self._classify_group(group)
         self._pairs[kind, before, what] += 1
         if before != what:
             self._pairs[kind, f"{earlier} > {before}" if earlier else "", what] += 1
             self._before[group] = before, what
 
-    def _kind(self, group: str) -> str:
+    def _classify_group(self, group: str) -> str:
         """Classify a Raft group as the meta group, or by the retention policy of its stream."""
         if group == META:
             return META
         return next((terms.retention for name, terms in self._terms.items() if name in group), "stream")
 
-    def _name(self, group: str, entry: Entry) -> str:
+    def _entry_type_name(self, group: str, entry: Entry) -> str:
         """Return the type name of a log entry, in the plural if the entry refers to several sequences."""
         if entry.kind is not EntryKind.NORMAL:
             return str(entry.kind.name).lower()
@@ -177,26 +177,27 @@ class Features:
                 case PullEnded():
                     counts[f"pull over: {_NUMBERS.sub('', record.reason)}"] += 1
                 case FloorSeen():
-                    counts[f"pending{_bucket(record.pending)}, waiting{_bucket(record.waiting)}"] += 1
+                    counts[f"pending{_bucket_label(record.pending)}, waiting{_bucket_label(record.waiting)}"] += 1
                 case Sized():
-                    counts[self._size(record)] += 1
+                    counts[self._describe_stream_size(record)] += 1
                 case _:
                     pass
-        yield from (f"{what}{_bucket(times)}" for what, times in counts.items())
+        yield from (f"{what}{_bucket_label(times)}" for what, times in counts.items())
 
-    def _size(self, sized: Sized) -> str:
+    def _describe_stream_size(self, sized: Sized) -> str:
         """Describe a stream's limits, how full the stream is, and how many gaps its sequence numbers have."""
         terms = self._terms.get(sized.stream, StreamTerms())
-        limits = [name for name in ("max_msgs", "max_bytes", "max_age", "max_msgs_per_subject") if _is_set(terms, name)]
+        limits = [
+            name for name in ("max_msgs", "max_bytes", "max_age", "max_msgs_per_subject") if _has_limit(terms, name)
+        ]
         full = " full" if 0 < terms.max_msgs <= sized.messages else ""
         begun = " moved on" if sized.first_seq > 1 else ""
-        gaps = f", gaps{_bucket(sized.deleted)}" if sized.deleted else ""
-        return (
-            f"{terms.retention} {terms.discard} {'+'.join(limits)}: holds{_bucket(sized.messages)}{full}{begun}{gaps}"
-        )
+        gaps = f", gaps{_bucket_label(sized.deleted)}" if sized.deleted else ""
+        held = _bucket_label(sized.messages)
+        return f"{terms.retention} {terms.discard} {'+'.join(limits)}: holds{held}{full}{begun}{gaps}"
 
 
-def _options(action: AddStream | AddConsumer | Send | Vary) -> set[str]:
+def _option_names_of(action: AddStream | AddConsumer | Send | Vary) -> set[str]:
     """Return the names of the options and headers that an action uses, with their values if these are text."""
     settings: list[Mapping[str, object]] = [action.config]
     if isinstance(action, Vary):
@@ -210,11 +211,11 @@ def _options(action: AddStream | AddConsumer | Send | Vary) -> set[str]:
     }
 
 
-def _is_set(terms: StreamTerms, name: str) -> bool:
+def _has_limit(terms: StreamTerms, name: str) -> bool:
     limit: int = getattr(terms, name)
     return limit > 0
 
 
-def _bucket(times: int) -> str:
+def _bucket_label(times: int) -> str:
     """Return the bucket label for a count. The buckets are 0, 1, and successive powers of eight."""
     return f" {'0' if times == 0 else '1' if times == 1 else f'<{8 ** ((times.bit_length() + 2) // 3)}'}"

@@ -68,13 +68,13 @@ def fresh(rng: Rng, scenarios: Sequence[str]) -> Plan:
     """
     name = one(rng, [name for name in scenarios for _ in range(SHARES[name])])
     plan = generate_plan(scenario_named(name), rng.below(1 << 32))
-    playing = _playing(plan)
+    playing = _find_play_action(plan)
     return plan if playing is None else with_scripts(plan, (one(rng, playing.scripts),))
 
 
 def mutated(rng: Rng, plan: Plan, other: Plan) -> Plan:
     """Return a random variation of ``plan`` for the same scenario."""
-    playing = _playing(plan)
+    playing = _find_play_action(plan)
     if playing is not None:
         from sim.clients.scripts import similar_cases  # noqa: PLC0415 - generating all cases takes seconds
 
@@ -86,14 +86,14 @@ def mutated(rng: Rng, plan: Plan, other: Plan) -> Plan:
     if plan.scenario.startswith(CONFIGURATIONS):
         return changed(rng, plan, other, _OF_FAULTS)
     plan = replace(plan, seed=rng.below(1 << 32), came_to=None)
-    return replace(plan, faults=tuple(_shifted(rng, fault, plan.heal_ms) for fault in plan.faults))
+    return replace(plan, faults=tuple(_delay_fault(rng, fault, plan.heal_ms) for fault in plan.faults))
 
 
-def _playing(plan: Plan) -> Play | None:
+def _find_play_action(plan: Plan) -> Play | None:
     return next((action for action in plan.clients or () if isinstance(action, Play)), None)
 
 
-def _shifted(rng: Rng, fault: Fault, heal_ms: int) -> Fault:
+def _delay_fault(rng: Rng, fault: Fault, heal_ms: int) -> Fault:
     """Return the fault, delayed by a small random time."""
     return replace(fault, at_ms=min(fault.at_ms + any_size(rng, _SHIFT_MS) - 1, heal_ms))
 
@@ -107,7 +107,7 @@ def changed(rng: Rng, plan: Plan, other: Plan, mutators: Sequence[Mutator] = ())
     for _ in range(_ATTEMPTS):
         new = replace(plan, seed=rng.below(1 << 32))
         for _ in range(rng.between(0, 3)):
-            new = _without_refused(one(rng, mutators or _MUTATORS)(rng, new, other))
+            new = _drop_rejected_requests(one(rng, mutators or _MUTATORS)(rng, new, other))
         with suppress(BadPlanError):
             check(new)
             if is_covered(new):
@@ -115,7 +115,7 @@ def changed(rng: Rng, plan: Plan, other: Plan, mutators: Sequence[Mutator] = ())
     return fresh(rng, [current_name(plan.scenario or FUZZ)])
 
 
-def _without_refused(plan: Plan) -> Plan:
+def _drop_rejected_requests(plan: Plan) -> Plan:
     """Remove requests that the server would reject, namely disallowed atomic batches and backups of deleted streams."""
     deleted = {each.stream for each in plan.clients or () if isinstance(each, Delete) and not each.consumer}
     actions = [each for each in plan.clients or () if not (isinstance(each, Backup) and each.stream in deleted)]
@@ -124,28 +124,28 @@ def _without_refused(plan: Plan) -> Plan:
     return replace(plan, clients=tuple(plain))
 
 
-def _one_fault_more(rng: Rng, plan: Plan, other: Plan) -> Plan:
+def _add_fault(rng: Rng, plan: Plan, other: Plan) -> Plan:
     del other
     return with_fault(rng, plan)
 
 
-def _one_ambush_more(rng: Rng, plan: Plan, other: Plan) -> Plan:
+def _add_ambush(rng: Rng, plan: Plan, other: Plan) -> Plan:
     del other
     return with_ambush(rng, plan, BEGIN_MS)
 
 
-def _one_coincidence_more(rng: Rng, plan: Plan, other: Plan) -> Plan:
+def _add_coincidence(rng: Rng, plan: Plan, other: Plan) -> Plan:
     del other
     return with_coincidence(rng, plan)
 
 
-def _one_fault_less(rng: Rng, plan: Plan, other: Plan) -> Plan:
+def _remove_fault(rng: Rng, plan: Plan, other: Plan) -> Plan:
     del other
     at = rng.below(len(plan.faults) + 1)
     return replace(plan, faults=plan.faults[:at] + plan.faults[at + 1 :])
 
 
-def _another_fault(rng: Rng, plan: Plan, other: Plan) -> Plan:
+def _replace_fault(rng: Rng, plan: Plan, other: Plan) -> Plan:
     del other
     if not plan.faults:
         return with_fault(rng, plan)
@@ -157,7 +157,7 @@ def _another_fault(rng: Rng, plan: Plan, other: Plan) -> Plan:
     return plan
 
 
-def _the_same_fault_again(rng: Rng, plan: Plan, other: Plan) -> Plan:
+def _repeat_fault(rng: Rng, plan: Plan, other: Plan) -> Plan:
     del other
     if not plan.faults:
         return with_fault(rng, plan)
@@ -166,17 +166,17 @@ def _the_same_fault_again(rng: Rng, plan: Plan, other: Plan) -> Plan:
     return replace(plan, faults=(*plan.faults, replace(fault, at_ms=min(later, plan.heal_ms))))
 
 
-def _faults_of_another(rng: Rng, plan: Plan, other: Plan) -> Plan:
+def _copy_other_plans_faults(rng: Rng, plan: Plan, other: Plan) -> Plan:
     del rng
     return replace(plan, faults=other.faults)
 
 
-def _one_action_more(rng: Rng, plan: Plan, other: Plan) -> Plan:
+def _add_action(rng: Rng, plan: Plan, other: Plan) -> Plan:
     del other
     return with_action(rng, plan)
 
 
-def _one_action_less(rng: Rng, plan: Plan, other: Plan) -> Plan:
+def _remove_action(rng: Rng, plan: Plan, other: Plan) -> Plan:
     del other
     actions = plan.clients or ()
     at = rng.below(len(actions))
@@ -185,15 +185,15 @@ def _one_action_less(rng: Rng, plan: Plan, other: Plan) -> Plan:
     return replace(plan, clients=actions[:at] + actions[at + 1 :])
 
 
-def _another_action(rng: Rng, plan: Plan, other: Plan) -> Plan:
+def _mutate_action(rng: Rng, plan: Plan, other: Plan) -> Plan:
     """Mutate one client action, or the configuration of one stream or consumer."""
     del other
     actions = plan.clients or ()
     at = rng.below(len(actions))
-    return replace(plan, clients=(*actions[:at], _regenerated(rng, actions[at], plan), *actions[at + 1 :]))
+    return replace(plan, clients=(*actions[:at], _regenerate_action(rng, actions[at], plan), *actions[at + 1 :]))
 
 
-def _regenerated(rng: Rng, action: Action, plan: Plan) -> Action:
+def _regenerate_action(rng: Rng, action: Action, plan: Plan) -> Action:
     match action:
         case AddStream():
             kept = {name: value for name, value in action.config.items() if name == "retention"}
@@ -208,36 +208,36 @@ def _regenerated(rng: Rng, action: Action, plan: Plan) -> Action:
             return action
 
 
-def _another_setup(rng: Rng, plan: Plan, other: Plan) -> Plan:
+def _mutate_setup(rng: Rng, plan: Plan, other: Plan) -> Plan:
     del other
     return replace(plan, setup=replace(plan.setup or Setup(), snapshot_entries=one(rng, SNAPSHOTS)))
 
 
 _OF_FAULTS: Final[tuple[Mutator, ...]] = (
-    _one_coincidence_more,
-    _one_coincidence_more,
-    _one_ambush_more,
-    _one_fault_more,
-    _one_fault_less,
-    _another_fault,
-    _another_setup,
+    _add_coincidence,
+    _add_coincidence,
+    _add_ambush,
+    _add_fault,
+    _remove_fault,
+    _replace_fault,
+    _mutate_setup,
 )
 """The mutators that keep a plan's configurations, so that a rare configuration meets other faults."""
 _MUTATORS: Final[tuple[Mutator, ...]] = (
-    _one_fault_more,
-    _one_fault_more,
-    _one_ambush_more,
-    _one_ambush_more,
-    _one_coincidence_more,
-    _one_coincidence_more,
-    _one_fault_less,
-    _another_fault,
-    _another_fault,
-    _the_same_fault_again,
-    _faults_of_another,
-    _one_action_more,
-    _one_action_less,
-    _another_action,
-    _another_action,
-    _another_setup,
+    _add_fault,
+    _add_fault,
+    _add_ambush,
+    _add_ambush,
+    _add_coincidence,
+    _add_coincidence,
+    _remove_fault,
+    _replace_fault,
+    _replace_fault,
+    _repeat_fault,
+    _copy_other_plans_faults,
+    _add_action,
+    _remove_action,
+    _mutate_action,
+    _mutate_action,
+    _mutate_setup,
 )

@@ -59,48 +59,50 @@ class Exploration(Target):
         with TemporaryDirectory() as folder:
             # The worker processes share their results through the file ``kills.jsonl``.
             kills = Path(folder, "kills.jsonl")
-            with closing(explore(corpus, generated, playing=partial(_play, mutants, kills), shrinks=False)) as runs:
+            with closing(
+                explore(corpus, generated, playing=partial(_try_plan_on_survivors, mutants, kills), shrinks=False)
+            ) as runs:
                 for run in runs:
                     spent += run.cpu_seconds / cores
                     for kill in read_results(kills, Result) if run.failed else ():
                         if mutant := alive.pop(kill.name, None):
-                            steps = in_words(_shrunk(mutant, kill)) if args.shrink else ()
+                            steps = in_words(_shrink_killing_plan(mutant, kill)) if args.shrink else ()
                             yield replace(kill, finding="\n  ".join([f"after {spent:.0f} s in {kill.finding}", *steps]))
                     if spent >= args.minutes * 60 or not alive:
                         break
         yield from map(Result, alive)
 
 
-def _shrunk(mutant: Mutant, kill: Result) -> Plan:
+def _shrink_killing_plan(mutant: Mutant, kill: Result) -> Plan:
     assert kill.smallest is not None
     with suppress(TimeLimitError, NothingToShrinkError), applied(mutant), time_limit(10 * _RUN_SECONDS_MAX):
         return smallest(kill.smallest).plan
     return kill.smallest
 
 
-def _play(mutants: Sequence[Mutant], kills: Path, plan: Plan) -> Execution:
+def _try_plan_on_survivors(mutants: Sequence[Mutant], kills: Path, plan: Plan) -> Execution:
     killed = {kill.name for kill in read_results(kills, Result)}
     alive = [mutant for mutant in mutants if mutant.name not in killed]
     began = process_time()
-    run = _mutated(alive, plan)
+    run = _run_with_mutants(alive, plan)
     spent = process_time() - began
     if run.failed and not play(plan).failed:
-        for kill in _bisect(alive, run):
+        for kill in _bisect_mutants(alive, run):
             append_results(kills, [kill])
     return replace(run, cpu_seconds=spent)
 
 
-def _bisect(mutants: Sequence[Mutant], run: Execution) -> Iterator[Result]:
+def _bisect_mutants(mutants: Sequence[Mutant], run: Execution) -> Iterator[Result]:
     """Bisect a set of mutants that makes a run fail, and yield a result for each mutant that causes a failure alone."""
     if len(mutants) == 1:
         finding = f"{run.plan.scenario}: {run.finding}"
         yield Result(mutants[0].name, run.violated or (str(run.kind),), finding, smallest=run.plan)
     for half in (mutants[: len(mutants) // 2], mutants[len(mutants) // 2 :]) if len(mutants) > 1 else ():
-        if (again := _mutated(half, run.plan)).failed:
-            yield from _bisect(half, again)
+        if (again := _run_with_mutants(half, run.plan)).failed:
+            yield from _bisect_mutants(half, again)
 
 
-def _mutated(mutants: Sequence[Mutant], plan: Plan) -> Execution:
+def _run_with_mutants(mutants: Sequence[Mutant], plan: Plan) -> Execution:
     with suppress(TimeLimitError), applied(*mutants), time_limit(_RUN_SECONDS_MAX):
         return play(plan)
     return Execution(plan, Kind.STUCK, finding=f"the run {TIMEOUT}")

@@ -84,14 +84,14 @@ def play(plan: Plan) -> Execution:
     features = Features()
     scenario = scenario_named(plan.scenario or FUZZ)
     outcome = run(replace_record(scenario, deploy=features.watching(scenario.deploy)), plan.seed or 0, plan)
-    return _execution(outcome, features.covered(outcome.history))
+    return _summarize_run(outcome, features.covered(outcome.history))
 
 
 def smallest(plan: Plan) -> Execution:
     """Return the smallest plan found within ``SHRINK_SECONDS`` that fails in the same way as ``plan``."""
     until = process_time() + SHRINK_SECONDS
-    (last,) = deque(shrink(_again(plan), _again, is_over=lambda: process_time() > until), maxlen=1)
-    return replace(_execution(last.best, frozenset()), is_smallest=True)
+    (last,) = deque(shrink(_rerun_plan(plan), _rerun_plan, is_over=lambda: process_time() > until), maxlen=1)
+    return replace(_summarize_run(last.best, frozenset()), is_smallest=True)
 
 
 def runnable() -> list[str]:
@@ -107,7 +107,7 @@ def plans(rng: Rng, corpus: Corpus, scenarios: Sequence[str], seeds: Sequence[Pl
     sequence does not depend on the machine's speed.
     """
     known = [plan for plan in seeds if plan.scenario in scenarios]
-    sources = [(_GENERATED_SHARE, _generated(rng, corpus, scenarios, known))]
+    sources = [(_GENERATED_SHARE, _generate_plans(rng, corpus, scenarios, known))]
     if is_new:
         sources = [(_SEED_SHARE, iter(known)), (_PASS_SHARE, _conformance_pass(rng, scenarios)), *sources]
     turns = [(0.0, number) for number in range(len(sources))]
@@ -123,7 +123,7 @@ def _conformance_pass(rng: Rng, scenarios: Sequence[str]) -> Iterator[Plan]:
     yield from the_round(rng, scenarios)
 
 
-def _generated(rng: Rng, corpus: Corpus, scenarios: Sequence[str], known: Sequence[Plan]) -> Iterator[Plan]:
+def _generate_plans(rng: Rng, corpus: Corpus, scenarios: Sequence[str], known: Sequence[Plan]) -> Iterator[Plan]:
     """Yield new plans, mutations of the seed corpus, and mutations of the plans that covered rare features."""
     while True:
         plan = fresh(rng, scenarios)
@@ -159,28 +159,28 @@ def explore(
     """
     known: set[str] = set()
     with Pool[bytes](jobs) as pool:
-        for _ in range(_AHEAD * _processes(jobs)):
-            _submit(pool, playing, next(generated))
+        for _ in range(_AHEAD * _worker_count(jobs)):
+            _submit_plan(pool, playing, next(generated))
         while True:
             execution = msgspec.json.decode(pool.next_result(), type=Execution)
             if not execution.is_smallest:
                 execution = replace(
                     execution, new=corpus.add(execution.plan, execution.coverage, execution.cpu_seconds)
                 )
-                _submit(pool, playing, next(generated))
+                _submit_plan(pool, playing, next(generated))
                 if execution.failed and execution.signature not in known:
                     known.add(execution.signature)
                     execution = replace(execution, is_new_failure=True)
                     if shrinks:
-                        _submit(pool, smallest, execution.plan)
+                        _submit_plan(pool, smallest, execution.plan)
             yield execution
 
 
-def _again(plan: Plan) -> Run:
+def _rerun_plan(plan: Plan) -> Run:
     return run(scenario_named(plan.scenario), plan.seed or 0, plan)
 
 
-def _execution(outcome: Run, coverage: frozenset[str]) -> Execution:
+def _summarize_run(outcome: Run, coverage: frozenset[str]) -> Execution:
     result = outcome.result
     bad = [verdict for verdict in result.verdicts if verdict.kind is result.kind and not verdict.ok]
     violated = tuple(verdict.property_id for verdict in bad)
@@ -189,13 +189,13 @@ def _execution(outcome: Run, coverage: frozenset[str]) -> Execution:
     return Execution(plan, result.kind, coverage, bad[0].findings[0] if bad else "", outcome.cpu_seconds)
 
 
-def _processes(jobs: int | None) -> int:
+def _worker_count(jobs: int | None) -> int:
     return jobs or cpu_count() or 1
 
 
-def _submit(pool: Pool[bytes], work: Callable[[Plan], Execution], plan: Plan) -> None:
-    pool.submit(partial(_encoded, work, msgspec.json.encode(plan)))
+def _submit_plan(pool: Pool[bytes], work: Callable[[Plan], Execution], plan: Plan) -> None:
+    pool.submit(partial(_run_encoded_plan, work, msgspec.json.encode(plan)))
 
 
-def _encoded(work: Callable[[Plan], Execution], plan: bytes) -> bytes:
+def _run_encoded_plan(work: Callable[[Plan], Execution], plan: bytes) -> bytes:
     return msgspec.json.encode(work(msgspec.json.decode(plan, type=Plan)))

@@ -69,35 +69,35 @@ class _Instrumentation:
         self._hits = Counter[str]()
         self._runs = 0
         self._stack = ExitStack()
-        self._probes = self._install()
+        self._probes = self._install_probes()
 
     def play(self, plan: Plan) -> Execution:
-        self._begin()
+        self._begin_run()
         run = play(plan)
-        return replace(run, coverage=frozenset() if run.failed else self._rare())
+        return replace(run, coverage=frozenset() if run.failed else self._collect_rare_sites())
 
     def covers_rare_site(self, trace: Trace) -> bool:
         """Return whether a conformance trace executes a mutation site that few runs have covered.
 
         The trace runs on an in-memory server, which is five times as fast as a full simulation.
         """
-        self._begin()
+        self._begin_run()
         try_here(trace)
-        return bool(self._rare())
+        return bool(self._collect_rare_sites())
 
-    def _rare(self) -> frozenset[str]:
+    def _collect_rare_sites(self) -> frozenset[str]:
         covered = frozenset(name for name in self._probes.take() if self._hits[name] < self._enough)
         self._hits.update(covered)
         return covered
 
-    def _begin(self) -> None:
+    def _begin_run(self) -> None:
         self._runs += 1
         if self._runs >= _FIRST_RENEWAL and self._runs.bit_count() == 1:
             self._stack.close()
-            self._probes = self._install()
+            self._probes = self._install_probes()
         self._probes.take()
 
-    def _install(self) -> Probes:
+    def _install_probes(self) -> Probes:
         probes = Probes([site for site in sites() if self._hits[site.name] < self._enough])
         self._stack.enter_context(probes.watching())
         return probes
@@ -117,11 +117,11 @@ def every_script(rng: Rng) -> list[Plan]:
     """Return plans for all conformance vectors, and for each recorded script that executes rarely covered code."""
     parts = cpu_count() or 1
     with ProcessPoolExecutor(parts, mp_context=get_context("spawn")) as pool:
-        names = [name for part in pool.map(partial(_rare_scripts, parts), range(parts)) for name in part]
+        names = [name for part in pool.map(partial(_find_rare_site_scripts, parts), range(parts)) for name in part]
     return [*conversations(), *(with_scripts(fresh(rng, [kind]), (name,)) for name in names for kind in _PLAYING)]
 
 
-def _rare_scripts(parts: int, part: int) -> list[str]:
+def _find_rare_site_scripts(parts: int, part: int) -> list[str]:
     probes = _Instrumentation(1)
     return [script.name for script in all_recorded()[part::parts] if probes.covers_rare_site(script.trace)]
 

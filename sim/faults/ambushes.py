@@ -121,7 +121,7 @@ class _Waiting:
     def _inject(self, server: str) -> None:
         if self._left:
             self._left -= 1
-            self._heals = [blow.inject(self._context) for blow in self._blows(self._victims(server))]
+            self._heals = [blow.inject(self._context) for blow in self._build_faults(self._select_victims(server))]
             self._context.world.after(self._ambush.down_ms * MILLISECOND, self._heal)
 
     def _heal(self) -> None:
@@ -129,7 +129,7 @@ class _Waiting:
         for heal in heals:
             heal()
 
-    def _victims(self, server: str) -> tuple[str, ...]:
+    def _select_victims(self, server: str) -> tuple[str, ...]:
         everybody = tuple(host.name for host in self._context.deployment.hosts)
         match self._ambush.victim:
             case Victim.ITSELF:
@@ -143,7 +143,7 @@ class _Waiting:
             case _:
                 assert_never(self._ambush.victim)
 
-    def _blows(self, victims: tuple[str, ...]) -> list[FaultBase]:
+    def _build_faults(self, victims: tuple[str, ...]) -> list[FaultBase]:
         ambush = self._ambush
         when = self._context.world.now // MILLISECOND, ambush.down_ms
         match ambush.blow:

@@ -73,8 +73,8 @@ class SlowDisk(FaultBase, tag="slow_disk", frozen=True):
         heals = [
             context.impose(
                 f"disk of {host.name}",
-                partial(_pace, host, self.sync_ms * MILLISECOND),
-                partial(_pace, host, host.disk.sync_ns),
+                partial(_set_sync_latency, host, self.sync_ms * MILLISECOND),
+                partial(_set_sync_latency, host, host.disk.sync_ns),
             )
             for host in hosts
         ]
@@ -220,5 +220,5 @@ class MisdirectedWrites(FaultBase, tag="misdirected_writes", frozen=True):
         return heal
 
 
-def _pace(host: Host, sync_ns: Nanos) -> None:
+def _set_sync_latency(host: Host, sync_ns: Nanos) -> None:
     host.disk.sync_ns = sync_ns

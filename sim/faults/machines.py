@@ -31,7 +31,7 @@ class Grow(Operation, tag="grow", frozen=True):
         return "a new server joins"
 
     def inject(self, context: FaultContext) -> Heal:
-        _join(context, "")
+        _add_server(context, "")
         return nothing
 
 
@@ -57,12 +57,12 @@ class Replace(Operation, tag="replace", frozen=True):
         hosts = context.resolve([self.target])
         for host in hosts:
             context.cut_power(host, Fate.LOST, self)
-            _give_up(context, host)
+            _mark_server_gone(context, host)
             context.after_ms_or_heal(self.remove_ms, _Removal(context, host.name).ask)
 
         def heal() -> None:
             for host in hosts:
-                _join(context, host.name)
+                _add_server(context, host.name)
 
         return heal
 
@@ -94,7 +94,7 @@ def max_joining(faults: Iterable[FaultBase]) -> int:
     return sum(isinstance(fault, Grow | Replace | Decommission) for fault in faults)
 
 
-def _join(context: FaultContext, instead_of: str) -> Host:
+def _add_server(context: FaultContext, instead_of: str) -> Host:
     host = context.cluster.add_server(instead_of)
     host.step_ns = context.step_ns
     context.history.mark(Mark.JOINED, host.name, detail=instead_of and f"in the place of {instead_of}")
@@ -102,7 +102,7 @@ def _join(context: FaultContext, instead_of: str) -> Host:
     return host
 
 
-def _give_up(context: FaultContext, host: Host) -> None:
+def _mark_server_gone(context: FaultContext, host: Host) -> None:
     """Mark a stopped server as permanently gone, so that it is never restarted."""
     context.cluster.give_up(host.name)
     context.history.mark(Mark.GONE, host.name)
@@ -147,14 +147,14 @@ class _Evacuation:
         self._context = context
         self._fault = fault
         self._old = old
-        self._new = _join(context, old.name)
+        self._new = _add_server(context, old.name)
         self._retired_ms = 0
         """How long the old server has continuously been in lame duck mode."""
         self._is_over = False
         context.record_injected([old], "emptied")
-        self._look()
+        self._poll_cluster()
 
-    def _look(self) -> None:
+    def _poll_cluster(self) -> None:
         """Poll the cluster and take the next possible step of the evacuation."""
         context, cluster, old = self._context, self._context.cluster, self._old
         if self._is_over or not context.resolve([old.name]):
@@ -164,18 +164,18 @@ class _Evacuation:
         if is_whole and cluster.keeps(old.name):
             cluster.ask("SERVER.EVACUATE", {"peer": old.name}, ignore)
         elif is_whole and self._retired_ms >= _KNOWN_MS:
-            self._stop()
+            self._retire_server()
             return
         if old.life is ProcessState.RUNNING:
             context.deployment.retire(old.name)
         self._retired_ms = self._retired_ms + _AGAIN_MS if old.life is ProcessState.RUNNING else 0
-        context.after_ms(_AGAIN_MS, self._look)
+        context.after_ms(_AGAIN_MS, self._poll_cluster)
 
-    def _stop(self) -> None:
+    def _retire_server(self) -> None:
         self._is_over = True
         self._context.record_healed([self._old], "emptied")
         self._context.kill(self._old, self._fault)
-        _give_up(self._context, self._old)
+        _mark_server_gone(self._context, self._old)
         _Removal(self._context, self._old.name).ask()
 
     def give_in(self) -> None:

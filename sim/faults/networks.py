@@ -119,7 +119,7 @@ class Swizzle(FaultBase, tag="swizzle", frozen=True):
                 heals[target] = clog(context, context.resolve([target]))
 
         def end(target: str) -> None:
-            heals.pop(target, _nothing)()
+            heals.pop(target, _do_nothing)()
 
         for number, target in enumerate(self.order):
             context.after_ms(number * self.lasting_ms // steps, partial(begin, target))
@@ -129,7 +129,7 @@ class Swizzle(FaultBase, tag="swizzle", frozen=True):
         def heal() -> None:
             for target in list(heals):
                 end(target)
-            heals.update(dict.fromkeys(self.order, _nothing))  # Prevent pending timers from stalling links.
+            heals.update(dict.fromkeys(self.order, _do_nothing))  # Prevent pending timers from stalling links.
 
         return heal
 
@@ -198,9 +198,9 @@ class BadWeather(FaultBase, tag="bad_weather", frozen=True):
         return f"links drop {self.loss_ppm / 10_000:.1f} % of packets and duplicate {self.duplicate_ppm / 10_000:.1f} %"
 
     def inject(self, context: FaultContext) -> Heal:
-        return context.impose("weather", partial(self._turn, context), partial(_clear, context))
+        return context.impose("weather", partial(self._degrade_network, context), partial(_restore_network, context))
 
-    def _turn(self, context: FaultContext) -> None:
+    def _degrade_network(self, context: FaultContext) -> None:
         context.network.change(
             loss_ppm=self.loss_ppm, duplicate_ppm=self.duplicate_ppm, jitter_ns=self.jitter_us * MICROSECOND
         )
@@ -234,11 +234,11 @@ def clog(context: FaultContext, hosts: list[Host]) -> Heal:
     return heal
 
 
-def _clear(context: FaultContext) -> None:
+def _restore_network(context: FaultContext) -> None:
     if context.network.weather != context.heal_network:
         context.network.weather = context.heal_network
         context.history.mark(Mark.CLEARED)
 
 
-def _nothing() -> None:
+def _do_nothing() -> None:
     """Do nothing, as the heal function for a link that was never stalled."""

@@ -26,10 +26,10 @@ class StepDown(FaultBase, tag="step_down", frozen=True):
 
     def inject(self, context: FaultContext) -> Heal:
         for at in range(0, max(1, self.lasting_ms), max(1, self.every_ms)):
-            context.after_ms(at, partial(self._ask, context))
+            context.after_ms(at, partial(self._send_request, context))
         return nothing
 
-    def _ask(self, context: FaultContext) -> None:
+    def _send_request(self, context: FaultContext) -> None:
         context.history.mark(Mark.STRUCK, detail="asked to step down")
         context.deployment.step_down()
 
@@ -74,9 +74,9 @@ class HandOver(Operation, tag="hand_over", frozen=True):
         return (self.to,) if self.to else ()
 
     def words(self) -> str:
-        return f"the leader of {self._request_in_words()}"
+        return f"the leader of {self._describe_request()}"
 
-    def _request_in_words(self) -> str:
+    def _describe_request(self) -> str:
         """Describe the request. The text is recorded in histories, so changing it would change fingerprints."""
         led = f"{self.stream}/{self.consumer}".rstrip("/") if self.stream else "the metadata"
         return f"{led} is asked to hand over{self.to and ' to '}{self.to}"
@@ -87,7 +87,7 @@ class HandOver(Operation, tag="hand_over", frozen=True):
             kind = "CONSUMER" if self.consumer else "STREAM"
             request = f"{kind}.LEADER.STEPDOWN.{self.stream}.{self.consumer}".rstrip(".")
         successors = context.resolve(self.servers())
-        context.history.mark(Mark.STRUCK, detail=f"whoever leads {self._request_in_words()}")
+        context.history.mark(Mark.STRUCK, detail=f"whoever leads {self._describe_request()}")
         context.cluster.ask(request, {"placement": {"preferred": successors[0].name}} if successors else {}, ignore)
         return nothing
 
@@ -110,10 +110,10 @@ class Move(Operation, tag="move", frozen=True):
     def inject(self, context: FaultContext) -> Heal:
         for host in context.resolve([self.target]):
             context.record_injected([host], f"asked to let {self.stream} go")
-            self._ask(context, Action.MOVE, "MOVE", host.name)
-        return partial(self._ask, context, Action.CANCEL_MOVE, "CANCEL_MOVE", "") if self.cancel else nothing
+            self._send_request(context, Action.MOVE, "MOVE", host.name)
+        return partial(self._send_request, context, Action.CANCEL_MOVE, "CANCEL_MOVE", "") if self.cancel else nothing
 
-    def _ask(self, context: FaultContext, action: Action, verb: str, server: str) -> None:
+    def _send_request(self, context: FaultContext, action: Action, verb: str, server: str) -> None:
         history, operation = context.history, context.history.number()
         history.add(Requested(history.now, _OPERATOR, operation, action, self.stream, server=server))
 

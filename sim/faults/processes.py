@@ -101,7 +101,7 @@ class Pause(FaultBase, tag="pause", frozen=True):
 
         def heal() -> None:
             context.network.heal(pairs)
-            _resume(context, context.release(Held.PAUSED, hosts, self))
+            _resume_servers(context, context.release(Held.PAUSED, hosts, self))
 
         return heal
 
@@ -124,7 +124,11 @@ class SlowProcess(FaultBase, tag="slow_process", frozen=True):
         context.record_injected(hosts, "slow")
         step_ns = context.step_ns + self.step_us * MICROSECOND
         heals = [
-            context.impose(f"pace of {host.name}", partial(_pace, host, step_ns), partial(_pace, host, context.step_ns))
+            context.impose(
+                f"pace of {host.name}",
+                partial(_set_step_duration, host, step_ns),
+                partial(_set_step_duration, host, context.step_ns),
+            )
             for host in hosts
         ]
 
@@ -224,9 +228,9 @@ class Reconfigure(FaultBase, tag="reconfigure", frozen=True):
         return self.targets
 
     def words(self) -> str:
-        return f"restart of {listed(self.targets)} with {self._settings_in_words()}"
+        return f"restart of {listed(self.targets)} with {self._describe_settings()}"
 
-    def _settings_in_words(self) -> str:
+    def _describe_settings(self) -> str:
         """Describe the settings. The text is recorded in histories, so changing it would change fingerprints."""
         said = (
             (self.max_storage, f"room for {self.max_storage:,} bytes"),
@@ -240,7 +244,7 @@ class Reconfigure(FaultBase, tag="reconfigure", frozen=True):
         hosts = context.resolve(self.targets)
         settings = ServerSettings(self.max_storage, self.max_memory, self.tags, self.sync_interval_ms)
         for host in hosts:
-            self._restart(context, host, settings, self._settings_in_words())
+            self._restart(context, host, settings, self._describe_settings())
 
         def heal() -> None:
             for host in hosts:
@@ -312,9 +316,9 @@ class Quota(FaultBase, tag="quota", frozen=True):
         return True
 
     def words(self) -> str:
-        return f"the account has {self._limits_in_words()}, applied by a {'restart' if self.restart else 'reload'}"
+        return f"the account has {self._describe_limits()}, applied by a {'restart' if self.restart else 'reload'}"
 
-    def _limits_in_words(self) -> str:
+    def _describe_limits(self) -> str:
         """Describe the limits. The text is recorded in histories, so changing it would change fingerprints."""
         limits = (self.max_bytes, "byte"), (self.max_streams, "stream"), (self.max_consumers, "consumer")
         said = [counted(most, what) for most, what in limits if most]
@@ -323,10 +327,10 @@ class Quota(FaultBase, tag="quota", frozen=True):
 
     def inject(self, context: FaultContext) -> Heal:
         limits = AccountSettings(self.max_bytes, self.max_streams, self.max_consumers)
-        detail = f"account with {self._limits_in_words()}"
+        detail = f"account with {self._describe_limits()}"
         context.history.mark(Mark.STRUCK, detail=detail)
-        change = partial(self._set, context, limits, self.off)
-        lift = context.impose("quota", change, partial(self._set, context, AccountSettings()))
+        change = partial(self._set_limits, context, limits, self.off)
+        lift = context.impose("quota", change, partial(self._set_limits, context, AccountSettings()))
 
         def heal() -> None:
             lift()
@@ -334,7 +338,7 @@ class Quota(FaultBase, tag="quota", frozen=True):
 
         return heal
 
-    def _set(self, context: FaultContext, limits: AccountSettings, off: tuple[str, ...] = ()) -> None:
+    def _set_limits(self, context: FaultContext, limits: AccountSettings, off: tuple[str, ...] = ()) -> None:
         restarted = list(context.deployment.hosts) if self.restart else []
         for host in restarted:
             context.kill(host, self)
@@ -378,11 +382,11 @@ class LameDuck(FaultBase, tag="lame_duck", frozen=True):
         return heal
 
 
-def _pace(host: Host, step_ns: Nanos) -> None:
+def _set_step_duration(host: Host, step_ns: Nanos) -> None:
     host.step_ns = step_ns
 
 
-def _resume(context: FaultContext, hosts: list[Host]) -> None:
+def _resume_servers(context: FaultContext, hosts: list[Host]) -> None:
     for host in hosts:
         if host.life is ProcessState.PAUSED:
             context.history.mark(Mark.RESUMED, host.name)

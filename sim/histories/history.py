@@ -153,25 +153,25 @@ def load(path: Path, *, require_end: bool = False) -> History:
             continue  # text editors often add blank lines
         try:
             record = decode(line)
-            _check_place(record, records, begun, ended)
+            _check_record_order(record, records, begun, ended)
             if isinstance(record, Completed) and b'"seq"' not in line and not _is_simulated(records[0]):
-                _check_needs_no_seq(record, begun[record.operation])
+                _check_seq_optional(record, begun[record.operation])
         except BadRecordError as error:
             raise BadHistoryError(f"{path}, line {number}: {error}") from error
         records.append(record)
     if not records:
         raise BadHistoryError(f"{path} is empty: {_FIRST_LINE}")
-    if require_end and not any(map(_is_end, reversed(records))):
+    if require_end and not any(map(_is_final_record, reversed(records))):
         raise BadHistoryError(f"{path} is cut off: it has no `ended` record (use --partial to check it anyway)")
     return History(records=records)
 
 
-def _is_end(record: Record) -> bool:
+def _is_final_record(record: Record) -> bool:
     """Return whether a history can end with this record. An aborted simulation ends with ``Failed``."""
     return isinstance(record, Ended) or (isinstance(record, Failed) and record.what != "clients")
 
 
-def _check_place(
+def _check_record_order(
     record: Record, before: list[Record], begun: dict[int, Invoked | Reading | Requested], ended: set[int]
 ) -> None:
     """Raise ``BadRecordError`` if ``record`` cannot follow the records in ``before``.
@@ -207,6 +207,6 @@ def _is_simulated(first: Record) -> bool:
     return isinstance(first, Began) and bool(first.plan)
 
 
-def _check_needs_no_seq(record: Completed, start: Invoked | Reading | Requested) -> None:
+def _check_seq_optional(record: Completed, start: Invoked | Reading | Requested) -> None:
     if isinstance(start, Invoked) and record.outcome is Outcome.OK:
         raise BadRecordError("missing field `seq`: an acknowledged publish needs the sequence of its acknowledgement")

@@ -43,7 +43,7 @@ def decode(line: bytes) -> Record:
     try:
         record: Record = _DECODER.decode(line)
         if msgspec.json.encode(record) != line:  # a canonical line has no unknown or duplicate fields
-            _check_names(record, json.loads(line, object_pairs_hook=_without_duplicates))
+            _check_field_names(record, json.loads(line, object_pairs_hook=_reject_duplicate_fields))
     except msgspec.ValidationError as error:
         raise BadRecordError(explain_mismatch(error, _TYPES if str(error).endswith("`$.type`") else ())) from error
     except (msgspec.DecodeError, ValueError) as error:
@@ -56,7 +56,7 @@ def decode(line: bytes) -> Record:
     return record
 
 
-def _without_duplicates(pairs: list[tuple[str, object]]) -> dict[str, object]:
+def _reject_duplicate_fields(pairs: list[tuple[str, object]]) -> dict[str, object]:
     fields = dict(pairs)
     if len(fields) < len(pairs):
         ((name, _),) = Counter(name for name, _ in pairs).most_common(1)
@@ -64,21 +64,21 @@ def _without_duplicates(pairs: list[tuple[str, object]]) -> dict[str, object]:
     return fields
 
 
-def _check_names(record: msgspec.Struct, fields: dict[str, object]) -> None:
+def _check_field_names(record: msgspec.Struct, fields: dict[str, object]) -> None:
     known = record.__struct_fields__
     for name, value in fields.items():
         if name not in known:
             if meant := next((each for each in known if each not in fields and _is_misspelling(name, each)), None):
                 raise BadRecordError(f"unknown field {name!r}; did you mean {meant!r}?")
         elif isinstance(value, dict) and isinstance(inner := getattr(record, name), msgspec.Struct):
-            _check_names(inner, value)
+            _check_field_names(inner, value)
 
 
 @lru_cache(maxsize=4096)
 def _is_misspelling(name: str, field: str) -> bool:
     """Return whether ``name`` differs from ``field`` only by letter case, an abbreviation, or a typo."""
     written, right = _WORD.findall(name), _WORD.findall(field)
-    if _spelled_out(written) == _spelled_out(right):
+    if _expand_abbreviations(written) == _expand_abbreviations(right):
         return True
     if len(written) != len(right) or abs(len(name) - len(field)) > 1:
         return False
@@ -88,7 +88,7 @@ def _is_misspelling(name: str, field: str) -> bool:
     return sorted(one) == sorted(other) or (matching == longest - 1 and matching / longest >= _TYPO_SIMILARITY)
 
 
-def _spelled_out(words: list[str]) -> str:
+def _expand_abbreviations(words: list[str]) -> str:
     return "".join(_SPELLED_OUT.get(word.lower(), word.lower()) for word in words)
 
 

@@ -112,9 +112,9 @@ class LeafDeployment:
         """Start the servers and the clients."""
         for server in self._servers.values():
             server.host.start()
-        self._act()
+        self._run_random_action()
 
-    def _act(self) -> None:
+    def _run_random_action(self) -> None:
         if self._is_finished:
             return
         rng = self._rng
@@ -127,16 +127,16 @@ class LeafDeployment:
             client.unsubscribe(list(client.subscribed)[rng.below(len(client.subscribed))])
         else:
             client.subscribe(subject, _QUEUES[rng.below(len(_QUEUES))])
-        self._world.after(1 + rng.below(_PAUSE_MAX), self._act)
+        self._world.after(1 + rng.below(_PAUSE_MAX), self._run_random_action)
 
     def finish(self) -> None:
         """Stop the random actions. If the servers have had time to recover, require complete delivery."""
         self._is_finished = True
         quieted = next(self._history.of(Quieted), None)
         if quieted is not None and self._world.now - quieted.at >= RECOVERY_NS:
-            self._world.after(SECOND, self._probe)
+            self._world.after(SECOND, self._publish_probes)
 
-    def _probe(self) -> None:
+    def _publish_probes(self) -> None:
         probes = [client.publish(subject) for client in self._clients for subject in _SUBJECTS]
         self._world.after(SECOND, partial(self._unsubscribe_all, probes))
 

@@ -96,13 +96,13 @@ class SiteServer(Machine[NodeEvent]):
         assert self.node is not None
         for effect in self.node.step(event, now):
             if isinstance(effect, SendPeer):
-                self._route(effect)
+                self._send_on_route(effect)
             elif isinstance(effect, Send) and effect.conn == _CLIENT:
                 self.on_client_data(effect.data)
             elif isinstance(effect, Send) and effect.conn in self._links:
                 self._links[effect.conn].write(effect.data)
             elif isinstance(effect, CloseConnection) and effect.conn in self._links:
-                self._drop(self._links[effect.conn], effect.retry_after).close()
+                self._remove_link(self._links[effect.conn], effect.retry_after).close()
             elif isinstance(effect, LogLine):
                 self.log.append(effect.text)
 
@@ -151,7 +151,7 @@ class SiteServer(Machine[NodeEvent]):
     def _has_route(self, peer: str, mine: int, theirs: int) -> bool:
         return mine == self.host.generation and peer in self._routes and self._routes[peer][2] == theirs
 
-    def _route(self, effect: SendPeer) -> None:
+    def _send_on_route(self, effect: SendPeer) -> None:
         if effect.peer in self._routes:
             pipe, peer, generation = self._routes[effect.peer]
             frame = codec.encode(effect.message)
@@ -196,7 +196,7 @@ class SiteServer(Machine[NodeEvent]):
 
     def _expect_greeting(self, end: _LinkEnd) -> None:
         if end.awaits_greeting and end.conn in self._links:
-            self._drop(end, 0).close()
+            self._remove_link(end, 0).close()
 
     # -- both directions ------------------------------------------------------------------------------------------
 
@@ -208,9 +208,9 @@ class SiteServer(Machine[NodeEvent]):
     def lose_link(self, end: _LinkEnd) -> None:
         """Notify the server that the other side has closed a leaf node connection."""
         if end.conn in self._links:
-            self.host.receive(ConnectionClosed(self._drop(end, 0).conn))
+            self.host.receive(ConnectionClosed(self._remove_link(end, 0).conn))
 
-    def _drop(self, end: _LinkEnd, retry_after: Nanos) -> _LinkEnd:
+    def _remove_link(self, end: _LinkEnd, retry_after: Nanos) -> _LinkEnd:
         del self._links[end.conn]
         if end.is_inbound and end.connection is not None:
             del self._inbound[end.connection]

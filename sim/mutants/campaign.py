@@ -79,7 +79,7 @@ def kill(mutant: Mutant, *, seeds: int, shrink_seconds: float) -> Result:
             return Result(mutant.name, (TIMEOUT,), "", seed, seed + 1, process_time() - began)
         if bad := [verdict for verdict in failing.result.verdicts if not verdict.ok]:
             killed_by, killed_at = tuple(verdict.property_id for verdict in bad), process_time()
-            smallest = _shrunk(mutant, failing, killed_at + shrink_seconds) if shrink_seconds > 0 else None
+            smallest = _shrink_failing_plan(mutant, failing, killed_at + shrink_seconds) if shrink_seconds > 0 else None
             timing = killed_at - began, smallest, process_time() - killed_at
             return Result(mutant.name, killed_by, bad[0].findings[0], seed, seed + 1, *timing)
     return Result(mutant.name, runs=seeds, cpu_seconds=process_time() - began)
@@ -97,7 +97,7 @@ def attempt(mutant: Mutant, seed: int, plan: Plan | None = None) -> Run:
     return replace(outcome, result=CheckResult(verdicts))
 
 
-def _shrunk(mutant: Mutant, failing: Run, deadline: float) -> Plan:
+def _shrink_failing_plan(mutant: Mutant, failing: Run, deadline: float) -> Plan:
     """Shrink a failing plan, preferring a violation that can be detected as soon as it occurs."""
     kind = failing.result.kind
     worst = [verdict.property_id for verdict in failing.result.verdicts if verdict.kind is kind]
@@ -150,10 +150,10 @@ def table(mutants: Sequence[Mutant], results: Mapping[str, Result]) -> str:
         f"{sum(not result.killed_by for _, result in rows)} survived, {len(mutants) - len(rows)} not run.\n"
         f"Checkers that killed no mutant: {idle}.\n\n"
         "| mutant | effect | killed by | runs | CPU s | shrunk plan |\n|---|---|---|---:|---:|---|\n"
-    ) + "".join(_row(mutant, result) for mutant, result in rows)
+    ) + "".join(_format_row(mutant, result) for mutant, result in rows)
 
 
-def _row(mutant: Mutant, result: Result) -> str:
+def _format_row(mutant: Mutant, result: Result) -> str:
     killed_by, shrunk = ", ".join(result.killed_by) or "**survived**", "-"
     if result.smallest is not None:
         faults, publishes, _, _ = size(result.smallest)

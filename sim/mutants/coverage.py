@@ -120,7 +120,7 @@ class Coverage(Target):
         known = [row for row in read_results(args.results, Counts) if row.name in names and row.scenario in scenarios]
         names -= {row.name for row in known}
         survey = Survey([mutant for mutant in mutants if mutant.name in names], tries=args.tries, anywhere=args.any)
-        plans = list(_plans(scenarios, args.seeds))
+        plans = list(_generate_plans(scenarios, args.seeds))
         try:
             with Progress("measuring coverage", len(plans), unit="plans") as progress:
                 for plan, column in plans:
@@ -133,7 +133,7 @@ class Coverage(Target):
         return ()
 
 
-def _plans(scenarios: Sequence[str], seeds: int) -> Iterator[tuple[Plan, str]]:
+def _generate_plans(scenarios: Sequence[str], seeds: int) -> Iterator[tuple[Plan, str]]:
     if SEED_CORPUS in scenarios:
         yield from ((plan, SEED_CORPUS) for plan in read_seed_corpus())
     if ALL_SCRIPTS in scenarios:
@@ -201,43 +201,43 @@ class Survey:
         if not left:
             return
         with self._probes.watching() as covered:
-            unmutated = _played(scenario_named(plan.scenario), plan)
+            unmutated = _run_plan(scenario_named(plan.scenario), plan)
         trial = _Trial(plan, scenario, unmutated)
         shared: dict[bool, dict[tuple[str, str], Mutant]] = {False: {}, True: {}}
         for mutant in left:
-            self._count(mutant, scenario, runs=1)
+            self._add_counts(mutant, scenario, runs=1)
             key = self._key(mutant, scenario)
             if mutant.operator and mutant.name not in covered:
                 continue
             if self._tried[key] < (_SOLO_RUNS if mutant.operator else self._tries):
                 self._tried[key] += 1
-                self._try([mutant], trial)
+                self._try_mutants([mutant], trial)
             elif mutant.operator:
                 pool, function = shared[key in self._triggered], (mutant.module, mutant.function)
                 # Apply at most one mutant per function, because two edits to the same function could overlap.
                 if function not in pool or self._runs % 2:
                     pool[function] = mutant
         for pool in shared.values():
-            self._try(list(pool.values()), trial)
+            self._try_mutants(list(pool.values()), trial)
 
-    def _try(self, mutants: Sequence[Mutant], trial: _Trial) -> None:
+    def _try_mutants(self, mutants: Sequence[Mutant], trial: _Trial) -> None:
         if not mutants:
             return
-        mutated = _mutated(mutants, trial)
+        mutated = _run_with_mutants(mutants, trial)
         differs, new = mutated.fingerprint != trial.unmutated.fingerprint, mutated.violated - trial.unmutated.violated
         key = self._key(mutants[0], trial.column)
         if len(mutants) == 1:
-            self._count(mutants[0], trial.column, differ=differs, by=tuple(sorted(new)))
+            self._add_counts(mutants[0], trial.column, differ=differs, by=tuple(sorted(new)))
             self._triggered.update([key] if differs else [])
             self._killed.update([key] if new else [])
         elif new or (differs and key not in self._triggered):
-            self._try(mutants[: len(mutants) // 2], trial)
-            self._try(mutants[len(mutants) // 2 :], trial)
+            self._try_mutants(mutants[: len(mutants) // 2], trial)
+            self._try_mutants(mutants[len(mutants) // 2 :], trial)
 
     def _key(self, mutant: Mutant, scenario: str) -> tuple[str, str]:
         return mutant.name, "" if self._anywhere else scenario
 
-    def _count(
+    def _add_counts(
         self, mutant: Mutant, scenario: str, *, runs: int = 0, differ: int = 0, by: tuple[str, ...] = ()
     ) -> None:
         row = self._rows.get((mutant.name, scenario), Counts(mutant.name, scenario, 0, 0, 0))
@@ -255,34 +255,34 @@ def table(rows: Sequence[Counts]) -> Iterator[str]:
     yield "  ".join([*(f"{scenario:>20}" for scenario in scenarios), "mutant"])
     yield "  ".join([*(f"{'differ, killed':>20}" for _ in scenarios), ""])
     for name, found in by_mutant.items():
-        cells = [_cell(found.get(scenario)) for scenario in scenarios]
+        cells = [_format_cell(found.get(scenario)) for scenario in scenarios]
         yield "  ".join([*cells, name])
-    yield from (_summary(scenario, [row for row in rows if row.scenario == scenario]) for scenario in scenarios)
+    yield from (_format_summary(scenario, [row for row in rows if row.scenario == scenario]) for scenario in scenarios)
     if len(scenarios) > 1:
-        yield _summary("together", rows)
+        yield _format_summary("together", rows)
 
 
-def _cell(row: Counts | None) -> str:
+def _format_cell(row: Counts | None) -> str:
     return f"{'-':>20}" if row is None else f"{f'{row.differ}, {row.killed} of {row.runs}':>20}"
 
 
-def _summary(scenario: str, rows: Sequence[Counts]) -> str:
+def _format_summary(scenario: str, rows: Sequence[Counts]) -> str:
     mutants = len({row.name for row in rows})
     triggered, killed = len({row.name for row in rows if row.differ}), len({row.name for row in rows if row.killed})
     share = f"{100 * triggered // mutants} % are triggered and {100 * killed // mutants} % are killed"
     return f"{scenario}: of {mutants} mutants, {share}"
 
 
-def _mutated(mutants: Sequence[Mutant], trial: _Trial) -> _Run:
+def _run_with_mutants(mutants: Sequence[Mutant], trial: _Trial) -> _Run:
     scenario, limit = scenario_named(trial.plan.scenario), _GRACE_SECONDS + _SLOWDOWN_MAX * trial.unmutated.seconds
     if mutants[0].patch.switch:
         scenario = replace(scenario, deploy=partial(JetStreamCluster, rules=raft_rules(mutants[0].patch)))
     with suppress(TimeLimitError), applied(*mutants), time_limit(limit):
-        return _played(scenario, trial.plan)
+        return _run_plan(scenario, trial.plan)
     return _Run("", frozenset({TIMEOUT}), limit)
 
 
-def _played(scenario: Scenario, plan: Plan) -> _Run:
+def _run_plan(scenario: Scenario, plan: Plan) -> _Run:
     collect_garbage()
     began = process_time()
     outcome = run(scenario, plan.seed or 0, plan)

@@ -48,12 +48,12 @@ def mutants_of(module: str, source: Source | None = None) -> list[Mutant]:
 
     mutants, lines = [], source.without_prose().decode().splitlines()
     for function, node in source.functions:
-        for operator, old, new in () if node.name in _UNOBSERVABLE else _changes(node):
+        for operator, old, new in () if node.name in _UNOBSERVABLE else _generate_mutations(node):
             before, after, line = ast.unparse(old), ast.unparse(new), old.lineno
             if before != after:
                 name = numbered(f"{module}:{function}:{line}:{operator}")
                 identity = numbered(f"{module}:{function}: {lines[line - 1].strip()}: {before} -> {after}")
-                edit = _edit(source, old, after)
+                edit = _build_edit(source, old, after)
                 mutants.append(Mutant(name, identity, module, function, line, operator, before, after, edit))
     return sorted(mutants, key=lambda mutant: mutant.line)
 
@@ -65,19 +65,19 @@ def sample(module: str, size: int, seed: int) -> list[Mutant]:
     return [mutants[at] for at in sorted(rng.sample(range(len(mutants)), min(size or len(mutants), len(mutants))))]
 
 
-def _changes(function: Function) -> Iterator[Change]:
+def _generate_mutations(function: Function) -> Iterator[Change]:
     for statement in function.body:
-        for node in _nodes(statement):
+        for node in _mutable_nodes(statement):
             match node:
                 case ast.stmt():
-                    yield from _changed_statement(node)
+                    yield from _mutate_statement(node)
                 case ast.expr():
-                    yield from _changed_expression(node)
+                    yield from _mutate_expression(node)
                 case _:
                     pass
 
 
-def _nodes(node: ast.AST) -> Iterator[ast.AST]:
+def _mutable_nodes(node: ast.AST) -> Iterator[ast.AST]:
     """Yield the nodes that may be mutated.  F-strings are skipped because their nodes have no reliable positions."""
     match node:
         case ast.Assert() | ast.JoinedStr() | ast.Expr(value=ast.Constant()):
@@ -92,10 +92,10 @@ def _nodes(node: ast.AST) -> Iterator[ast.AST]:
             children = ast.iter_child_nodes(node)
     yield node
     for child in children:
-        yield from _nodes(child)
+        yield from _mutable_nodes(child)
 
 
-def _changed_statement(node: ast.stmt) -> Iterator[Change]:
+def _mutate_statement(node: ast.stmt) -> Iterator[Change]:
     match node:
         case ast.Expr(value=ast.Call()):
             yield "call left out", node, ast.Pass()
@@ -108,10 +108,10 @@ def _changed_statement(node: ast.stmt) -> Iterator[Change]:
         case _:
             pass
     if isinstance(node, ast.If | ast.While) and not isinstance(node.test, ast.Compare):
-        yield "condition negated", node.test, _negated(node.test)
+        yield "condition negated", node.test, _negate_condition(node.test)
 
 
-def _changed_expression(node: ast.expr) -> Iterator[Change]:
+def _mutate_expression(node: ast.expr) -> Iterator[Change]:
     match node:
         case ast.Compare(left=left, ops=[first, *others], comparators=compared):
             for operator, table in (("boundary", _BOUNDARIES), ("comparison", _OPPOSITES)):
@@ -120,7 +120,7 @@ def _changed_expression(node: ast.expr) -> Iterator[Change]:
         case ast.BoolOp(op=op, values=values):
             yield "boolean operator", node, ast.BoolOp(ast.Or() if isinstance(op, ast.And) else ast.And(), values)
         case ast.IfExp(test=test) if not isinstance(test, ast.Compare):
-            yield "condition negated", test, _negated(test)
+            yield "condition negated", test, _negate_condition(test)
         case ast.Constant(value=int(value)) if not isinstance(value, bool):
             yield "constant", node, ast.Constant(value + 1)
         case ast.BinOp(left=left, op=sign, right=right) if type(sign) in _SIGNS:
@@ -134,7 +134,7 @@ def _changed_expression(node: ast.expr) -> Iterator[Change]:
             pass
 
 
-def _negated(test: ast.expr) -> ast.expr:
+def _negate_condition(test: ast.expr) -> ast.expr:
     match test:
         case ast.UnaryOp(op=ast.Not(), operand=operand):
             return operand
@@ -142,7 +142,7 @@ def _negated(test: ast.expr) -> ast.expr:
             return ast.UnaryOp(ast.Not(), test)
 
 
-def _edit(source: Source, old: ast.stmt | ast.expr, text: str) -> Edit:
+def _build_edit(source: Source, old: ast.stmt | ast.expr, text: str) -> Edit:
     """Return the edit that replaces ``old`` with ``text``, padded so that all line numbers stay the same."""
     padded = text + "\n" * ((old.end_lineno or 0) - old.lineno)
     return Edit(*source.span(old), (f"({padded})" if isinstance(old, ast.expr) else padded).encode())

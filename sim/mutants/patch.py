@@ -109,7 +109,7 @@ class Source:
     def __init__(self, text: str) -> None:
         self.data = text.encode()
         self.tree = ast.parse(text)
-        self.functions = list(_functions(self.tree, ""))
+        self.functions = list(_list_functions(self.tree, ""))
         self.starts = [0, 0, *accumulate(map(len, self.data.splitlines(keepends=True)))]
         """The byte offset at which each line starts, indexed by line number."""
 
@@ -191,7 +191,7 @@ def locate(patch: Patch, name: str = "patch", source: Source | None = None) -> M
     scope = next((node for each, node in source.functions if each == patch.function), None)
     if patch.function and scope is None:
         raise BadInputError(f"{patch.module} has no function {patch.function}")
-    edit = _edit(patch, source, scope)
+    edit = _build_edit(patch, source, scope)
     ast.parse(source.edited([edit]))
     line = source.data[: edit.end].rstrip().count(b"\n") + 1
     around = (each for each, node in source.functions if node.lineno <= line <= (node.end_lineno or 0))
@@ -203,11 +203,11 @@ def locate(patch: Patch, name: str = "patch", source: Source | None = None) -> M
     return Mutant(name, identity, patch.module, function, line, "", patch.sound, after, edit, patch)
 
 
-def _edit(patch: Patch, source: Source, scope: Function | None) -> Edit:
+def _build_edit(patch: Patch, source: Source, scope: Function | None) -> Edit:
     if scope is not None and (patch.append or not patch.sound):
         first = next((node for node in scope.body if not _is_docstring(node)), scope.body[0])
         at = source.starts[(scope.end_lineno or 0) + 1 if patch.append else first.lineno]
-        return _statements(at, patch.append or patch.insert, first.col_offset)
+        return _insert_statements(at, patch.append or patch.insert, first.col_offset)
     if patch.append:
         raise BadInputError("`append` needs `function`")
     begin, end = (0, len(source.data)) if scope is None else source.span(scope)
@@ -222,17 +222,17 @@ def _edit(patch: Patch, source: Source, scope: Function | None) -> Edit:
     if not patch.insert:
         return Edit(*found[0].span(), faulty.encode())
     at = source.data.rfind(b"\n", 0, found[0].start()) + 1
-    return _statements(at, patch.insert, len(source.data) - at - len(source.data[at:].lstrip(b" ")))
+    return _insert_statements(at, patch.insert, len(source.data) - at - len(source.data[at:].lstrip(b" ")))
 
 
-def _statements(at: int, text: str, column: int) -> Edit:
+def _insert_statements(at: int, text: str, column: int) -> Edit:
     return Edit(at, at, indent(text.rstrip() + "\n", " " * column).encode())
 
 
-def _functions(parent: ast.Module | ast.ClassDef, prefix: str) -> Iterator[tuple[str, Function]]:
+def _list_functions(parent: ast.Module | ast.ClassDef, prefix: str) -> Iterator[tuple[str, Function]]:
     for node in parent.body:
         if isinstance(node, ast.ClassDef):
-            yield from _functions(node, f"{prefix}{node.name}.")
+            yield from _list_functions(node, f"{prefix}{node.name}.")
         elif isinstance(node, Function):
             yield f"{prefix}{node.name}", node
 

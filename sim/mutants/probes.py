@@ -37,7 +37,7 @@ class Probes:
         sites: dict[str, _Sites] = {}
         for number, mutant in enumerate(mutants):
             sites.setdefault(mutant.module, {}).setdefault((mutant.line, mutant.before), []).append((number, mutant))
-        modules = {module: _probed(module, here) for module, here in sites.items()}
+        modules = {module: _compile_with_probes(module, here) for module, here in sites.items()}
         self._codes = {(each.module, each.function): code_of(modules[each.module], each.function) for each in mutants}
 
     @contextmanager
@@ -76,7 +76,7 @@ class Probes:
         return value
 
 
-def _probed(module: str, sites: _Sites) -> CodeType:
+def _compile_with_probes(module: str, sites: _Sites) -> CodeType:
     """Return a module's code with a probe for each of its mutants."""
     path = path_of(module)
     tree = ast.parse(path.read_text(encoding="utf-8"))
@@ -96,24 +96,24 @@ class _Prober(ast.NodeTransformer):
         # A ``case`` pattern cannot contain a call, so probes for patterns are placed before the ``match`` statement.
         if isinstance(node, ast.Match):
             inner = (each for case in node.cases for each in ast.walk(case.pattern))
-            here = [found for each in inner for found in self._at(each)]
+            here = [found for each in inner for found in self._sites_at(each)]
         elif isinstance(node, ast.pattern):
             return node
         else:
-            here = self._at(node)
+            here = self._sites_at(node)
         probed = self.generic_visit(node)
         notes: list[ast.expr] = []
         for number, mutant in here:
             if mutant.operator == "boundary" and isinstance(probed, ast.Compare):
-                probed.left = _call("left", number, probed.left)
-                probed.comparators[0] = _call("right", number, probed.comparators[0])
+                probed.left = _build_probe_call("left", number, probed.left)
+                probed.comparators[0] = _build_probe_call("right", number, probed.comparators[0])
             else:
-                notes.append(_call("note", number))
+                notes.append(_build_probe_call("note", number))
         if isinstance(probed, ast.expr):
             return ast.copy_location(ast.BoolOp(ast.Or(), [*notes, probed]), node) if notes else probed
         return [*(ast.copy_location(ast.Expr(note), node) for note in notes), probed] if notes else probed
 
-    def _at(self, node: ast.AST) -> list[tuple[int, Mutant]]:
+    def _sites_at(self, node: ast.AST) -> list[tuple[int, Mutant]]:
         # Skip assignment targets, which can have the same text as a mutation site on the same line.
         is_target = isinstance(getattr(node, "ctx", None), ast.Store | ast.Del)
         if isinstance(node, ast.stmt | ast.expr) and node.lineno in self._lines and not is_target:
@@ -121,6 +121,6 @@ class _Prober(ast.NodeTransformer):
         return []
 
 
-def _call(method: str, number: int, *more: ast.expr) -> ast.expr:
+def _build_probe_call(method: str, number: int, *more: ast.expr) -> ast.expr:
     probes = ast.Attribute(ast.Name(_NAME, ast.Load()), method, ast.Load())
     return ast.Call(probes, [ast.Constant(number), *more], [])

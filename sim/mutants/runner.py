@@ -63,11 +63,11 @@ class Target:
 
     def select(self, args: Namespace) -> list[Mutant]:
         """Return the mutants that the command line names."""
-        named = [_mutants_in(source, args) for source in args.sources if not source.isdecimal()]
+        named = [_load_mutants(source, args) for source in args.sources if not source.isdecimal()]
         numbers = [int(source) for source in args.sources if source.isdecimal()]
         if named and not numbers:
             return [*chain(*named)]
-        default = [mutant for source in self.sources for mutant in _mutants_in(source, args)]
+        default = [mutant for source in self.sources for mutant in _load_mutants(source, args)]
         if numbers and max(numbers) >= len(default):
             raise BadInputError(f"there is no mutant {max(numbers)}: the {len(default)} defaults are numbered from 0")
         return [*chain(*named), *(default[number] for number in numbers)] if numbers else default
@@ -80,7 +80,7 @@ class Target:
         raise NotImplementedError
 
 
-def _mutants_in(source: str, args: Namespace) -> list[Mutant]:
+def _load_mutants(source: str, args: Namespace) -> list[Mutant]:
     if source.startswith(("refjs.", "sim.")) and not Path(source).exists():
         return sample(source, max(args.sample, 0), args.seed)
     return load(Path(source))
@@ -91,9 +91,9 @@ def main(argv: Sequence[str] | None = None) -> int:
     # Treat SIGTERM like Ctrl-C, so that the child processes that test the mutants are stopped.
     before = signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
-        target, args = _parse(argv)
-        mutants = _selected(target, args)
-        return _report(mutants, target.run(mutants, args), args.score)
+        target, args = _parse_arguments(argv)
+        mutants = _select_mutants(target, args)
+        return _report_results(mutants, target.run(mutants, args), args.score)
     except (BadInputError, OSError) as error:
         print(f"sim.mutants: {printable(str(error))}", file=sys.stderr)
         return 2
@@ -103,7 +103,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         signal.signal(signal.SIGTERM, before)
 
 
-def _parse(argv: Sequence[str] | None) -> tuple[Target, Namespace]:
+def _parse_arguments(argv: Sequence[str] | None) -> tuple[Target, Namespace]:
     parser = ArgumentParser(prog="python -m sim.mutants", add_help=False, conflict_handler="resolve")
     add = parser.add_argument
     add("--against", choices=_TARGETS, default="sim", help="how to test the mutants (default sim)")
@@ -137,7 +137,7 @@ def _parse(argv: Sequence[str] | None) -> tuple[Target, Namespace]:
     return target, parser.parse_intermixed_args(argv)
 
 
-def _selected(target: Target, args: Namespace) -> list[Mutant]:
+def _select_mutants(target: Target, args: Namespace) -> list[Mutant]:
     mutants = [each for each in target.select(args) if each.matches(args.only)]
     if not mutants:
         raise BadInputError("no mutant was selected: check the sources and --only")
@@ -146,7 +146,7 @@ def _selected(target: Target, args: Namespace) -> list[Mutant]:
     return mutants
 
 
-def _report(mutants: Sequence[Mutant], results: Iterable[Result], score: int) -> int:
+def _report_results(mutants: Sequence[Mutant], results: Iterable[Result], score: int) -> int:
     stories = {mutant.name: mutant.story for mutant in mutants}
     killed = total = 0
     with Progress("running mutants", len(mutants)) as progress:

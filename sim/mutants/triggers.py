@@ -29,78 +29,78 @@ from sim.world.disk import Fate
 from sim.world.setup import Setup
 
 
-def _dark_elections(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+def _cut_power_in_election(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
     """Cut the power of all servers during an election, while slow disks delay the fsync of their votes."""
     slow = [SlowDisk(at, 9_000, server, 1_000) for server in servers]
     again = PowerFailure(at + rng.between(2_100, 2_600), 200, servers, Fate.LOST)
     return (*slow, PowerFailure(at, 100, servers, Fate.LOST), again)
 
 
-def _restarted_candidates(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+def _kill_isolated_candidate(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
     """Isolate a server so that it starts repeated elections, and kill the server while it is still isolated."""
     alone = servers[rng.below(len(servers))]
     return (Partition(at, 9_900, (alone,)), Kill(at + rng.between(5_000, 7_000), 100, alone))
 
 
-def _late_votes(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+def _delay_votes(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
     """Delay a server's messages so that votes arrive after the next term has begun."""
     return (SlowLinks(at, 9_000, (servers[rng.below(len(servers))],), rng.between(1_050, 1_900)),)
 
 
-def _returning_leaders(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+def _bring_back_old_leader(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
     """Isolate a leader that clients still write to, and kill its successor when the partition heals."""
     del servers
     away = rng.between(2_500, 5_000)
     return (Partition(at, away, (LEADER,)), Kill(at + away - 100, 6_000))
 
 
-def _lonely_leaders(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+def _isolate_leader(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
     """Isolate the leader from the other servers, but not from clients, until a new leader is elected."""
     del servers
     return (Partition(at, rng.between(10_000, 14_000), (LEADER,)),)
 
 
-def _minorities(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+def _put_leader_in_minority(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
     """Partition the leader and one follower from the other servers."""
     return (Partition(at, rng.between(3_000, 9_000), (LEADER, servers[rng.below(len(servers))])),)
 
 
-def _half_joined(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+def _rejoin_during_transfer(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
     """Remove and re-add servers during a leadership transfer, while voters have slow disks."""
     slow = [SlowDisk(at, 6_000, servers[rng.below(3)], 300) for _ in range(2)]
     return (Reshape(at, 2_000, servers[:3]), StepDown(at + 1_900, 2_000, 100), *slow)
 
 
-def _smaller_groups(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+def _shrink_and_regrow_group(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
     """Remove most servers from the group at once, then add them again."""
     del rng
     return (Reshape(at, 4_000, servers[:2]),)
 
 
-def _islands(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+def _isolate_all_servers(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
     """Isolate every server until the group has no leader."""
     lasting = rng.between(30_000, 40_000)
     return tuple(Partition(at, lasting, (server,)) for server in servers)
 
 
-def _late_snapshots(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+def _delay_snapshots(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
     """Keep a server down until it needs a snapshot, then duplicate and delay messages."""
     away = Kill(at, 5_000, servers[rng.below(len(servers))])
     return (away, BadWeather(at + 4_900, 12_000, 0, 1_000_000, rng.below(50_000)))
 
 
-def _clocks_ahead(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+def _advance_leader_clock(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
     """Move the leader's clock forward, and kill the leader before its clock is corrected."""
     del servers
     return (ClockJump(at, 9_000, LEADER, rng.between(12_000, 20_000)), Kill(at + 1_000, 3_000))
 
 
-def _removed_first(rng: Rng, servers: tuple[str, ...]) -> Plan:
+def _remove_before_replacing(rng: Rng, servers: tuple[str, ...]) -> Plan:
     """Destroy a machine, and remove it from the cluster before its replacement joins."""
     return Plan(25_000, 60_000, (Replace(12_000, 12_000, servers[rng.below(len(servers))], rng.below(1_000)),))
 
 
-def _isolated_copy(rng: Rng, servers: tuple[str, ...]) -> Plan:
+def _isolate_work_queue_copy(rng: Rng, servers: tuple[str, ...]) -> Plan:
     """Partition the server that has a work queue's only replica and leads its copy, while a client publishes."""
     del rng
     placed: dict[str, object] = {"retention": "workqueue", "placement": {"tags": ["a"]}}
@@ -115,19 +115,19 @@ def _isolated_copy(rng: Rng, servers: tuple[str, ...]) -> Plan:
 
 TRIGGERS: Final[dict[str, Planner]] = {
     "no_faults": lambda _rng, _servers: Plan(1, 30_000),
-    "removed_first": _removed_first,
-    "isolated_copy": _isolated_copy,
+    "removed_first": _remove_before_replacing,
+    "isolated_copy": _isolate_work_queue_copy,
     "damaged_disk": damaged_disk().plan,
-    "dark_elections": with_recurring_faults("", "", _dark_elections).plan,
-    "restarted_candidates": with_recurring_faults("", "", _restarted_candidates).plan,
-    "late_votes": with_recurring_faults("", "", _late_votes).plan,
-    "returning_leaders": with_recurring_faults("", "", _returning_leaders).plan,
-    "lonely_leaders": with_recurring_faults("", "", _lonely_leaders).plan,
-    "minorities": with_recurring_faults("", "", _minorities).plan,
-    "half_joined": with_recurring_faults("", "", _half_joined).plan,
-    "smaller_groups": with_recurring_faults("", "", _smaller_groups).plan,
-    "islands": with_recurring_faults("", "", _islands).plan,
-    "late_snapshots": with_recurring_faults("", "", _late_snapshots).plan,
-    "clocks_ahead": with_recurring_faults("", "", _clocks_ahead).plan,
+    "dark_elections": with_recurring_faults("", "", _cut_power_in_election).plan,
+    "restarted_candidates": with_recurring_faults("", "", _kill_isolated_candidate).plan,
+    "late_votes": with_recurring_faults("", "", _delay_votes).plan,
+    "returning_leaders": with_recurring_faults("", "", _bring_back_old_leader).plan,
+    "lonely_leaders": with_recurring_faults("", "", _isolate_leader).plan,
+    "minorities": with_recurring_faults("", "", _put_leader_in_minority).plan,
+    "half_joined": with_recurring_faults("", "", _rejoin_during_transfer).plan,
+    "smaller_groups": with_recurring_faults("", "", _shrink_and_regrow_group).plan,
+    "islands": with_recurring_faults("", "", _isolate_all_servers).plan,
+    "late_snapshots": with_recurring_faults("", "", _delay_snapshots).plan,
+    "clocks_ahead": with_recurring_faults("", "", _advance_leader_clock).plan,
 }
 """The valid values of a patch's ``trigger`` field, and their plan generators."""

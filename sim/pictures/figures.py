@@ -90,8 +90,8 @@ def logs(history: History, group: str = "") -> Figure:
     figure, (axes,) = panels("log of each server", x="simulated time [s]", y="entries", height=3.6)
     for color, server in zip(cycle(COLORS), evidence.servers, strict=False):
         reached = [one for one in history.capture.positions if (one.server, one.group) == (server, chosen)]
-        _log(axes, reached, color, server)
-    _shade(axes, evidence)
+        _plot_log_progress(axes, reached, color, server)
+    _shade_fault_periods(axes, evidence)
     legend(axes, "upper left")
     return figure
 
@@ -107,17 +107,17 @@ def holdings(history: History, stream: str) -> Figure:
         axes.step(
             times, [one.messages for one in held], where="post", color=color, linewidth=1.6, label=literal(server)
         )
-    _shade(axes, evidence)
+    _shade_fault_periods(axes, evidence)
     legend(axes, "upper left")
     return figure
 
 
-def _shade(axes: Axes, evidence: Evidence) -> None:
+def _shade_fault_periods(axes: Axes, evidence: Evidence) -> None:
     for begin, end in stretches(fault_intervals(evidence)):
         axes.axvspan(begin / SECOND, end / SECOND, color=FAULT, alpha=0.06, linewidth=0)
 
 
-def _log(axes: Axes, reached: Sequence[LogPosition], color: str, server: str) -> None:
+def _plot_log_progress(axes: Axes, reached: Sequence[LogPosition], color: str, server: str) -> None:
     times = [one.at / SECOND for one in reached]
     axes.step(times, [one.last for one in reached], where="post", color=color, linestyle=":", linewidth=1.6)
     axes.step(times, [one.commit for one in reached], where="post", color=color, linewidth=1.6, label=literal(server))

@@ -88,16 +88,16 @@ class Incident:
 def narrate(history: History, result: CheckResult) -> list[str]:
     """Return a plain-text description of a run as a list of paragraphs."""
     evidence, kills, plan = collect(history), kill_kind(history), plan_of(history)
-    incidents = _chapters(evidence, kills.words)
+    incidents = _describe_incidents(evidence, kills.words)
     reported = sorted(sorted(incidents, key=lambda incident: -incident.cost)[:INCIDENTS_MAX], key=lambda one: one.begin)
-    lines = [_opening(history, evidence), *(incident.text for incident in reported)]
+    lines = [_describe_setup(history, evidence), *(incident.text for incident in reported)]
     if len(reported) < len(incidents):
         lines.append(f"Not shown: {counted(len(incidents) - len(reported), 'more fault period')} with less impact.")
     if evidence.quiet_at is not None and (plan is None or plan.faults):
-        lines.append(f"{_at(evidence.quiet_at)} all faults are healed.")
+        lines.append(f"{_format_time_prefix(evidence.quiet_at)} all faults are healed.")
     lines += [kills.explanation] if kills.explanation else []
     lines += script_steps(plan)
-    return [*lines, _balance(evidence, plan), _verdict(result)]
+    return [*lines, _summarize_outcomes(evidence, plan), _describe_verdict(result)]
 
 
 def script_steps(plan: Plan | None) -> list[str]:
@@ -110,24 +110,24 @@ def script_steps(plan: Plan | None) -> list[str]:
     return [f"{action.client}, {line}" for action in excerpts for line in steps_in_words(action)]
 
 
-def _opening(history: History, evidence: Evidence) -> str:
+def _describe_setup(history: History, evidence: Evidence) -> str:
     began = next(history.of(Began), None)
     name = f"{began.scenario}, seed {began.seed}: " if began is not None else ""
     publishers = {publish.client for publishes in evidence.publishes.values() for publish in publishes}
     founders = len(evidence.servers) - sum(mark.mark is Mark.JOINED for mark in evidence.marks)
     cast = f"{counted(founders, 'server')} and {counted(len(publishers), 'publisher')}"
-    return f"{name}{cast} ran for {_seconds(evidence.ended_at)}.{_led_first(history, evidence)}"
+    return f"{name}{cast} ran for {_format_seconds(evidence.ended_at)}.{_describe_first_leader(history, evidence)}"
 
 
-def _led_first(history: History, evidence: Evidence) -> str:
+def _describe_first_leader(history: History, evidence: Evidence) -> str:
     """Return a sentence that names the first leader.
 
     A history without leadership records does not prove that no leader existed. The text says that no leader was elected
     only if the history comes from the simulator and no publish was acknowledged.
     """
-    first = next(iter(_leaders(evidence)), None)
+    first = next(iter(_list_leaders(evidence)), None)
     if first is not None:
-        return f" {first[1]} became the first leader at {_seconds(first[0].begin)}."
+        return f" {first[1]} became the first leader at {_format_seconds(first[0].begin)}."
     if len(evidence.servers) == 1:
         return ""
     took = any(publish.outcome is Outcome.OK for publishes in evidence.publishes.values() for publish in publishes)
@@ -135,13 +135,13 @@ def _led_first(history: History, evidence: Evidence) -> str:
     return " No leader was ever elected." if is_simulated and not took else " Leadership was not recorded."
 
 
-def _chapters(evidence: Evidence, killed: str) -> list[Incident]:
-    found, leaders = fault_intervals(evidence, killed), _leaders(evidence)
+def _describe_incidents(evidence: Evidence, killed: str) -> list[Incident]:
+    found, leaders = fault_intervals(evidence, killed), _list_leaders(evidence)
     bounds = [*stretches(found), (NEVER, NEVER)]
-    return [_chapter(evidence, found, leaders, one, until) for one, (until, _) in pairwise(bounds)]
+    return [_describe_incident(evidence, found, leaders, one, until) for one, (until, _) in pairwise(bounds)]
 
 
-def _chapter(
+def _describe_incident(
     evidence: Evidence,
     found: list[FaultInterval],
     leaders: list[tuple[Span, str]],
@@ -151,10 +151,10 @@ def _chapter(
     """Describe the faults that started within ``stretch`` and their effects up to the time ``until``."""
     begin, end = stretch
     fault_text = [fault for fault in found if begin <= fault.begin <= end]
-    sentences = [f"{_at(begin)} {_describe_faults(fault_text, leaders)}."]
+    sentences = [f"{_format_time_prefix(begin)} {_describe_faults(fault_text, leaders)}."]
     after = [(span, server) for span, server in leaders if begin < span.begin < until]
     if after:
-        names = [f"{server} at {_seconds(span.begin)} (term {span.term})" for span, server in after]
+        names = [f"{server} at {_format_seconds(span.begin)} (term {span.term})" for span, server in after]
         sentences.append(f"Leadership passes to {', then '.join(names)}.")
     met = [
         publish
@@ -166,7 +166,7 @@ def _chapter(
     unanswered = sum(publish.outcome is Outcome.UNKNOWN for publish in met)
     long = [wait for wait in waits if wait > _LONG_NS]
     if long:
-        sentences.append(f"{counted(len(long), 'publish')} took over 1 s (max {_seconds(max(long))}).")
+        sentences.append(f"{counted(len(long), 'publish')} took over 1 s (max {_format_seconds(max(long))}).")
     if unanswered:
         sentences.append(f"{counted(unanswered, 'publish')} got no response.")
     return Incident(begin, " ".join(sentences), max(waits, default=0) + unanswered * _RECOVERY_NS)
@@ -181,13 +181,13 @@ def _describe_faults(fault_text: list[FaultInterval], leaders: list[tuple[Span, 
         )
         named.add(fault.server)
         whom = f"{fault.server} (leader)" if leads else fault.server
-        lasting = f" for {_seconds(fault.end - fault.begin)}" if fault.end > fault.begin else ""
-        words.append(f"{whom} {_predicate(fault)}{lasting}".strip())
+        lasting = f" for {_format_seconds(fault.end - fault.begin)}" if fault.end > fault.begin else ""
+        words.append(f"{whom} {_fault_phrase(fault)}{lasting}".strip())
     more = len(fault_text) - _FAULTS_NAMED
     return "; ".join([*words, *([f"plus {counted(more, 'more fault')}"] if more > 0 else [])])
 
 
-def _predicate(fault: FaultInterval) -> str:
+def _fault_phrase(fault: FaultInterval) -> str:
     """Return a verb phrase for a fault on one server, or a complete clause for any other fault."""
     if fault.mark is Mark.WEATHER:
         return "the network is unreliable"
@@ -199,12 +199,12 @@ def _predicate(fault: FaultInterval) -> str:
     return f"{'' if fault.server else 'the cluster '}suffers a fault ({fault.what})"
 
 
-def _balance(evidence: Evidence, plan: Plan | None) -> str:
+def _summarize_outcomes(evidence: Evidence, plan: Plan | None) -> str:
     """Return a summary of the publish outcomes and the deliveries."""
     became = Counter(fate for stream in evidence.publishes for fate in publish_outcomes(evidence, stream))
     if not became:
         has_scripts = plan is not None and any(isinstance(each, Play | Converse) for each in plan.clients or ())
-        return f"Nothing was published{' outside of scripts' if has_scripts else ''}.{_deliveries(evidence)}"
+        return f"Nothing was published{' outside of scripts' if has_scripts else ''}.{_describe_deliveries(evidence)}"
     stored = became[PublishOutcome.ACKNOWLEDGED] + became[PublishOutcome.RETRIED]
     kept = (
         "acknowledged and stored"
@@ -212,24 +212,24 @@ def _balance(evidence: Evidence, plan: Plan | None) -> str:
         else "acknowledged (the stored messages were not recorded)"
     )
     parts = [f"{stored:,} {kept}"] if stored else []
-    parts += [f"{became[fate]:,} {_of_many(fate, became[fate])}" for fate in _OUTCOMES_SHOWN if became[fate]]
+    parts += [f"{became[fate]:,} {_outcome_label(fate, became[fate])}" for fate in _OUTCOMES_SHOWN if became[fate]]
     times = [p.completed - p.invoked for ps in evidence.publishes.values() for p in ps if p.outcome is Outcome.OK]
-    slowest = f" The slowest acknowledgement took {_exactly(max(times))}." if times else ""
-    return f"{counted(became.total(), 'publish')}: {'; '.join(parts)}.{slowest}{_deliveries(evidence)}"
+    slowest = f" The slowest acknowledgement took {_format_duration(max(times))}." if times else ""
+    return f"{counted(became.total(), 'publish')}: {'; '.join(parts)}.{slowest}{_describe_deliveries(evidence)}"
 
 
-def _of_many(fate: PublishOutcome, number: int) -> str:
+def _outcome_label(fate: PublishOutcome, number: int) -> str:
     return "recognised as duplicates" if fate is PublishOutcome.DUPLICATE and number > 1 else fate.value
 
 
-def _deliveries(evidence: Evidence) -> str:
+def _describe_deliveries(evidence: Evidence) -> str:
     if not evidence.delivered:
         return ""
     again = sum(record.delivery > 1 for record in evidence.delivered)
     return f" {counted(len(evidence.delivered), 'delivery')}, {f'{again:,}' if again else 'none'} redelivered."
 
 
-def _verdict(result: CheckResult) -> str:
+def _describe_verdict(result: CheckResult) -> str:
     broken = [verdict for verdict in result.verdicts if not verdict.ok]
     said = summary(result)
     sentences = [f"{verdict.property_id} is violated: {verdict.findings[0]}." for verdict in broken[:_VIOLATIONS_SHOWN]]
@@ -240,7 +240,7 @@ def _verdict(result: CheckResult) -> str:
     return " ".join([*sentences, f"{said[0].upper()}{said[1:]}."])
 
 
-def _leaders(evidence: Evidence) -> list[tuple[Span, str]]:
+def _list_leaders(evidence: Evidence) -> list[tuple[Span, str]]:
     """Return the leaders of the first stream's Raft group, in time order."""
     found = [
         (span, lane.server)
@@ -252,16 +252,16 @@ def _leaders(evidence: Evidence) -> list[tuple[Span, str]]:
     return sorted(found, key=lambda pair: pair[0].begin)
 
 
-def _seconds(duration: Nanos) -> str:
+def _format_seconds(duration: Nanos) -> str:
     return f"{duration / SECOND:.1f} s"
 
 
-def _exactly(duration: Nanos) -> str:
+def _format_duration(duration: Nanos) -> str:
     """Format a duration, using milliseconds if it is shorter than one second."""
     if duration < MILLISECOND:
         return "less than 1 ms"
-    return _seconds(duration) if duration >= SECOND else f"{duration // MILLISECOND} ms"
+    return _format_seconds(duration) if duration >= SECOND else f"{duration // MILLISECOND} ms"
 
 
-def _at(when: Nanos) -> str:
-    return f"{_seconds(when)}:"
+def _format_time_prefix(when: Nanos) -> str:
+    return f"{_format_seconds(when)}:"

@@ -75,12 +75,12 @@ def draw(history: History, judgement: CheckResult | None = None) -> Figure:
             healed, (evidence.quiet_at / SECOND, 1), xycoords=("data", "axes fraction"), fontsize=8, color=HEAL
         )
     for axes in (servers, publishes, messages):
-        _shade(axes, evidence)
+        _shade_fault_periods(axes, evidence)
         tidy(axes)
     is_simulated = any(began.plan for began in history.of(Began))
     messages.set_xlabel("simulated time [s]" if is_simulated else "time [s]", color=QUIET)
     messages.set_xlim(0, max(1, evidence.ended_at) / SECOND)
-    _title(figure, history, judgement)
+    _draw_title(figure, history, judgement)
     return figure
 
 
@@ -96,10 +96,10 @@ def _draw_lanes(axes: Axes, generated: list[Lane]) -> None:
     for row, lane in enumerate(reversed(generated)):
         for span in lane.spans:
             begin, width = span.begin / SECOND, (span.end - span.begin) / SECOND
-            face, hatch = _looks(span)
+            face, hatch = _span_style(span)
             bar = (begin, width), (row - _LANE / 2, _LANE)
             axes.broken_barh([bar[0]], bar[1], facecolor=face, hatch=hatch, edgecolor="#ffffff", linewidth=0.8)
-            text = _label(span, width / span_seconds)
+            text = _span_label(span, width / span_seconds)
             ink = "white" if span.role is Role.LEADER else BAD
             axes.text(begin + span_seconds / 300, row, text, va="center", fontsize=8, color=ink, clip_on=True)
         for begin, end in lane.cuts:
@@ -109,7 +109,7 @@ def _draw_lanes(axes: Axes, generated: list[Lane]) -> None:
     axes.set_ylim(-0.6, max(1, len(generated)) - 0.4)
 
 
-def _label(span: Span, share: float) -> str:
+def _span_label(span: Span, share: float) -> str:
     """Return the longest label that fits a span occupying the fraction ``share`` of the figure's width."""
     term = ("", f"{span.term}", f"term {span.term}", f"leader, term {span.term}")
     texts = {Role.LEADER: term, Role.FOLLOWER: ("",) * 4, Role.PAUSED: ("", "", "paused", "paused")}
@@ -117,7 +117,7 @@ def _label(span: Span, share: float) -> str:
     return texts.get(span.role, ("", "", "down", "down"))[fits]
 
 
-def _looks(span: Span) -> tuple[str, str | None]:
+def _span_style(span: Span) -> tuple[str, str | None]:
     match span.role:
         case Role.LEADER:
             return COLORS[span.term % len(COLORS)], None
@@ -144,14 +144,14 @@ def _draw_publishes(axes: Axes, evidence: Evidence) -> None:
             label = f"{fate} ({len(shown)})"
             axes.scatter(xs, ys, s=size, c=color, marker=marker, label=label, alpha=0.8, linewidths=1)
     axes.set_yscale("log")
-    axes.yaxis.set_major_formatter(FuncFormatter(_duration))
+    axes.yaxis.set_major_formatter(FuncFormatter(_format_latency_tick))
     axes.yaxis.set_minor_formatter(NullFormatter())
     axes.set_ylabel("latency", color=QUIET)
     axes.set_title("publishes", loc="left", fontsize=10, color=INK)
     legend(axes, "upper right")
 
 
-def _duration(milliseconds: float, _position: int) -> str:
+def _format_latency_tick(milliseconds: float, _position: int) -> str:
     """Return the label for a tick on the latency axis."""
     return (
         f"{milliseconds:g} ms" if milliseconds < SECOND / MILLISECOND else f"{milliseconds * MILLISECOND / SECOND:g} s"
@@ -171,23 +171,23 @@ def _draw_messages(axes: Axes, evidence: Evidence) -> None:
                 key = stream, each.seq, each.message_id or each.value
                 first_acks[key] = min(each.completed, first_acks.get(key, each.completed))
     acked = sorted(first_acks.values())
-    _staircase(axes, acked, "acknowledged", OK)
+    _draw_cumulative_count(axes, acked, "acknowledged", OK)
     for consumer in evidence.consumers:
         first: dict[int, Nanos] = {}
         for record in evidence.delivered:
             if record.consumer == consumer:
                 first.setdefault(record.seq, record.at)
-        _staircase(axes, sorted(first.values()), f"delivered to {literal(consumer)}", COLORS[2])
+        _draw_cumulative_count(axes, sorted(first.values()), f"delivered to {literal(consumer)}", COLORS[2])
     axes.set_title("messages", loc="left", fontsize=10, color=INK)
     legend(axes, "lower right")
 
 
-def _staircase(axes: Axes, times: list[Nanos], label: str, color: str) -> None:
+def _draw_cumulative_count(axes: Axes, times: list[Nanos], label: str, color: str) -> None:
     xs = [0.0, *(when / SECOND for when in times)]
     axes.plot(xs, range(len(xs)), drawstyle="steps-post", color=color, linewidth=1.6, label=f"{label} ({len(times)})")
 
 
-def _shade(axes: Axes, evidence: Evidence) -> None:
+def _shade_fault_periods(axes: Axes, evidence: Evidence) -> None:
     """Shade the fault periods and mark the time at which all faults are healed."""
     for begin, end in stretches(fault_intervals(evidence)):
         axes.axvspan(begin / SECOND, end / SECOND, color=FAULT, alpha=0.06, linewidth=0)
@@ -195,7 +195,7 @@ def _shade(axes: Axes, evidence: Evidence) -> None:
         axes.axvline(evidence.quiet_at / SECOND, color=HEAL, linewidth=1.2, linestyle=":")
 
 
-def _title(figure: Figure, history: History, result: CheckResult | None) -> None:
+def _draw_title(figure: Figure, history: History, result: CheckResult | None) -> None:
     began = next(history.of(Began), None)
     name = f"{literal(began.scenario)}, seed {began.seed}" if began is not None else "a run"
     if result is None:

@@ -527,16 +527,16 @@ def describe_action(action: Action) -> str:
         case AddStream():
             copied = f" of {action.mirror or ', '.join(action.sources)}" if action.mirror or action.sources else ""
             kind = "mirror" if action.mirror else "copy" if copied else "stream"
-            more = _more(action.config)
-            return f"the {kind} {action.stream}{copied} is created with {_replicas(action.replicas)}{more}"
+            more = _format_config(action.config)
+            return f"the {kind} {action.stream}{copied} is created with {_format_replicas(action.replicas)}{more}"
         case AddConsumer():
-            return f"the consumer {action.consumer} is created on {action.stream}{_more(action.config)}"
+            return f"the consumer {action.consumer} is created on {action.stream}{_format_config(action.config)}"
         case Scale():
-            return f"{action.stream} is scaled to {_replicas(action.replicas)}"
+            return f"{action.stream} is scaled to {_format_replicas(action.replicas)}"
         case Ask():
-            return f"the administrator sends {action.request}{_more(action.body)}"
+            return f"the administrator sends {action.request}{_format_config(action.body)}"
         case Converse() | Play() | Backup() | Meddle():
-            return f"{action.client} {_describe_examination(action)}"
+            return f"{action.client} {_describe_test_action(action)}"
         case Crash():
             return f"{action.client} crashes and restarts {action.lasting_ms / 1000:g} s later"
         case CrashService():
@@ -546,15 +546,15 @@ def describe_action(action: Action) -> str:
         case Purge() | Update() | UpdateConsumer() | PauseConsumer() | Delete() | DeleteMessages() | RemovePeer():
             return _describe_administration(action)
         case _:
-            return f"{action.client} {_describe_serving(action)}"
+            return f"{action.client} {_describe_workload_action(action)}"
 
 
-def _describe_examination(action: Examination) -> str:
+def _describe_test_action(action: Examination) -> str:
     match action:
         case Converse():
             return f"runs {counted(len(action.vectors), 'conformance vector')}"
         case Play():
-            return _playing(action)
+            return _describe_play(action)
         case Backup():
             before = f" after {counted(action.damaged, 'corrupted attempt')}" if action.damaged else ""
             how = " compressed" if action.compressed else ""
@@ -563,7 +563,7 @@ def _describe_examination(action: Examination) -> str:
             return f"makes {counted(action.count, 'random change')} to its own streams"
 
 
-def _describe_serving(action: Serving) -> str:
+def _describe_workload_action(action: Serving) -> str:
     match action:
         case Publish():
             pace = f", one every {action.every_ms / 1000:g} s" if action.count > 1 else ""
@@ -585,13 +585,13 @@ def _describe_serving(action: Serving) -> str:
             asked = f" with the headers {', '.join(action.headers)}" if action.headers else ""
             messages = f"{counted(action.count, 'message')}{' in fast batches' if action.fast else ''}"
             erasing = f", and erases one in {action.erase_one_in}" if action.erase_one_in else ""
-            return f"sends {messages} to its own stream {action.stream}{_more(action.config)}{asked}{erasing}"
+            return f"sends {messages} to its own stream {action.stream}{_format_config(action.config)}{asked}{erasing}"
         case Vary():
             names = dict.fromkeys(name for each in action.headers for name in each)
             asked = f", with the headers {', '.join(names)}" if names else ""
             more = f"{counted(len(action.consumers), 'consumer')} and {counted(len(action.requests), 'API request')}"
             messages = counted(action.count, "message")
-            return f"sends {messages} to its own stream {action.stream}{_more(action.config)}{asked}, {more}"
+            return f"sends {messages} to its own stream {action.stream}{_format_config(action.config)}{asked}, {more}"
         case Pull():
             slowly = f", working {action.work_ms / 1000:g} s on each message" if action.work_ms else ""
             return f"pulls from {action.stream}/{action.consumer}{slowly}"
@@ -611,9 +611,9 @@ def _describe_administration(action: Administration) -> str:
             before = f" before sequence {action.seq}" if action.seq else ""
             return f"{what} is purged{kept}{before}"
         case Update():
-            return f"{action.stream} is updated{_more(action.config)}"
+            return f"{action.stream} is updated{_format_config(action.config)}"
         case UpdateConsumer():
-            return f"{action.stream}/{action.consumer} is updated{_more(action.config)}"
+            return f"{action.stream}/{action.consumer} is updated{_format_config(action.config)}"
         case PauseConsumer():
             name = f"{action.stream}/{action.consumer}"
             return f"{name} is paused for {action.lasting_ms / 1000:g} s" if action.lasting_ms else f"{name} is resumed"
@@ -642,18 +642,18 @@ def _describe_ack_behaviour(work: Work) -> str:
     return slowly + "".join(f", {words}" for often, words in manners if often)
 
 
-def _playing(action: Play) -> str:
+def _describe_play(action: Play) -> str:
     scripts = action.scripts[0] if len(action.scripts) == 1 else f"{len(action.scripts)} scripts"
     steps = f"{counted(len(action.steps), 'step')} of " if action.steps else ""
     times = [f"{counted(action.restarts, 'time')} per script"] if action.restarts else []
     times += [f"before step {number}" for number in action.restart_before]
     restarts = f", and {_ENDINGS[action.ending]} {' and '.join(times)}" if times else ""
-    return f"plays {steps}{scripts} with {_replicas(action.replicas)}{restarts}"
+    return f"plays {steps}{scripts} with {_format_replicas(action.replicas)}{restarts}"
 
 
-def _replicas(number: int) -> str:
+def _format_replicas(number: int) -> str:
     return "one replica" if number == 1 else f"{number} replicas"
 
 
-def _more(config: dict[str, object]) -> str:
+def _format_config(config: dict[str, object]) -> str:
     return f" ({', '.join(f'{name} {value}' for name, value in config.items())})" if config else ""

@@ -43,9 +43,9 @@ class Nemesis:
         if any(fault.needs_accounts() for fault in plan.faults):
             for host in deployment.hosts:
                 deployment.configure(host.name, AccountSettings())
-        self._environment.process(self._follow(plan))
+        self._environment.process(self._run_plan(plan))
 
-    def _follow(self, plan: Plan) -> ProcessGenerator:
+    def _run_plan(self, plan: Plan) -> ProcessGenerator:
         faults = [self._environment.process(self._run_fault(fault)) for fault in plan.faults]
         yield self._environment.timeout(plan.heal_ms * MILLISECOND)
         self._heal.succeed()

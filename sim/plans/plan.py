@@ -150,7 +150,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         for name in ("clients", "faults"):
             steps = ordered.get(name)
             if isinstance(steps, list | tuple):
-                ordered[name] = [_time_first(step) for step in steps]
+                ordered[name] = [_with_time_first(step) for step in steps]
         return ordered
 
 
@@ -213,12 +213,12 @@ def check(plan: Plan) -> None:
     """Raise ``BadPlanError`` if a plan names an unknown server or client, or contains an invalid request."""
     _check_servers(plan)
     _check_clients(plan)
-    _check_products(plan)
+    _check_combined_limits(plan)
     for action in plan.clients or ():
         _check_request(action)
 
 
-def _check_products(plan: Plan) -> None:
+def _check_combined_limits(plan: Plan) -> None:
     """Enforce the limits that depend on more than one field."""
     for fault in plan.faults:
         if isinstance(fault, StepDown) and fault.lasting_ms > REPEATS_MAX * max(1, fault.every_ms):
@@ -280,7 +280,7 @@ def _check_request(action: Action) -> None:
         raise BadPlanError(f"the request at {action.at_ms} ms is invalid: expected {example}") from error
 
 
-def _time_first(step: dict[str, object]) -> dict[str, object]:
+def _with_time_first(step: dict[str, object]) -> dict[str, object]:
     """Return a fault or action with its start time as the first field, and without empty fields."""
     said = {name: value for name, value in step.items() if value or name not in _SELDOM_DONE}
     if step.get("do") in ("update", "update_consumer") and not said["config"]:

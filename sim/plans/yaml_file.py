@@ -51,7 +51,7 @@ def parse(text: str, kind: type[T], *, choices: Mapping[str, Sequence[str]] = Ma
         if root is None:
             raise BadYamlError("line 1: the file is empty")
         _Inspection(len(text) + EXPANSION_MAX).measure(root)
-        _read_as(root, inspect.type_info(kind))
+        _resolve_scalar_types(root, inspect.type_info(kind))
         value = _Constructor().construct_document(root)
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
@@ -68,7 +68,7 @@ def parse(text: str, kind: type[T], *, choices: Mapping[str, Sequence[str]] = Ma
     except msgspec.ValidationError as error:
         path = str(error).partition(" - at `")[2].rstrip("`")
         problem = explain_mismatch(error, choices.get(path.rpartition(".")[2], ()))
-        raise _refusal(_node_at(root, path), problem) from error
+        raise _error_at(_node_at(root, path), problem) from error
 
 
 def tags(union: object) -> tuple[str, ...]:
@@ -81,18 +81,18 @@ def dump(record: dict[str, object]) -> str:
     lines: list[str] = []
     for name, value in record.items():
         if isinstance(value, list | tuple) and value:
-            lines += [f"{name}:", *(f"- {_on_one_line(element)}" for element in value)]
+            lines += [f"{name}:", *(f"- {_dump_inline(element)}" for element in value)]
         else:
-            lines.append(f"{name}: {_on_one_line(value)}")
+            lines.append(f"{name}: {_dump_inline(value)}")
     return "\n".join(lines) + "\n"
 
 
-def _on_one_line(value: object) -> str:
+def _dump_inline(value: object) -> str:
     text: str = yaml.safe_dump(value, default_flow_style=True, sort_keys=False, width=sys.maxsize, allow_unicode=True)
     return text.removesuffix("\n").removesuffix("\n...")
 
 
-def _refusal(node: yaml.Node, problem: str) -> BadYamlError:
+def _error_at(node: yaml.Node, problem: str) -> BadYamlError:
     return BadYamlError(f"line {node.start_mark.line + 1}: {problem}")
 
 
@@ -109,25 +109,25 @@ class _Inspection:
         if node in self._measured:
             known = self._measured[node]
             if known is None:
-                raise _refusal(node, "an alias refers to the value that contains it")
+                raise _error_at(node, "an alias refers to the value that contains it")
             return known
         if node.tag not in _TAGS:
-            raise _refusal(node, f"the YAML type {node.tag.removeprefix(_TAG)!r} is not supported")
+            raise _error_at(node, f"the YAML type {node.tag.removeprefix(_TAG)!r} is not supported")
         self._measured[node] = None
         if isinstance(node, yaml.ScalarNode):
             size, depth = 1 + len(node.value), 0
         else:
-            children = [self.measure(child) for child in _children(node)]
+            children = [self.measure(child) for child in _child_nodes(node)]
             size, depth = 1 + sum(size for size, _ in children), 1 + max((depth for _, depth in children), default=0)
         if depth > DEPTH_MAX:
-            raise _refusal(node, _TOO_DEEP)
+            raise _error_at(node, _TOO_DEEP)
         if size > self._size_max:
-            raise _refusal(node, f"aliases expand the YAML by more than {EXPANSION_MAX:,} characters")
+            raise _error_at(node, f"aliases expand the YAML by more than {EXPANSION_MAX:,} characters")
         self._measured[node] = size, depth
         return size, depth
 
 
-def _children(node: yaml.Node) -> Iterator[yaml.Node]:
+def _child_nodes(node: yaml.Node) -> Iterator[yaml.Node]:
     """Yield a list's elements or a mapping's keys and values. Keys are converted to strings and must be unique."""
     if isinstance(node, yaml.SequenceNode):
         yield from node.value
@@ -135,44 +135,44 @@ def _children(node: yaml.Node) -> Iterator[yaml.Node]:
     lines: dict[str, int] = {}
     for key, value in node.value:
         if not isinstance(key, yaml.ScalarNode):
-            raise _refusal(key, "a key must be a name, not a list or a mapping")
+            raise _error_at(key, "a key must be a name, not a list or a mapping")
         if key.tag != _MERGE:
             if key.value in lines:
-                raise _refusal(key, f"duplicate key {key.value!r} (first used on line {lines[key.value]})")
+                raise _error_at(key, f"duplicate key {key.value!r} (first used on line {lines[key.value]})")
             lines[key.value] = key.start_mark.line + 1
             key.tag = _STR
         yield from (key, value)
 
 
-def _read_as(node: yaml.Node, expected: inspect.Type) -> None:
+def _resolve_scalar_types(node: yaml.Node, expected: inspect.Type) -> None:
     """Use the expected type to decide whether unquoted text such as ``no`` or ``089`` is a string or a number."""
     match node, expected:
         case _, inspect.UnionType():
             for option in expected.types:
-                _read_as(node, option)
+                _resolve_scalar_types(node, option)
         case yaml.ScalarNode(style=None), inspect.StrType() if node.tag != _NULL:
             node.tag = _STR
         case yaml.ScalarNode(style=None), inspect.IntType() if _DECIMAL.fullmatch(node.value):
             node.tag = _INT
         case yaml.SequenceNode(), inspect.VarTupleType():
             for item in node.value:
-                _read_as(item, expected.item_type)
+                _resolve_scalar_types(item, expected.item_type)
         case yaml.MappingNode(), inspect.DictType():
             for _, value in node.value:
-                _read_as(value, expected.value_type)
+                _resolve_scalar_types(value, expected.value_type)
         case yaml.MappingNode(), inspect.StructType():
-            _read_fields(node, expected)
+            _resolve_field_types(node, expected)
         case _:
             pass
 
 
-def _read_fields(node: yaml.MappingNode, expected: inspect.StructType) -> None:
+def _resolve_field_types(node: yaml.MappingNode, expected: inspect.StructType) -> None:
     values = {key.value: value for key, value in node.value}
     tag = values.get(expected.tag_field)
     if expected.tag_field is None or (tag is not None and tag.value == expected.tag):
         for field in expected.fields:
             if field.encode_name in values:
-                _read_as(values[field.encode_name], field.type)
+                _resolve_scalar_types(values[field.encode_name], field.type)
 
 
 class _Constructor(yaml.constructor.SafeConstructor):
@@ -183,19 +183,19 @@ class _Constructor(yaml.constructor.SafeConstructor):
             return super().construct_object(node, deep)
         text: str = node.value
         if _SURROGATE.search(text):
-            raise _refusal(node, "a string contains a surrogate escape; write the character itself")
+            raise _error_at(node, "a string contains a surrogate escape; write the character itself")
         if node.tag in (_INT, _FLOAT) and ":" in text:
             return text
         if node.tag == _INT and len(text) > DIGITS_MAX:
-            raise _refusal(node, f"a number has more than {DIGITS_MAX} digits")
+            raise _error_at(node, f"a number has more than {DIGITS_MAX} digits")
         if node.tag == _INT and _DECIMAL.fullmatch(text):
             return int(text.replace("_", ""))
         try:
             value = super().construct_object(node, deep)
         except (ValueError, LookupError, AttributeError) as error:  # The date is invalid, or the tag is wrong.
-            raise _refusal(node, f"{text!r} is not a valid {node.tag.removeprefix(_TAG)}") from error
+            raise _error_at(node, f"{text!r} is not a valid {node.tag.removeprefix(_TAG)}") from error
         if isinstance(value, float) and not math.isfinite(value):
-            raise _refusal(node, f"{text} is not a finite number")
+            raise _error_at(node, f"{text} is not a finite number")
         return value
 
 

@@ -58,11 +58,11 @@ class RealCluster:
         for host in self.hosts:
             self.monitor.watch(host)
         self.workload.start()
-        self._supervise()
+        self._supervise_servers()
 
     def stop(self) -> None:
         """Disconnect the clients for good, and stop the monitoring."""
-        self._supervise()
+        self._supervise_servers()
         self._is_over = self.monitor.is_stopped = True
         for line in self._lines:
             line.hang_up()
@@ -84,7 +84,7 @@ class RealCluster:
             line.refuse()  # The checkers expect a server to be down or serving, but a real one may listen early.
         return line
 
-    def _supervise(self) -> None:
+    def _supervise_servers(self) -> None:
         """Probe starting servers, and record each exit. A server may stop if it finds its files corrupted."""
         if self._is_over:
             return
@@ -97,7 +97,7 @@ class RealCluster:
                     self._history.add(Failed(self._live.now, "server", (report,)))
                 self._history.mark(Mark.KILLED, host.name, detail="exited")
                 host.kill()
-        self._live.after(_SUPERVISE_NS, self._supervise)
+        self._live.after(_SUPERVISE_NS, self._supervise_servers)
 
     # -- ``Deployment``
 

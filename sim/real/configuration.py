@@ -85,7 +85,7 @@ def read_tuning(path: Path) -> Tuning:
             if not block and name in _TUNING:
                 take(name, value.content if isinstance(value.content, dict) else {})
             elif name in _TUNING[block]:
-                blocks.setdefault(block, {})[name] = _TEST_KEY if name == "key" else _plain(value.content)
+                blocks.setdefault(block, {})[name] = _TEST_KEY if name == "key" else _to_plain_data(value.content)
             elif not value.used:
                 ignored.append(f"{block}.{written}".lstrip("."))
 
@@ -93,11 +93,11 @@ def read_tuning(path: Path) -> Tuning:
     return Tuning(blocks, tuple(ignored))
 
 
-def _plain(content: Content) -> object:
+def _to_plain_data(content: Content) -> object:
     if isinstance(content, dict):
-        return {name: _plain(value.content) for name, value in content.items()}
+        return {name: _to_plain_data(value.content) for name, value in content.items()}
     if isinstance(content, list):
-        return [_plain(value.content) for value in content]
+        return [_to_plain_data(value.content) for value in content]
     return content.text if isinstance(content, Date) else content
 
 
@@ -128,12 +128,12 @@ def render(
             "name": "test",
             "listen": f"{LOOPBACK}:{host.ports.route}",
             "advertise": f"{LOOPBACK}:{proxy_ports[host.name]}",
-            "routes": _urls(list(proxy_ports.values())),
+            "routes": _format_urls(list(proxy_ports.values())),
         }
     if accounts:
         config["accounts"] = {"$SYS": {"users": [{"user": OPERATOR.name, "password": OPERATOR.password}]}}
     return json.dumps(config, indent=2, ensure_ascii=False) + "\n"
 
 
-def _urls(ports: Sequence[int]) -> list[str]:
+def _format_urls(ports: Sequence[int]) -> list[str]:
     return [f"nats://{LOOPBACK}:{port}" for port in ports]

@@ -67,7 +67,7 @@ class FinalState:
         )
         names = {*streams, *(name for page in self._pages().values() for name in page or ())}
         for name in sorted(names):
-            self._ask_about(name)
+            self._fetch_stream_info(name)
         self._session.crash()
         with self._fleet.relay.severed():
             held, copies = self._read_replicas()
@@ -79,7 +79,7 @@ class FinalState:
             with self._fleet.relay.severed():
                 held, copies = self._read_replicas()
         placed = [Placed(self._at, name, self._placement(name)) for name in self._infos]
-        return [*self._contents(held, copies), *self._positions(held), *placed]
+        return [*self._build_content_records(held, copies), *self._build_position_records(held), *placed]
 
     def _request(self, subject: str, body: bytes = b"") -> _Info:
         """Send a stream API request, and try other servers if it fails."""
@@ -94,7 +94,7 @@ class FinalState:
             self._live.run_until(self._live.now + SECOND)
         return _Info()
 
-    def _ask_about(self, stream: str) -> None:
+    def _fetch_stream_info(self, stream: str) -> None:
         """Request a stream's info, and enable direct gets if the stream lacks them."""
         info = self._request(f"INFO.{stream}")
         if info.config is not None:
@@ -120,9 +120,9 @@ class FinalState:
         A server without a ``/jsz`` page is assumed to hold the streams that are placed on it.
         """
         pages = self._pages()
-        held = {server: self._assumed(server) if page is None else page for server, page in pages.items()}
+        held = {server: self._assume_stream_details(server) if page is None else page for server, page in pages.items()}
         readers = [
-            ReplicaReader(replace(self._app, servers=(server,)), name, _sequences(detail.state))
+            ReplicaReader(replace(self._app, servers=(server,)), name, _sequence_range(detail.state))
             for server, streams in held.items()
             for name, detail in streams.items()
         ]
@@ -135,14 +135,14 @@ class FinalState:
             copies[reader.server, reader.stream] = copy and msgspec.structs.replace(copy, busy=is_busy)
         return held, copies
 
-    def _assumed(self, server: str) -> dict[str, StreamDetail]:
+    def _assume_stream_details(self, server: str) -> dict[str, StreamDetail]:
         return {
             name: StreamDetail(name, info.state)
             for name, info in self._infos.items()
             if server in self._placement(name)
         }
 
-    def _contents(
+    def _build_content_records(
         self, held: dict[str, dict[str, StreamDetail]], copies: dict[tuple[str, str], Observed | None]
     ) -> list[Record]:
         """Return the replicas' messages and the servers' stream lists.
@@ -165,7 +165,7 @@ class FinalState:
             records.append(Listed(self._at, server, tuple(sorted({*streams, *elsewhere, *consumers}))))
         return records
 
-    def _positions(self, held: dict[str, dict[str, StreamDetail]]) -> list[Record]:
+    def _build_position_records(self, held: dict[str, dict[str, StreamDetail]]) -> list[Record]:
         return [
             Position(
                 self._at,
@@ -182,5 +182,5 @@ class FinalState:
         ]
 
 
-def _sequences(state: StreamState) -> range:
+def _sequence_range(state: StreamState) -> range:
     return range(max(1, state.first_seq), state.last_seq + 1)

@@ -50,7 +50,7 @@ class Fleet:
         self.network = network
         self.setup = plan.setup or Setup()
         self.is_cluster = len(plan.server_names) > 1
-        self.relay = RouteRelay(Poller(), self._link)
+        self.relay = RouteRelay(Poller(), self._create_link)
         self._is_formed = False
         self._greeted: dict[tuple[str, int], bool] = {}
         """Whether each probed process, by server name and generation, has greeted a client."""
@@ -75,7 +75,9 @@ class Fleet:
     def add(self) -> RealHost:
         """Add a stopped server with the next free name."""
         name, installation = server_name(len(self.all) + 1), self.installation
-        host = self.all[name] = RealHost(self._supervisor, name, installation.folder, installation.start, self._render)
+        host = self.all[name] = RealHost(
+            self._supervisor, name, installation.folder, installation.start, self._render_config
+        )
         self.relay.add(name, host.ports.route)
         return host
 
@@ -139,7 +141,7 @@ class Fleet:
             self._greeted[process] = False
             connect()
 
-    def _link(self, source: str, target: str) -> Carry:
+    def _create_link(self, source: str, target: str) -> Carry:
         """Return one direction of a route, which bypasses the simulated network until the plan's clock starts."""
         pipe = self.network.pipe(source, target)
 
@@ -151,7 +153,7 @@ class Fleet:
 
         return carry
 
-    def _render(self, host: RealHost) -> str:
+    def _render_config(self, host: RealHost) -> str:
         settings = self.settings.get(host.name, ServerSettings())
         settings = replace(settings, tags=(*self.setup.tags.get(host.name, ()), *settings.tags))
         ports = {each.name: self.relay.ports[each.name] for each in self.hosts if self.is_cluster}

@@ -143,7 +143,7 @@ class Monitor:
         self._hosts.add(host)
         if host.life is ProcessState.RUNNING:
             if number % _SAMPLES_PER_COUNT == 0 or not self.streams.get(host.name):
-                fetch(self._live, host, JSZ, Jsz, partial(self._count, host))
+                fetch(self._live, host, JSZ, Jsz, partial(self._record_stream_counters, host))
             for path in ("/raftz", "/raftz?acc=$G") if self._is_cluster else ():
                 note = partial(self._note_leaders, host, is_meta=path == "/raftz")
                 fetch(self._live, host, path, dict[str, dict[str, _Group]], note)
@@ -162,7 +162,7 @@ class Monitor:
         claims = (name for name, held in self.streams.items() if stream in held and held[stream].cluster.leader == name)
         return None if self._terms else next(claims, None)  # The servers have no /raftz page.
 
-    def _count(self, host: RealHost, page: Jsz | None) -> None:
+    def _record_stream_counters(self, host: RealHost, page: Jsz | None) -> None:
         if page is None or self.is_stopped:
             return
         self.streams[host.name] = page.streams()

@@ -59,7 +59,7 @@ def playable(plan: Plan, *, can_upgrade: bool) -> tuple[Plan, list[NotPlayed]]:
     actions = [each for each in actions if not isinstance(each, Crash) or each.client in clients]
     faults: list[f.Fault] = []
     for fault in plan.faults:
-        substitutes, reason, instead = _substitute(fault, can_upgrade=can_upgrade)
+        substitutes, reason, instead = _substitute_fault(fault, can_upgrade=can_upgrade)
         if not clients.issuperset(fault.named_clients()):
             substitutes, reason = (), "its client does not run"
         faults += substitutes
@@ -70,7 +70,7 @@ def playable(plan: Plan, *, can_upgrade: bool) -> tuple[Plan, list[NotPlayed]]:
     return replace(plan, setup=setup, clients=tuple(actions), faults=tuple(faults), end_ms=end_ms), omitted
 
 
-def _substitute(fault: f.Fault, *, can_upgrade: bool) -> tuple[tuple[f.Fault, ...], str, str]:
+def _substitute_fault(fault: f.Fault, *, can_upgrade: bool) -> tuple[tuple[f.Fault, ...], str, str]:
     """Return the faults to play for ``fault`` and, if they differ from it, the reason and their description."""
     match fault:
         case f.PowerFailure():

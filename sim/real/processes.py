@@ -182,17 +182,17 @@ class RealHost:
 
     def pause(self) -> None:
         """Suspend the process with SIGSTOP."""
-        if self._signal(signal.SIGSTOP):
+        if self._send_signal(signal.SIGSTOP):
             self.life = ProcessState.PAUSED
 
     def resume(self) -> None:
         """Resume the process with SIGCONT."""
-        if self._signal(signal.SIGCONT):
+        if self._send_signal(signal.SIGCONT):
             self.life = ProcessState.RUNNING
 
     def retire(self) -> None:
         """Put the server into lame duck mode with SIGUSR2."""
-        self.is_retiring = self.is_retiring or self._signal(signal.SIGUSR2)
+        self.is_retiring = self.is_retiring or self._send_signal(signal.SIGUSR2)
 
     def exit_report(self) -> str:
         """Return how the process ended and the last line of its log, or an empty string if it has not ended."""
@@ -205,7 +205,7 @@ class RealHost:
         how = f"exited with code {code}" if code >= 0 else f"was ended by signal {-code}"
         return f"{self.name} {how}" + (f"; its log ends with: {lines[-1].strip():.200}" if lines else "")
 
-    def _signal(self, number: signal.Signals) -> bool:
+    def _send_signal(self, number: signal.Signals) -> bool:
         if self._process is not None:
             signal_group(self._process, number)
         return self._process is not None

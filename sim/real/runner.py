@@ -99,8 +99,8 @@ def run_real(  # noqa: PLR0913 - the arguments of ``run``, and one keyword for e
     folder, started, is_kept = _make_folder(keep), process_time(), keep is not None
     try:
         (folder / "plan.yaml").write_text(whole.dump(), encoding="utf-8")
-        with _deferred_signals() as interrupted, closing(Supervisor()) as supervisor:
-            played = _play(supervisor, Installation(*commands, tuning, folder), plan, interrupted)
+        with _defer_signals() as interrupted, closing(Supervisor()) as supervisor:
+            played = _play_plan(supervisor, Installation(*commands, tuning, folder), plan, interrupted)
         history = played.history
         result = check_run(history, promised(scenario, plan), scenario.checkers)
         is_kept = is_kept or result.kind is not Kind.OK
@@ -145,7 +145,7 @@ def _make_folder(keep: Path | None) -> Path:
 
 
 @contextmanager
-def _deferred_signals() -> Iterator[threading.Event]:
+def _defer_signals() -> Iterator[threading.Event]:
     """Turn the signals that end a command into an event, so that they cannot interrupt the cleanup."""
     interrupted = threading.Event()
     is_main = threading.current_thread() is threading.main_thread()
@@ -161,7 +161,7 @@ def _deferred_signals() -> Iterator[threading.Event]:
         raise KeyboardInterrupt
 
 
-def _play(supervisor: Supervisor, installation: Installation, plan: Plan, interrupted: threading.Event) -> _Played:
+def _play_plan(supervisor: Supervisor, installation: Installation, plan: Plan, interrupted: threading.Event) -> _Played:
     """Start the servers, play the plan, and read the final state."""
     setup, world = plan.setup or Setup(), World(plan.seed or 0)
     clients = clients_of(plan.clients or ())
@@ -180,7 +180,9 @@ def _play(supervisor: Supervisor, installation: Installation, plan: Plan, interr
             cluster.start()
             _run_phases(live, history, fleet, cluster, plan)
             cluster.stop()
-            played = _Played(history.detached(), cluster.notes + _remarks(live, fleet, cluster), lag_ns=live.lag_ns)
+            played = _Played(
+                history.detached(), cluster.notes + _collect_warnings(live, fleet, cluster), lag_ns=live.lag_ns
+            )
             _record_end(live, played, fleet, cluster)
         except BadInputError:
             raise
@@ -207,7 +209,7 @@ def _run_phases(live: Live, history: History, fleet: Fleet, cluster: RealCluster
     live.run_until(live.end)
 
 
-def _remarks(live: Live, fleet: Fleet, cluster: RealCluster) -> list[str]:
+def _collect_warnings(live: Live, fleet: Fleet, cluster: RealCluster) -> list[str]:
     notes = [f"the request {request} never succeeded: {error}" for request, error in cluster.refusals.items() if error]
     if fleet.is_cluster and not fleet.relay.identified:
         notes.append("no route handshake contained a server_name, so network faults did not affect the routes")

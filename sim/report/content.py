@@ -137,8 +137,8 @@ def content(history: History, result: CheckResult, question: str = "") -> Conten
         quiet=-1 if evidence.quiet_at is None else evidence.quiet_at,
         servers=evidence.servers,
         clients=began.clients,
-        publishes=_publishes(evidence, names, texts),
-        messages=[] if capture is None else _messages(capture, names, kinds, texts),
+        publishes=_build_publish_rows(evidence, names, texts),
+        messages=[] if capture is None else _build_message_rows(capture, names, kinds, texts),
         deliveries=[
             (d.at, names.index_of(d.client), names.index_of(d.consumer), d.seq, d.delivery, texts.index_of(d.value))
             for d in evidence.delivered
@@ -148,26 +148,27 @@ def content(history: History, result: CheckResult, question: str = "") -> Conten
         texts=texts.all(),
         fates=[fate.value for fate in PublishOutcome],
         faults=[
-            Fault(t.begin, t.end, t.server, str(t), _detail(t, kills)) for t in fault_intervals(evidence, kills.words)
+            Fault(t.begin, t.end, t.server, str(t), _fault_detail(t, kills))
+            for t in fault_intervals(evidence, kills.words)
         ],
-        groups={group: _lanes(evidence, group, capture) for group in groups(evidence) or [""]},
+        groups={group: _build_server_lanes(evidence, group, capture) for group in groups(evidence) or [""]},
         verdict=result.kind,
         properties=[
             Property(v.property_id, v.title, v.kind, v.examined, v.findings, v.note or why_not(v), v.word)
             for v in result.verdicts
         ],
-        facts=_facts(evidence, began, capture),
+        facts=_summarize_run(evidence, began, capture),
         summary=summary(result),
     )
 
 
-def _detail(fault: FaultInterval, kills: KillKind) -> str:
+def _fault_detail(fault: FaultInterval, kills: KillKind) -> str:
     if fault.mark is Mark.KILLED:
         return fault.detail or kills.explanation
     return "" if fault.detail == fault.what else fault.detail
 
 
-def _facts(evidence: Evidence, began: Began, capture: Capture | None) -> str:
+def _summarize_run(evidence: Evidence, began: Began, capture: Capture | None) -> str:
     numbers = {
         "server": len(evidence.servers),
         "client": len(began.clients),
@@ -180,7 +181,7 @@ def _facts(evidence: Evidence, began: Began, capture: Capture | None) -> str:
     return f"{listed(parts)} in {evidence.ended_at / SECOND:.0f} s"
 
 
-def _publishes(evidence: Evidence, names: _Words, texts: _Words) -> list[Row]:
+def _build_publish_rows(evidence: Evidence, names: _Words, texts: _Words) -> list[Row]:
     indexes = {fate: index for index, fate in enumerate(PublishOutcome)}
     rows: list[Row] = []
     for stream, publishes in evidence.publishes.items():
@@ -191,7 +192,7 @@ def _publishes(evidence: Evidence, names: _Words, texts: _Words) -> list[Row]:
     return sorted(rows, key=lambda row: row[1])
 
 
-def _messages(capture: Capture, names: _Words, kinds: _Words, texts: _Words) -> list[Row]:
+def _build_message_rows(capture: Capture, names: _Words, kinds: _Words, texts: _Words) -> list[Row]:
     """Return one row for each delivered copy of a network message, and one row for each lost message."""
     return [
         (m.sent, arrival, names.index_of(m.source), names.index_of(m.target), kinds.index_of(m.frame.kind), index)
@@ -201,7 +202,7 @@ def _messages(capture: Capture, names: _Words, kinds: _Words, texts: _Words) -> 
     ]
 
 
-def _lanes(evidence: Evidence, group: str, capture: Capture | None) -> dict[str, ServerLane]:
+def _build_server_lanes(evidence: Evidence, group: str, capture: Capture | None) -> dict[str, ServerLane]:
     logs: dict[str, list[Row]] = {server: [] for server in evidence.servers}
     for position in capture.positions if capture is not None else ():
         if position.group == group:

@@ -40,18 +40,20 @@ def application(name: str, load: Callable[[], Main], file: str) -> Scenario:
         ran = rehearsal()
         if ran is None or not ran.events:
             return Plan(START_MS, START_MS + _SETTLE_MS)
-        return _generate(rng, servers, [each.at // MILLISECOND for each in ran.events], ran.services)
+        return _generate_plan(rng, servers, [each.at // MILLISECOND for each in ran.events], ran.services)
 
     question = "The application runs while servers fail. Do its assertions hold?"
-    scenario = Scenario(name, question, _deploy, plan, clients=(), properties=(), guest=host)
+    scenario = Scenario(name, question, _deploy_cluster, plan, clients=(), properties=(), guest=host)
     return scenario
 
 
-def _deploy(world: World, network: Network, history: History, setup: Setup, _actions: tuple[Action, ...]) -> Cluster:
+def _deploy_cluster(
+    world: World, network: Network, history: History, setup: Setup, _actions: tuple[Action, ...]
+) -> Cluster:
     return JetStreamCluster(world, network, history, setup, ())
 
 
-def _generate(rng: Rng, servers: tuple[str, ...], busy: list[int], services: tuple[str, ...]) -> Plan:
+def _generate_plan(rng: Rng, servers: tuple[str, ...], busy: list[int], services: tuple[str, ...]) -> Plan:
     """Return up to three faults that do not overlap, so that a stream with three replicas survives them."""
     faults: list[Fault] = []
     crashes: list[Action] = []
@@ -63,12 +65,12 @@ def _generate(rng: Rng, servers: tuple[str, ...], busy: list[int], services: tup
             crashes.append(CrashService(at, services[rng.below(len(services))], lasting))
         else:
             target = LEADER if rng.below(3) else servers[rng.below(len(servers))]
-            faults.append(_fault(rng, at, lasting, target))
+            faults.append(_generate_fault(rng, at, lasting, target))
         at += lasting + rng.between(100, 8_000)
     return Plan(at, at + _SETTLE_MS, tuple(faults), tuple(crashes))
 
 
-def _fault(rng: Rng, at: int, lasting: int, target: str) -> Fault:
+def _generate_fault(rng: Rng, at: int, lasting: int, target: str) -> Fault:
     choices: tuple[Fault, ...] = (
         Kill(at, lasting, target),
         Kill(at, lasting, target),

@@ -61,9 +61,9 @@ def chaos(rng: Rng, servers: tuple[str, ...]) -> Plan:
         if rng.below(_SPECIAL_ONE_IN):
             faults.append(_generate_fault(rng, servers, at))
         elif reshaped:
-            faults.append(Reshape(at, rng.between(200, 12_000), _some(rng, servers)))
+            faults.append(Reshape(at, rng.between(200, 12_000), _random_subset(rng, servers)))
         else:
-            faults.append(_damage(rng, victim, at))
+            faults.append(_generate_disk_damage(rng, victim, at))
         at += rng.between(500, 6_000)
     return Plan(_HEAL_MS, _END_MS, tuple(faults))
 
@@ -74,7 +74,7 @@ def _generate_fault(rng: Rng, servers: tuple[str, ...], at: int) -> Fault:
     return generator(rng, servers, target, at, rng.between(200, 12_000))
 
 
-def _damage(rng: Rng, victim: str, at: int) -> Fault:
+def _generate_disk_damage(rng: Rng, victim: str, at: int) -> Fault:
     """Generate a fault that destroys fsynced data on one server in a way that the server can detect."""
     lasting = rng.between(200, 12_000)
     files = (FileClass.LOGS, FileClass.META, FileClass.STREAMS)[rng.below(3)]
@@ -85,19 +85,19 @@ def _damage(rng: Rng, victim: str, at: int) -> Fault:
     return damage[rng.below(len(damage))]
 
 
-def _part(rng: Rng, servers: tuple[str, ...], target: str, at: int, lasting: int) -> Fault:
+def _generate_partition(rng: Rng, servers: tuple[str, ...], target: str, at: int, lasting: int) -> Fault:
     """Generate a one-way or two-way partition that isolates one or more servers, possibly from clients too."""
-    isolated = (target,) if rng.below(2) else _some(rng, servers)
+    isolated = (target,) if rng.below(2) else _random_subset(rng, servers)
     hears, heard = ((False, False), (True, False), (False, True))[rng.below(3)]
     return Partition(at, lasting, isolated, hears=hears, heard=heard, clients=rng.below(2) == 0)
 
 
-def _swizzle(rng: Rng, servers: tuple[str, ...], target: str, at: int, lasting: int) -> Fault:
+def _generate_swizzle(rng: Rng, servers: tuple[str, ...], target: str, at: int, lasting: int) -> Fault:
     del target
     return Swizzle(at, lasting, shuffled(rng, servers), shuffled(rng, servers))
 
 
-def _some(rng: Rng, servers: tuple[str, ...]) -> tuple[str, ...]:
+def _random_subset(rng: Rng, servers: tuple[str, ...]) -> tuple[str, ...]:
     """Return a random non-empty subset of the servers, in their original order."""
     chosen = tuple(server for server in servers if rng.below(2))
     return chosen or (servers[0],)
@@ -105,17 +105,17 @@ def _some(rng: Rng, servers: tuple[str, ...]) -> tuple[str, ...]:
 
 _FAULT_GENERATORS: Final[tuple[FaultGenerator, ...]] = (
     lambda _rng, _all, one, at, ms: Kill(at, ms, one),
-    lambda rng, some, _one, at, ms: PowerFailure(at, ms, _some(rng, some), list(Fate)[rng.below(len(Fate))]),
+    lambda rng, some, _one, at, ms: PowerFailure(at, ms, _random_subset(rng, some), list(Fate)[rng.below(len(Fate))]),
     lambda _rng, _all, one, at, ms: Pause(at, ms, one),
-    _part,
+    _generate_partition,
     lambda rng, _all, _one, at, ms: BadWeather(at, ms, rng.below(300_000), rng.below(200_000), rng.below(20_000)),
     lambda rng, some, _one, at, ms: RollingRestart(at, ms, shuffled(rng, some), 1 + ms // 4, rng.below(2) == 0),
     lambda rng, _all, one, at, ms: LameDuck(at, ms, one, rng.below(3_000)),
     lambda rng, _all, one, at, ms: SlowProcess(at, ms, one, rng.below(10_000)),
     lambda _rng, _all, one, at, ms: Bridge(at, ms, one),
     lambda _rng, _all, _one, at, ms: Ring(at, ms),
-    lambda rng, some, _one, at, ms: Clog(at, ms, _some(rng, some)),
-    _swizzle,
+    lambda rng, some, _one, at, ms: Clog(at, ms, _random_subset(rng, some)),
+    _generate_swizzle,
     lambda rng, _all, one, at, ms: SlowLinks(at, ms, (one,), rng.below(1_000)),
     lambda rng, _all, _one, at, ms: SlowClient(at, ms, "p1", rng.below(3_000)),
     lambda _rng, _all, one, at, ms: DiskFull(at, ms, one),

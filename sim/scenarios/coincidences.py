@@ -47,15 +47,15 @@ def with_coincidence(rng: Rng, plan: Plan) -> Plan:
     return more if is_covered(more) else plan
 
 
-def _servers(plan: Plan) -> tuple[str, ...]:
+def _server_names(plan: Plan) -> tuple[str, ...]:
     return (plan.setup or Setup()).server_names
 
 
-def _with(plan: Plan, *faults: Fault) -> Plan:
+def _with_faults(plan: Plan, *faults: Fault) -> Plan:
     return replace(plan, faults=(*plan.faults, *faults))
 
 
-def _failure(rng: Rng, at: int, server: str, plan: Plan) -> Fault:
+def _generate_failure(rng: Rng, at: int, server: str, plan: Plan) -> Fault:
     """Generate a fault that takes a server out of the cluster for about one election, or restarts it at once."""
     lasting = rng.between(*ELECTION_MS)
     crashes: tuple[Fault, ...] = (
@@ -67,10 +67,10 @@ def _failure(rng: Rng, at: int, server: str, plan: Plan) -> Fault:
         Partition(at, 2 * lasting, (server,)),
         Pause(at, lasting, server),
     )
-    return one(rng, crashes if len(_servers(plan)) == 1 else (*crashes, *stalls))
+    return one(rng, crashes if len(_server_names(plan)) == 1 else (*crashes, *stalls))
 
 
-def _hand_overs(plan: Plan, at: int, server: str) -> list[Fault]:
+def _handover_faults(plan: Plan, at: int, server: str) -> list[Fault]:
     """Return the faults that ask the leaders of all replicated streams to hand over to one server."""
     owners = [each for each in plan.clients or () if isinstance(each, AddStream | Send | Vary) and each.replicas > 1]
     return [HandOver(at, 0, stream, to=server) for stream in dict.fromkeys(each.stream for each in owners)]
@@ -86,7 +86,7 @@ def _request_times(plan: Plan) -> list[int]:
     return [at for at in times if _READY_MS <= at < plan.heal_ms]
 
 
-def _during_request(rng: Rng, plan: Plan) -> Plan:
+def _fail_during_request(rng: Rng, plan: Plan) -> Plan:
     """Fail a server, or all of them, while an administrator's request is being committed or just afterwards."""
     for _ in range(_ATTEMPTS):
         if _request_times(plan) or not any(isinstance(each, AddStream) for each in plan.clients or ()):
@@ -94,20 +94,20 @@ def _during_request(rng: Rng, plan: Plan) -> Plan:
         plan = with_action(rng, plan)
     at = one(rng, _request_times(plan) or [_READY_MS]) + rng.below(_COMMIT_MS)
     if rng.below(3) == 0:
-        return _with(plan, PowerFailure(at, any_size(rng, 300), _servers(plan), one(rng, tuple(Fate))))
-    return _with(plan, _failure(rng, at, one(rng, (LEADER, *_servers(plan))), plan))
+        return _with_faults(plan, PowerFailure(at, any_size(rng, 300), _server_names(plan), one(rng, tuple(Fate))))
+    return _with_faults(plan, _generate_failure(rng, at, one(rng, (LEADER, *_server_names(plan))), plan))
 
 
-def _late_restart(rng: Rng, plan: Plan) -> Plan:
+def _add_late_restart(rng: Rng, plan: Plan) -> Plan:
     """Restart every server after most of the work is done, sometimes twice, so that all state comes from disk."""
     at = rng.between((_READY_MS + plan.heal_ms) // 2, max(_READY_MS, plan.heal_ms - 50))
     times = (at, at + 60 + any_size(rng, 1_500))[: rng.between(1, 2)]
-    return _with(plan, *(Kill(when, 50, server) for when in times for server in _servers(plan)))
+    return _with_faults(plan, *(Kill(when, 50, server) for when in times for server in _server_names(plan)))
 
 
-def _recovered_leader(rng: Rng, plan: Plan) -> Plan:
+def _promote_recovered_server(rng: Rng, plan: Plan) -> Plan:
     """Make a server the leader directly after it has restarted or caught up from a snapshot."""
-    server, away = one(rng, _servers(plan)), rng.between(200, 1_200)
+    server, away = one(rng, _server_names(plan)), rng.between(200, 1_200)
     at = rng.between(_READY_MS, max(_READY_MS, plan.heal_ms - away - _CATCH_UP_MS))
     absences: tuple[Fault, ...] = (
         Kill(at, away, server),
@@ -117,7 +117,7 @@ def _recovered_leader(rng: Rng, plan: Plan) -> Plan:
     gone = one(rng, absences)
     setup = replace(plan.setup or Setup(), snapshot_entries=one(rng, SNAPSHOTS[:3]))
     back = at + away + rng.between(_CATCH_UP_MS // 2, _CATCH_UP_MS)
-    return replace(_with(plan, gone, *_hand_overs(plan, back, server)), setup=setup)
+    return replace(_with_faults(plan, gone, *_handover_faults(plan, back, server)), setup=setup)
 
 
 def with_entries_in_flight(rng: Rng, plan: Plan, at: int = 0) -> Plan:
@@ -125,24 +125,30 @@ def with_entries_in_flight(rng: Rng, plan: Plan, at: int = 0) -> Plan:
     at = at or rng.between(_READY_MS, max(_READY_MS, plan.heal_ms - 2 * ELECTION_MS[1]))
     delay = rng.between(40, 120)
     fails = at + rng.between(3 * delay, 6 * delay)
-    return _with(plan, SlowLinks(at, fails - at, (LEADER,), delay), _failure(rng, fails, LEADER, plan))
+    return _with_faults(plan, SlowLinks(at, fails - at, (LEADER,), delay), _generate_failure(rng, fails, LEADER, plan))
 
 
 def with_isolated_leader(rng: Rng, plan: Plan, server: str) -> Plan:
     """Make a server the leader of every replicated stream, and then partition it while clients can still reach it."""
     at = rng.between(_READY_MS, _READY_MS + 200)
     cut = Partition(at + rng.between(300, 800), ELECTION_MS[1] + rng.between(*ELECTION_MS), (server,))
-    return _with(plan, *_hand_overs(plan, at, server), cut)
+    return _with_faults(plan, *_handover_faults(plan, at, server), cut)
 
 
-def _common_leader(rng: Rng, plan: Plan) -> Plan:
+def _fail_common_leader(rng: Rng, plan: Plan) -> Plan:
     """Make one server the leader of every stream, and then fail it, sometimes while its disk is slow."""
-    server = one(rng, _servers(plan))
+    server = one(rng, _server_names(plan))
     at = rng.between(_READY_MS, max(_READY_MS, plan.heal_ms - 2 * ELECTION_MS[0]))
     fails = at + rng.between(100, 500)
     slow = [SlowDisk(at, fails - at, server, any_size(rng, 1_000))] if rng.below(3) == 0 else []
-    return _with(plan, *_hand_overs(plan, at, server), *slow, _failure(rng, fails, server, plan))
+    return _with_faults(plan, *_handover_faults(plan, at, server), *slow, _generate_failure(rng, fails, server, plan))
 
 
-_OF_ONE: Final[tuple[Callable[[Rng, Plan], Plan], ...]] = (_during_request, _late_restart)
-_OF_MANY: Final = (*_OF_ONE, _recovered_leader, _recovered_leader, _common_leader, with_entries_in_flight)
+_OF_ONE: Final[tuple[Callable[[Rng, Plan], Plan], ...]] = (_fail_during_request, _add_late_restart)
+_OF_MANY: Final = (
+    *_OF_ONE,
+    _promote_recovered_server,
+    _promote_recovered_server,
+    _fail_common_leader,
+    with_entries_in_flight,
+)

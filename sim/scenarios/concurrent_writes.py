@@ -28,10 +28,10 @@ _CLIENTS: Final[tuple[Action, ...]] = (
 def concurrent_writes() -> Scenario:
     """Return the scenario that runs concurrent writers while the leader is killed or partitioned."""
     question = "Clients write concurrently during leader changes. Do compare-and-set writes and batches stay atomic?"
-    return Scenario("concurrent_writes", question, JetStreamCluster, _plan, _CLIENTS)
+    return Scenario("concurrent_writes", question, JetStreamCluster, _generate_plan, _CLIENTS)
 
 
-def _plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
+def _generate_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
     del servers
     faults: list[Fault] = []
     at = _FIRST_MS

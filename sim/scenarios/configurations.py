@@ -46,7 +46,7 @@ Request = tuple[str, Config]
 def generate(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
     """Generate a plan with a random workload, and with faults that coincide with the workload's events."""
     del servers
-    plan = one(rng, (any_options, any_options, _copies, _neutral_options))(rng)
+    plan = one(rng, (any_options, any_options, _generate_sourcing_plan, _generate_neutral_plan))(rng)
     for _ in range(rng.between(1, 2) - bool(plan.faults)):
         plan = with_coincidence(rng, plan)
     for _ in range(one(rng, (0, 0, 1, 2))):
@@ -54,21 +54,21 @@ def generate(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
     return with_ambush(rng, plan, BEGIN_MS) if rng.below(4) == 0 else plan
 
 
-def _setup(rng: Rng, servers: int) -> Setup:
+def _generate_setup(rng: Rng, servers: int) -> Setup:
     entries, part = one(rng, SNAPSHOTS[:4]), one(rng, (0, 512))
     return Setup(servers, quicker=8, snapshot_entries=entries, snapshot_part=part, routes_end=rng.below(2) == 0)
 
 
 def any_options(rng: Rng) -> Plan:
     """Generate a fault-free plan whose streams, consumers and headers use any options that the API accepts."""
-    setup, heal_ms = _setup(rng, one(rng, (1, 1, 3))), BEGIN_MS + 4_000
+    setup, heal_ms = _generate_setup(rng, one(rng, (1, 1, 3))), BEGIN_MS + 4_000
     # A standalone server is cheap to simulate, so it gets more streams.
     names = ("V1", "V2", "V3")[: 3 if setup.servers == 1 else 1]
-    actions = [_varied(rng, name, setup.servers, {}) for name in names]
+    actions = [_generate_varied_client(rng, name, setup.servers, {}) for name in names]
     if rng.below(3) == 0:
         kind = one(rng, ("mirror", "sources"))
-        source = _source(rng, kind, names[0], options.SOURCE_OPTIONS)
-        actions.append(_varied(rng, "W1", setup.servers, _copying(kind, [source])))
+        source = _generate_source(rng, kind, names[0], options.SOURCE_OPTIONS)
+        actions.append(_generate_varied_client(rng, "W1", setup.servers, _mirror_or_sources_config(kind, [source])))
         if "consumer" in source:
             feed = options.FEED | {"durable_name": "feed", "ack_policy": "flow_control", "max_ack_pending": 8}
             creation = f"CONSUMER.CREATE.{names[0]}.feed", {"stream_name": names[0], "config": feed}
@@ -78,20 +78,20 @@ def any_options(rng: Rng) -> Plan:
     return Plan(heal_ms, heal_ms + QUIET_MS, (), tuple(actions), setup)
 
 
-def _copying(kind: str, sources: list[Config]) -> Config:
+def _mirror_or_sources_config(kind: str, sources: list[Config]) -> Config:
     return {"mirror": sources[0], "subjects": []} if kind == "mirror" else {"sources": sources}
 
 
-def _source(rng: Rng, kind: str, origin: str, choices: tuple[Config, ...]) -> Config:
+def _generate_source(rng: Rng, kind: str, origin: str, choices: tuple[Config, ...]) -> Config:
     """Generate the configuration of a mirror or a source."""
 
     def accepts(source: Config) -> bool:
-        return accepted_stream({"name": "COPY", **_copying(kind, [source])}) is not None
+        return accepted_stream({"name": "COPY", **_mirror_or_sources_config(kind, [source])}) is not None
 
     return merged(rng, {"name": origin}, choices, origin, accepts) if rng.below(3) else {"name": origin}
 
 
-def _varied(rng: Rng, name: str, servers: int, base: Config) -> Vary:
+def _generate_varied_client(rng: Rng, name: str, servers: int, base: Config) -> Vary:
     """Generate a client with its own stream, consumers, headers and requests."""
     action = Vary(BEGIN_MS, name.lower(), _STEPS, one(rng, (20, 50, 70)), name, one(rng, (min(3, servers),) * 3 + (1,)))
 
@@ -101,23 +101,23 @@ def _varied(rng: Rng, name: str, servers: int, base: Config) -> Vary:
     action = replace(action, config=merged(rng, base, options.STREAM_OPTIONS, name, accepts))
     stream = accepted_stream(action.whole_config())
     assert stream is not None, "the base configuration is valid"
-    consumers = tuple(_consumer(rng, stream, f"v{number}") for number in range(rng.below(3)))
+    consumers = tuple(_generate_consumer(rng, stream, f"v{number}") for number in range(rng.below(3)))
     action = replace(action, consumers=consumers, headers=options.header_sets(rng, stream))
-    requests = tuple(_request(rng, action, stream) for _ in range(rng.below(5)))
+    requests = tuple(_generate_request(rng, action, stream) for _ in range(rng.below(5)))
     return replace(action, requests=requests, keys=one(rng, (1, 3, 3, 7)), padding=one(rng, (0, 10, 300)))
 
 
-def _consumer(rng: Rng, stream: StreamConfig, name: str) -> Config:
+def _generate_consumer(rng: Rng, stream: StreamConfig, name: str) -> Config:
     base: Config = {"name": name, "durable_name": name, "ack_policy": "explicit", "ack_wait": 500 * MILLISECOND}
     base |= {"deliver_subject": f"out.{stream.name.lower()}-{name}"} if rng.below(3) == 0 else {}
     return merged(rng, base, options.CONSUMER_OPTIONS, stream.name, lambda c: accepted_consumer(c, stream) is not None)
 
 
-def _request(rng: Rng, action: Vary, stream: StreamConfig) -> Request:
+def _generate_request(rng: Rng, action: Vary, stream: StreamConfig) -> Request:
     """Generate an API request that changes a stream or one of its consumers."""
     name, seq = action.stream, max(stream.first_seq, 1) + rng.below(_STEPS // 2)
     if action.consumers and rng.below(2):
-        return _consumer_request(rng, one(rng, action.consumers), stream, seq)
+        return _generate_consumer_request(rng, one(rng, action.consumers), stream, seq)
     if rng.below(2):
         whole = action.whole_config()
         if "mirror" in whole and rng.below(3) == 0:
@@ -131,7 +131,7 @@ def _request(rng: Rng, action: Vary, stream: StreamConfig) -> Request:
     return one(rng, ((f"STREAM.PURGE.{name}", one(rng, purges)), (f"STREAM.MSG.DELETE.{name}", deletion)))
 
 
-def _consumer_request(rng: Rng, config: Config, stream: StreamConfig, seq: int) -> Request:
+def _generate_consumer_request(rng: Rng, config: Config, stream: StreamConfig, seq: int) -> Request:
     name, old = f"{stream.name}.{config['name']}", accepted_consumer(config, stream)
     accepts = partial(accepted_consumer, stream=stream, old=old)
     new = merged(rng, config, options.CONSUMER_OPTIONS, stream.name, lambda each: accepts(each) is not None)
@@ -145,9 +145,9 @@ def _consumer_request(rng: Rng, config: Config, stream: StreamConfig, seq: int) 
     return update if rng.below(2) else one(rng, others)
 
 
-def _copies(rng: Rng) -> Plan:
+def _generate_sourcing_plan(rng: Rng) -> Plan:
     """Generate a plan that mirrors or sources streams of any retention policy, with time to catch up."""
-    setup, heal_ms = _setup(rng, one(rng, (1, 3, 3, 3, 3))), BEGIN_MS + 5_000
+    setup, heal_ms = _generate_setup(rng, one(rng, (1, 3, 3, 3, 3))), BEGIN_MS + 5_000
     replicas = (1, min(3, setup.servers), min(3, setup.servers))
     names = ("S1", "S2")[: one(rng, (1, 1, 1, 2))]
     actions: list[Action] = []
@@ -159,8 +159,8 @@ def _copies(rng: Rng) -> Plan:
     # The first copy that acknowledges a work queue's message removes it, so a work queue gets only one copy.
     has_queue = any(isinstance(each, AddStream) and each.config.get("retention") == "workqueue" for each in actions)
     for kind in shuffled(rng, ("mirror", "sources"))[: 1 if has_queue else 2]:
-        sources = [_source(rng, kind, name, options.CHECKED_SOURCE_OPTIONS) for name in names]
-        copy = AddStream(BEGIN_MS, kind.upper(), one(rng, replicas), config=_copying(kind, sources))
+        sources = [_generate_source(rng, kind, name, options.CHECKED_SOURCE_OPTIONS) for name in names]
+        copy = AddStream(BEGIN_MS, kind.upper(), one(rng, replicas), config=_mirror_or_sources_config(kind, sources))
         actions.append(replace(copy, mirror=names[0]) if kind == "mirror" else replace(copy, sources=names))
     # The first three publishers connect to different servers, so one of them can reach a leader that is partitioned.
     # They finish early, because a copy acknowledges a few messages only after its origin has been idle for a second.
@@ -180,10 +180,10 @@ def _copies(rng: Rng) -> Plan:
         (DeleteMessages(at, any_size(rng, 40), 3, 2, "S1"),),
     )
     end_ms = heal_ms + _ELECTED_MS + RESUME_NS // MILLISECOND
-    return _disturbed(rng, Plan(heal_ms, end_ms, (), (*actions, *one(rng, extras)), setup))
+    return _add_sourcing_fault(rng, Plan(heal_ms, end_ms, (), (*actions, *one(rng, extras)), setup))
 
 
-def _disturbed(rng: Rng, plan: Plan) -> Plan:
+def _add_sourcing_fault(rng: Rng, plan: Plan) -> Plan:
     """Add a fault that loses deliveries between the first stream and its copy, or that isolates the copy."""
     setup, (origin, *others) = plan.setup or Setup(), plan.clients or ()
     assert isinstance(origin, AddStream)
@@ -199,7 +199,7 @@ def _disturbed(rng: Rng, plan: Plan) -> Plan:
     return with_isolated_leader(rng, replace(plan, clients=(origin, *others), setup=setup), server)
 
 
-def _neutral_options(rng: Rng) -> Plan:
+def _generate_neutral_plan(rng: Rng) -> Plan:
     """Generate a fault-free plan of the ``fuzz`` scenario, with options that must not change its outcome."""
     plan, actions = generate_fault_free(rng), list[Action]()
     for action in plan.clients or ():

@@ -27,14 +27,14 @@ def crash_record(at: Nanos, error: Exception) -> Failed:
         notes = getattr(origin, "__notes__", notes)
     *callers, frame = extract_tb(origin.__traceback__)
     what = f"{type(error).__name__}: {error}"
-    if isinstance(error, AssertionError) and (condition := _condition(frame)):
+    if isinstance(error, AssertionError) and (condition := _find_assert_condition(frame)):
         what = f"the assertion `{condition}` failed" + (f": {error}" if str(error) else "")
     functions = ", called by ".join(dict.fromkeys(each.name for each in (frame, *reversed(callers[-_CALLERS_SHOWN:]))))
     where = f"{frame.filename.rpartition('/')[2]}:{frame.lineno}, in {functions}"
     return Failed(at, "core", (f"{clipped(what)} ({where})",), clipped(notes[0]) if notes else "")
 
 
-def _condition(frame: FrameSummary) -> str:
+def _find_assert_condition(frame: FrameSummary) -> str:
     """Return the condition of the ``assert`` statement at a frame's line, or an empty string if there is none."""
     line = linecache.getline(frame.filename, frame.lineno or 0).strip()
     try:

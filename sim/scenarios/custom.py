@@ -49,16 +49,19 @@ def load_scenario(name: str) -> Scenario:
     assert found is not None, "the scenario name must contain a file name"
     path = Path(found["file"])
     try:
-        module = _load(path.resolve(), path.read_bytes())
+        module = _load_module(path.resolve(), path.read_bytes())
     except OSError as error:
         raise BadScenarioError(f"cannot read the scenario file {path}: {error.strerror}") from error
     scenario = vars(module).get(found["name"] or "")
     if isinstance(scenario, Scenario):
-        checkers = tuple(_guarded(_eager(checker), path, _is_verdict_like, _FINDINGS) for checker in scenario.checkers)
-        plan = _guarded(scenario.plan, path, lambda generated: isinstance(generated, Plan), "a sim.Plan")
+        checkers = tuple(
+            _guard_user_function(_wrap_checker(checker), path, _is_verdict_like, _FINDINGS)
+            for checker in scenario.checkers
+        )
+        plan = _guard_user_function(scenario.plan, path, lambda generated: isinstance(generated, Plan), "a sim.Plan")
         return replace(scenario, name=name, plan=plan, checkers=checkers)
     if inspect.iscoroutinefunction(scenario):
-        return _application(name, path, found["name"], scenario)
+        return _application_scenario(name, path, found["name"], scenario)
     there = [f"{path}:{key}" for key, value in vars(module).items() if isinstance(value, Scenario)]
     there += [f"{path}:{key}" for key, value in vars(module).items() if _is_application(value, module)]
     if not there:
@@ -72,7 +75,7 @@ def _is_application(value: object, module: ModuleType) -> bool:
     return inspect.iscoroutinefunction(value) and value.__module__ == module.__name__
 
 
-def _application(name: str, path: Path, function: str, main: Callable[..., object]) -> Scenario:
+def _application_scenario(name: str, path: Path, function: str, main: Callable[..., object]) -> Scenario:
     """Return the scenario for an async function. Each run executes the file again, to reset its global variables."""
     from sim.scenarios.application import application  # noqa: PLC0415 - other scenarios do not need asyncio
 
@@ -81,11 +84,11 @@ def _application(name: str, path: Path, function: str, main: Callable[..., objec
     except TypeError:
         raise BadScenarioError(f"{name} must take one argument, the list of server URLs") from None
     file, source = path.resolve(), path.read_bytes()
-    return application(name, lambda: vars(_load.__wrapped__(file, source))[function], str(file))
+    return application(name, lambda: vars(_load_module.__wrapped__(file, source))[function], str(file))
 
 
 @cache
-def _load(path: Path, source: bytes) -> ModuleType:
+def _load_module(path: Path, source: bytes) -> ModuleType:
     """Execute a file as a module, and cache the module until the file's contents change.
 
     The file can import other modules from its own directory.
@@ -98,11 +101,11 @@ def _load(path: Path, source: bytes) -> ModuleType:
     try:
         exec(compile(source, str(path), "exec"), vars(module))  # noqa: S102 - the user's own program
     except Exception as error:
-        raise _broken(path, error) from error
+        raise _user_code_error(path, error) from error
     return module
 
 
-def _eager(checker: CustomChecker) -> CustomChecker:
+def _wrap_checker(checker: CustomChecker) -> CustomChecker:
     """Wrap a checker so that it returns a complete list of violations, even if it is a generator."""
 
     @wraps(checker)
@@ -119,7 +122,9 @@ def _is_verdict_like(found: object) -> bool:
     return isinstance(found, Verdict | list)
 
 
-def _guarded(function: Callable[P, T], path: Path, is_right: Callable[[object], bool], what: str) -> Callable[P, T]:
+def _guard_user_function(
+    function: Callable[P, T], path: Path, is_right: Callable[[object], bool], what: str
+) -> Callable[P, T]:
     """Wrap a user's function so that an exception or a bad return value raises ``BadScenarioError``."""
 
     @wraps(function)
@@ -127,7 +132,7 @@ def _guarded(function: Callable[P, T], path: Path, is_right: Callable[[object], 
         try:
             returned = function(*args, **kwargs)
         except Exception as error:
-            raise _broken(path, error) from error
+            raise _user_code_error(path, error) from error
         if not is_right(returned):
             name = getattr(function, "__name__", "a function")
             raise BadScenarioError(f"{path}: {name} must return {what}, not {returned!r:.60}")
@@ -136,7 +141,7 @@ def _guarded(function: Callable[P, T], path: Path, is_right: Callable[[object], 
     return guarded
 
 
-def _broken(path: Path, error: Exception) -> BadScenarioError:
+def _user_code_error(path: Path, error: Exception) -> BadScenarioError:
     """Return an error that names the exception raised by the user's file and its line number."""
     lines = [frame.lineno for frame in extract_tb(error.__traceback__) if frame.filename == str(path.resolve())]
     if isinstance(error, SyntaxError):

@@ -96,19 +96,19 @@ def vectors(rng: Rng, most: int) -> tuple[str, ...]:
     return tuple(dict.fromkeys(f"{area}/{one(rng, _THEMES[area])}*" for area in areas))
 
 
-def _of(*choices: object) -> FieldGenerator:
+def _choice_generator(*choices: object) -> FieldGenerator:
     return lambda rng, _scope: one(rng, choices)
 
 
-def _upto(most: int, least: int = 0) -> FieldGenerator:
+def _size_generator(most: int, least: int = 0) -> FieldGenerator:
     return lambda rng, _scope: least + any_size(rng, most - least)
 
 
-def _target(rng: Rng, scope: Scope) -> str:
+def _choose_target(rng: Rng, scope: Scope) -> str:
     return one(rng, (LEADER, *scope.servers, *scope.joining))
 
 
-def _targets(rng: Rng, scope: Scope) -> tuple[str, ...]:
+def _choose_targets(rng: Rng, scope: Scope) -> tuple[str, ...]:
     servers = scope.servers + scope.joining
     return one(rng, ((LEADER,), servers, some(rng, servers)))
 
@@ -116,9 +116,9 @@ def _targets(rng: Rng, scope: Scope) -> tuple[str, ...]:
 _KNOWN: Final[Mapping[str, FieldGenerator]] = {
     "at_ms": lambda rng, scope: rng.between(scope.from_ms, scope.until_ms),
     "lasting_ms": lambda rng, _scope: one(rng, (50 + any_size(rng, 4_000), rng.between(*ELECTION_MS))),
-    "target": _target,
-    "targets": _targets,
-    "isolated": _targets,
+    "target": _choose_target,
+    "targets": _choose_targets,
+    "isolated": _choose_targets,
     "server": lambda rng, scope: one(rng, scope.servers + scope.joining),
     "to": lambda rng, scope: one(rng, ("", one(rng, scope.servers + scope.joining))),
     "members": lambda rng, scope: some(rng, scope.servers),
@@ -127,48 +127,48 @@ _KNOWN: Final[Mapping[str, FieldGenerator]] = {
     "client": lambda rng, scope: one(rng, scope.clients),
     "stream": lambda rng, scope: one(rng, scope.streams),
     "writes": lambda rng, _scope: any_size(rng, one(rng, (4, 60))),
-    "fate": _of(*Fate, Fate.TORN),
+    "fate": _choice_generator(*Fate, Fate.TORN),
     "by_ms": lambda rng, _scope: rng.between(-5_000, 5_000),
     "drift_ppm": lambda rng, _scope: rng.between(-300_000, 300_000),
     "loss_ppm": lambda rng, _scope: rng.below(300_000),
     "duplicate_ppm": lambda rng, _scope: rng.below(300_000),
-    "jitter_us": _upto(50_000),
-    "step_us": _upto(5_000),
-    "sync_ms": _upto(2_000),
-    "delay_ms": _upto(1_500),
-    "times": _of(1, 1, 2, 5, 10),
-    "skip": _of(0, 0, 1, 2, 5),
-    "late_ms": _of(0, 0, 0, 1, 3, 20, 100),
-    "down_ms": _upto(1_000, 50),
-    "remove_ms": _upto(6_000),
-    "max_storage": _upto(200_000, 500),
-    "max_memory": _of(0, 0, 2_000, 50_000),
-    "max_bytes": _upto(50_000, 500),
-    "max_streams": _of(0, 0, 1, 2),
-    "max_consumers": _of(0, 0, 1, 2),
+    "jitter_us": _size_generator(50_000),
+    "step_us": _size_generator(5_000),
+    "sync_ms": _size_generator(2_000),
+    "delay_ms": _size_generator(1_500),
+    "times": _choice_generator(1, 1, 2, 5, 10),
+    "skip": _choice_generator(0, 0, 1, 2, 5),
+    "late_ms": _choice_generator(0, 0, 0, 1, 3, 20, 100),
+    "down_ms": _size_generator(1_000, 50),
+    "remove_ms": _size_generator(6_000),
+    "max_storage": _size_generator(200_000, 500),
+    "max_memory": _choice_generator(0, 0, 2_000, 50_000),
+    "max_bytes": _size_generator(50_000, 500),
+    "max_streams": _choice_generator(0, 0, 1, 2),
+    "max_consumers": _choice_generator(0, 0, 1, 2),
     "off": lambda rng, scope: one(rng, ((), (), some(rng, scope.servers))),
-    "tags": _of((), (), ("!jetstream",), ("new",)),
-    "sync_interval_ms": _of(0, 20, 500),
-    "every_ms": _of(5, 20, 20, 50, 50, 200),
-    "count": _of(1, 10, 50, 200),
-    "batch": _upto(50),
-    "work_ms": _of(0, 0, 1, 20, 300),
-    "size": _upto(12, 1),
-    "again_one_in": _of(0, 2, 5),
-    "progress_ms": _of(0, 0, 100),
-    "headed_one_in": _of(0, 2, 3),
-    "nak_one_in": _of(0, 2, 7),
-    "nak_delay_ms": _of(0, 2, 100, 600),
-    "nak_again": _of(0, 0, 1, 2),
-    "term_one_in": _of(0, 0, 5),
-    "forget_one_in": _of(0, 0, 5),
-    "ignore_one_in": _of(0),
-    "again_after_ms": _of(0),
-    "keep": _of(0, 0, 1, 10),
-    "seq": _of(0),
-    "first": _upto(200),
-    "padding": _of(0, 0, 0, 100, 3_000),
-    "keys": _upto(4),
+    "tags": _choice_generator((), (), ("!jetstream",), ("new",)),
+    "sync_interval_ms": _choice_generator(0, 20, 500),
+    "every_ms": _choice_generator(5, 20, 20, 50, 50, 200),
+    "count": _choice_generator(1, 10, 50, 200),
+    "batch": _size_generator(50),
+    "work_ms": _choice_generator(0, 0, 1, 20, 300),
+    "size": _size_generator(12, 1),
+    "again_one_in": _choice_generator(0, 2, 5),
+    "progress_ms": _choice_generator(0, 0, 100),
+    "headed_one_in": _choice_generator(0, 2, 3),
+    "nak_one_in": _choice_generator(0, 2, 7),
+    "nak_delay_ms": _choice_generator(0, 2, 100, 600),
+    "nak_again": _choice_generator(0, 0, 1, 2),
+    "term_one_in": _choice_generator(0, 0, 5),
+    "forget_one_in": _choice_generator(0, 0, 5),
+    "ignore_one_in": _choice_generator(0),
+    "again_after_ms": _choice_generator(0),
+    "keep": _choice_generator(0, 0, 1, 10),
+    "seq": _choice_generator(0),
+    "first": _size_generator(200),
+    "padding": _choice_generator(0, 0, 0, 100, 3_000),
+    "keys": _size_generator(4),
     "subject": lambda _rng, _scope: "",
     "vectors": lambda rng, _scope: vectors(rng, 2),
 }
@@ -193,7 +193,7 @@ def generate_instance(rng: Rng, kind: type[S], scope: Scope, **given: object) ->
             raise CannotGenerateError(kind.__name__)
     for field in msgspec.structs.fields(kind):
         if field.name not in values:
-            values[field.name] = _value(rng, field, scope)
+            values[field.name] = _generate_field_value(rng, field, scope)
     return msgspec.convert(values, kind, str_keys=True, strict=False)
 
 
@@ -202,10 +202,10 @@ def regenerated(rng: Rng, step: S, scope: Scope) -> S:
     field = one(rng, msgspec.structs.fields(type(step)))
     if field.name in {"client", "consumer", "consumers", "stream", "subject", "ids"}:
         return step
-    return msgspec.structs.replace(step, **{field.name: _value(rng, field, scope)})
+    return msgspec.structs.replace(step, **{field.name: _generate_field_value(rng, field, scope)})
 
 
-def _value(rng: Rng, field: msgspec.structs.FieldInfo, scope: Scope) -> object:
+def _generate_field_value(rng: Rng, field: msgspec.structs.FieldInfo, scope: Scope) -> object:
     if field.name in _KNOWN:
         return _KNOWN[field.name](rng, scope)
     kind = get_args(field.type)[0] if get_origin(field.type) is Annotated else field.type

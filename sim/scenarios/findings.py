@@ -81,7 +81,7 @@ class Finding:
         return Plan(self.heal_ms, self.heal_ms + 30_000, self.faults, clients=clients)
 
 
-def _publishing(*times_ms: int, every_ms: int = 0, count: int = 1) -> tuple[Publish, ...]:
+def _create_publishers(*times_ms: int, every_ms: int = 0, count: int = 1) -> tuple[Publish, ...]:
     """Return one publisher for each start time, each publishing ``count`` values."""
     return tuple(
         Publish(at, f"p{number}", count, every_ms, ids=Ids.NONE) for number, at in enumerate(times_ms, start=1)
@@ -93,7 +93,7 @@ _TEN_SECONDS: Final = NATS_2_12_1.syncing(10 * SECOND)
 _HALF_A_MINUTE: Final = NATS_2_12_1.syncing(30 * SECOND)
 _ALWAYS: Final = NATS_2_12_1.syncing(0)
 _OLD: Final = NATS_2_10_22.syncing(0)
-_AROUND_A_CRASH: Final = _publishing(15_000, 45_000, 70_000, every_ms=700, count=3)
+_AROUND_A_CRASH: Final = _create_publishers(15_000, 45_000, 70_000, every_ms=700, count=3)
 """Nine publishes in groups of three.
 
 The first three messages are fsynced. The next three messages reach only the smallest possible majority of servers, and
@@ -115,7 +115,7 @@ FINDINGS: Final = (
         property_id="P3",
         says=r"lost on every server \(middle\)",
         faults=(PowerFailure(28_000, 1_000, _THREE),),
-        publishes=_publishing(15_000, every_ms=3_500, count=8),
+        publishes=_create_publishers(15_000, every_ms=3_500, count=8),
         heal_ms=31_000,
     ),
     Finding(
@@ -126,7 +126,7 @@ FINDINGS: Final = (
         property_id="P3",
         says=r"no server holds the stream ORDERS",
         faults=(RollingRestart(25_000, 3_000, _THREE, 300, power=True),),
-        publishes=_publishing(15_000, every_ms=500, count=6),
+        publishes=_create_publishers(15_000, every_ms=500, count=6),
         streams=(AddStream(0),),
         heal_ms=30_000,
     ),
@@ -189,7 +189,7 @@ FINDINGS: Final = (
         property_id="P3",
         says=r"n1 alone lacks",
         faults=(BitFlips(25_000, 500, "n1", FileClass.LOGS, 2),),
-        publishes=_publishing(15_000, every_ms=500, count=9),
+        publishes=_create_publishers(15_000, every_ms=500, count=9),
         heal_ms=27_000,
         seed=4,
         known_bug=KnownBug.SKIP_HOLES,
@@ -209,7 +209,7 @@ FINDINGS: Final = (
             BitFlips(20_000, 500, "n1", FileClass.LOGS, 1),
             Kill(20_500, 13_000, "n2"),
         ),
-        publishes=_publishing(15_000, every_ms=1_500, count=10),
+        publishes=_create_publishers(15_000, every_ms=1_500, count=10),
         heal_ms=34_000,
         seed=4,
     ),
@@ -228,7 +228,7 @@ FINDINGS: Final = (
             BitFlips(20_000, 500, "n1", FileClass.LOGS, 2),
             Kill(29_500, 15_500, "n2"),
         ),
-        publishes=_publishing(15_000, every_ms=300, count=10),
+        publishes=_create_publishers(15_000, every_ms=300, count=10),
         heal_ms=46_000,
         seed=2,
         known_bug=KnownBug.SKIP_HOLES,
@@ -241,7 +241,7 @@ FINDINGS: Final = (
         property_id="M1",
         says=r"create stream ORDERS .* n1 did not list it",
         faults=_DAMAGED_METADATA,
-        publishes=_publishing(12_000, every_ms=500, count=8),
+        publishes=_create_publishers(12_000, every_ms=500, count=8),
         streams=(AddStream(0, replicas=5), AddStream(17_000, "BILLS")),
         heal_ms=22_000,
         servers=5,
@@ -257,7 +257,7 @@ FINDINGS: Final = (
         property_id="L1",
         says=r"ORDERS-.* had no leader",
         faults=_DAMAGED_METADATA,
-        publishes=_publishing(12_000, every_ms=500, count=8),
+        publishes=_create_publishers(12_000, every_ms=500, count=8),
         streams=(AddStream(0), AddStream(17_000, "BILLS")),
         heal_ms=22_000,
         servers=5,
@@ -276,7 +276,7 @@ FINDINGS: Final = (
         property_id="P3",
         says=r"no server holds the stream ORDERS",
         faults=(RollingRestart(20_000, 1_500, _THREE, 1_000),),
-        publishes=_publishing(12_000, every_ms=500, count=8),
+        publishes=_create_publishers(12_000, every_ms=500, count=8),
         streams=(AddStream(0),),
         heal_ms=22_000,
         known_bug=KnownBug.SNAPSHOT_UNAPPLIED,
@@ -292,7 +292,7 @@ FINDINGS: Final = (
         property_id="M1",
         says=r"create stream BILLS .* n5 did not list it",
         faults=(Partition(15_000, 14_000, ("n4",)), Clog(15_000, 14_000, ("n5",))),
-        publishes=_publishing(12_000, every_ms=500, count=8),
+        publishes=_create_publishers(12_000, every_ms=500, count=8),
         streams=(AddStream(0), AddStream(25_000, "BILLS")),
         heal_ms=30_000,
         servers=5,
@@ -315,7 +315,7 @@ FINDINGS: Final = (
             Kill(20_000, 1_000, "n3"),
             LameDuck(21_050, 1_000, "n3", 500),
         ),
-        publishes=_publishing(15_000, every_ms=500, count=6),
+        publishes=_create_publishers(15_000, every_ms=500, count=6),
         heal_ms=41_000,
         compact_every=4,
         known_bug=KnownBug.DELETE_WHEN_STOPPED,
@@ -336,7 +336,7 @@ FINDINGS: Final = (
             Kill(30_400, 14_600, "n2"),
             Kill(36_000, 25_000, "n1"),
         ),
-        publishes=_publishing(15_000, 33_000, 56_000, every_ms=500, count=3),
+        publishes=_create_publishers(15_000, 33_000, 56_000, every_ms=500, count=3),
         heal_ms=62_000,
         seed=2,
         compact_every=4,
@@ -350,7 +350,7 @@ FINDINGS: Final = (
         property_id="P3",
         says=r"s, 6 .* lost on every server \(prefix\)",
         faults=(Kill(14_500, 7_500, "n3"), LostDisk(20_000, 500, "n2"), Kill(20_000, 15_000, "n1")),
-        publishes=_publishing(15_000, every_ms=500, count=6),
+        publishes=_create_publishers(15_000, every_ms=500, count=6),
         heal_ms=36_000,
     ),
     Finding(
@@ -368,7 +368,7 @@ FINDINGS: Final = (
             Reshape(21_000, 30_000, ("n1",)),
             Partition(30_000, 15_000, ("n1",), clients=True),
         ),
-        publishes=_publishing(15_000, 22_000, 40_000, every_ms=700, count=3),
+        publishes=_create_publishers(15_000, 22_000, 40_000, every_ms=700, count=3),
         heal_ms=55_000,
     ),
     Finding(
@@ -379,7 +379,7 @@ FINDINGS: Final = (
         property_id="R1",
         says=r"became leader too",
         faults=(BadWeather(0, 40_000, 0, 0, 3_000_000),),
-        publishes=_publishing(15_000, every_ms=500, count=3),
+        publishes=_create_publishers(15_000, every_ms=500, count=3),
         heal_ms=41_000,
         seed=5,
     ),
@@ -391,7 +391,7 @@ FINDINGS: Final = (
         property_id="P3",
         says=r"n3 alone lacks 1 ",
         faults=(Kill(16_000, 16_000, "n3"), Kill(25_000, 500, "n1"), Kill(27_000, 500, "n2")),
-        publishes=_publishing(15_000, every_ms=700, count=10),
+        publishes=_create_publishers(15_000, every_ms=700, count=10),
         heal_ms=45_000,
         seed=5,
         compact_every=4,
@@ -408,7 +408,7 @@ FINDINGS: Final = (
         property_id="R1",
         says=r"became leader too",
         faults=(StepDown(20_000, 10), LameDuck(20_050, 2_000, "n1", 500)),
-        publishes=_publishing(15_000, every_ms=500, count=6),
+        publishes=_create_publishers(15_000, every_ms=500, count=6),
         heal_ms=24_000,
         known_bug=KnownBug.SPEAK_WHEN_DEPOSED,
     ),
@@ -420,7 +420,7 @@ FINDINGS: Final = (
         property_id="R6",
         says=r"vote of n3 .* at least term 2, .* went back to term 1",
         faults=(Kill(14_000, 6_000, "n3"), Kill(19_900, 15_000, "n1")),
-        publishes=_publishing(15_000, every_ms=500, count=6),
+        publishes=_create_publishers(15_000, every_ms=500, count=6),
         heal_ms=36_000,
         compact_every=4,
         known_bug=KnownBug.REVERT_TERM,
@@ -440,7 +440,7 @@ FINDINGS: Final = (
             SlowLinks(21_000, 20_000, ("n2",), 1_500),
             Bridge(21_000, 20_000, "n3"),
         ),
-        publishes=(*_publishing(15_000, every_ms=200, count=5), Publish(28_000, "p2", 1, ids=Ids.NONE)),
+        publishes=(*_create_publishers(15_000, every_ms=200, count=5), Publish(28_000, "p2", 1, ids=Ids.NONE)),
         heal_ms=42_000,
         seed=26,
         compact_every=4,
@@ -466,7 +466,7 @@ FINDINGS: Final = (
         property_id="P3",
         says=r"n3 alone lacks",
         faults=(Pause(15_020, 12_000, "n3"),),
-        publishes=_publishing(15_000, count=10),
+        publishes=_create_publishers(15_000, count=10),
         heal_ms=29_000,
         known_bug=KnownBug.SYNC_DROPS_WRITES,
     ),
@@ -481,7 +481,7 @@ FINDINGS: Final = (
         property_id="P3",
         says=r"n3 alone lacks [2-9] ",
         faults=(Kill(18_500, 14_000, "n3"), RollingRestart(25_000, 4_000, ("n1", "n2"), 500)),
-        publishes=(*_publishing(15_000, every_ms=1_000, count=9), Publish(40_000, "p2", 1, ids=Ids.NONE)),
+        publishes=(*_create_publishers(15_000, every_ms=1_000, count=9), Publish(40_000, "p2", 1, ids=Ids.NONE)),
         heal_ms=45_000,
         compact_every=4,
         room=3,
@@ -498,7 +498,7 @@ FINDINGS: Final = (
         property_id="P4",
         says=r"publish p1-\d+ .* at most 1 copy in log, .* held \d copies",
         faults=(StepDown(15_010, 20_000, 3_000),),
-        publishes=_publishing(15_000, count=10),
+        publishes=_create_publishers(15_000, count=10),
         heal_ms=38_000,
         known_bug=KnownBug.REPEAT_OLD_PROPOSALS,
     ),
@@ -514,7 +514,7 @@ FINDINGS: Final = (
         says=r"at sequence \d+ as on n\d",
         faults=(Partition(17_000, 3_000, (LEADER,)), Kill(20_000, 12_000)),
         publishes=(
-            *_publishing(15_000, every_ms=500, count=3),
+            *_create_publishers(15_000, every_ms=500, count=3),
             *(Publish(at, name, 1, ids=Ids.NONE) for name, at in (("p2", 17_500), ("p3", 34_000))),
         ),
         heal_ms=33_000,
@@ -533,7 +533,7 @@ FINDINGS: Final = (
             RollingRestart(25_000, 4_000, ("n1", "n2"), 500),
             Kill(36_000, 1_000, "n3"),
         ),
-        publishes=_publishing(15_000, every_ms=1_000, count=9),
+        publishes=_create_publishers(15_000, every_ms=1_000, count=9),
         heal_ms=38_000,
         compact_every=4,
         known_bug=KnownBug.QUIT_CATCH_UP,
@@ -553,7 +553,7 @@ FINDINGS: Final = (
             Kill(22_000, 1_000, "n1"),
             Partition(23_000, 25_000, ("n2", "n3")),
         ),
-        publishes=_publishing(15_000, 36_000, 38_000, every_ms=700, count=3),
+        publishes=_create_publishers(15_000, 36_000, 38_000, every_ms=700, count=3),
         heal_ms=60_000,
         servers=5,
         seed=3,
@@ -567,7 +567,7 @@ FINDINGS: Final = (
         property_id="C4",
         says=r"unacknowledged delivery .* never delivered again",
         faults=(Kill(16_000, 3_000),),
-        publishes=_publishing(14_000, every_ms=300, count=6),
+        publishes=_create_publishers(14_000, every_ms=300, count=6),
         streams=(AddStream(0),),
         workers=(
             AddConsumer(0, config={"ack_wait": 4_000_000_000}),

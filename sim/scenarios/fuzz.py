@@ -121,7 +121,7 @@ def conformance_vectors() -> Scenario:
         "vectors",
         "Standalone servers and clusters run conformance vectors. Do their responses match the specification?",
         _deploy_cluster_or_standalone,
-        _talking,
+        _generate_vector_plan,
         clients=(),
         only_of_groups=frozenset(STANDALONE),
     )
@@ -133,7 +133,7 @@ def conformance_traces() -> Scenario:
         "traces",
         "Clusters and restarted servers run conformance scripts. Do they respond like one fault-free server?",
         partial(_deploy_cluster_or_standalone, as_served=True),
-        _playing,
+        _generate_script_plan,
         clients=(),
     )
 
@@ -144,7 +144,7 @@ def corruption() -> Scenario:
         "corruption",
         "Files are corrupted on one, several or all servers. Do the servers keep running without serving corrupt data?",
         partial(_deploy_cluster_or_standalone, as_served=True),
-        _damaging,
+        _generate_damage_plan,
         clients=(),
         only_of_groups=frozenset(STANDALONE),
         only_if_survivable=FOLLOWS.union(BEYOND_REPAIR),
@@ -157,7 +157,7 @@ def concurrent_admin() -> Scenario:
         "concurrent_admin",
         "Several clients create, scale, move and delete streams at once. Do the remaining streams work?",
         partial(_deploy_cluster_or_standalone, as_served=True),
-        _concurrent_admin,
+        _generate_admin_plan,
         clients=(),
     )
 
@@ -206,7 +206,7 @@ def single_vector(vector: str, servers: int) -> Plan:
     return Plan(1, _LAST_MS, (), (Converse(FAULT_FREE_MS, "x1", (vector,)),), setup, "vectors", 0)
 
 
-def _concurrent_admin(rng: Rng, servers: tuple[str, ...]) -> Plan:
+def _generate_admin_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
     """Generate a plan with random server tags, request rate, account limits and faults."""
     del servers
     count, every_ms = one(rng, (1, 3, 3, 4, 4, 5)), one(rng, (3, 20, 100))
@@ -223,7 +223,7 @@ def _concurrent_admin(rng: Rng, servers: tuple[str, ...]) -> Plan:
     return with_ambush(rng, plan, BEGIN_MS) if rng.below(2) else plan
 
 
-def _damaging(rng: Rng, servers: tuple[str, ...]) -> Plan:
+def _generate_damage_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
     """Generate a plan that damages disks after the streams have data, and sometimes kills the damaged servers."""
     del servers
     plan = generate_fault_free(rng)
@@ -244,7 +244,7 @@ def _damaging(rng: Rng, servers: tuple[str, ...]) -> Plan:
     return replace(plan, faults=tuple(faults), end_ms=plan.end_ms + TIMEOUT // MILLISECOND)
 
 
-def _playing(rng: Rng, servers: tuple[str, ...]) -> Plan:
+def _generate_script_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
     """Generate a plan with a random cluster size, number of restarts and mix of scripts."""
     from sim.clients.scripts import kinds  # noqa: PLC0415 - generating all cases takes seconds
 
@@ -260,7 +260,7 @@ def _playing(rng: Rng, servers: tuple[str, ...]) -> Plan:
     return with_scripts(Plan(1, 2, (), (playing,), setup), tuple(names))
 
 
-def _talking(rng: Rng, servers: tuple[str, ...]) -> Plan:
+def _generate_vector_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
     """Generate a plan with a random cluster size and random vectors, some of which restart the servers."""
     del servers
     setup = Setup(servers=one(rng, (1, 1, 3)), quicker=8, snapshot_entries=one(rng, (10, 50, 200)))

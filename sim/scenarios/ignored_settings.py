@@ -67,15 +67,17 @@ def ignored_settings(scenario: Scenario, plan: Plan) -> list[str]:
     if unsupported is None:
         return []
     setup = plan.setup or Setup()
-    names = list(dict.fromkeys(_ignored(plan, unsupported)))
-    notes = [f"{_have(names)} no effect {unsupported.where}"] if names else []
+    names = list(dict.fromkeys(_find_ignored_settings(plan, unsupported)))
+    notes = [f"{_names_with_verb(names)} no effect {unsupported.where}"] if names else []
     is_refjs = setup.profile in (None, Release.SAFE) and not any(isinstance(each, Upgrade) for each in plan.faults)
     if is_refjs and isinstance(cluster, JetStreamCluster | RaftGroup) and cluster.profiles["n1"].name == Release.SAFE:
         names = ["`setup.sync_interval`"] if setup.sync_interval_ns else []
         if any(isinstance(fault, Reconfigure) and fault.sync_interval_ms for fault in plan.faults):
             names.append("`sync_interval_ms` of `reconfigure`")
         if names:
-            notes.append(f"{_have(names)} no effect on a refjs cluster, which always fsyncs; try --profile nats-2.15")
+            notes.append(
+                f"{_names_with_verb(names)} no effect on a refjs cluster, which always fsyncs; try --profile nats-2.15"
+            )
     if unknown := sorted(setup.tags.keys() - set(plan.server_names)):
         notes.append(f"`setup.tags` names servers that do not exist: {listed(unknown)}")
     return notes
@@ -87,7 +89,7 @@ def print_ignored_settings(scenario: Scenario, plan: Plan) -> None:
         print(printable(f"note: {note}"), file=sys.stderr)
 
 
-def _ignored(plan: Plan, unsupported: _Unsupported) -> Iterator[str]:
+def _find_ignored_settings(plan: Plan, unsupported: _Unsupported) -> Iterator[str]:
     setup, default = plan.setup or Setup(), Setup()
     yield from (f"`setup.{name}`" for name in unsupported.setup if getattr(setup, name) != getattr(default, name))
     for fault in plan.faults:
@@ -99,5 +101,5 @@ def _ignored(plan: Plan, unsupported: _Unsupported) -> Iterator[str]:
             yield f"`{fault.__struct_config__.tag}`"
 
 
-def _have(names: list[str]) -> str:
+def _names_with_verb(names: list[str]) -> str:
     return f"{listed(names)} {'has' if len(names) == 1 else 'have'}"

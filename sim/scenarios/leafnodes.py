@@ -23,7 +23,7 @@ def leaf_clusters() -> Scenario:
         name="leaf_clusters",
         question="Leaf nodes lose their hub servers while subscriptions change. Is any message duplicated?",
         deploy=LeafDeployment,
-        plan=_generate,
+        plan=_generate_plan,
         clients=(),
         setup=Setup(servers=2 * CLUSTER_SIZE + 1),
         properties=(),
@@ -31,7 +31,7 @@ def leaf_clusters() -> Scenario:
     )
 
 
-def _generate(rng: Rng, servers: tuple[str, ...]) -> Plan:
+def _generate_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
     """Generate overlapping faults. Some are long enough to make a leaf node connection stale."""
     faults: list[Fault] = []
     at = 2_000

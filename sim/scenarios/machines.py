@@ -43,7 +43,7 @@ def damaged_disk() -> Scenario:
     """Return the scenario that wipes or corrupts one disk while the other servers lag or crash."""
 
     def generate_faults(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
-        victim, lagging, other = servers[0], *_two(rng, servers[1:])
+        victim, lagging, other = servers[0], *_shuffle_first_two(rng, servers[1:])
         files = (FileClass.LOGS, FileClass.META, FileClass.STREAMS)[rng.below(3)]
         damage = (LostDisk(at + 3_000, 500, victim), BitFlips(at + 3_000, 500, victim, files, 1 + rng.below(4)))
         away = Partition(at, 3_000 + rng.below(1_000), (lagging,))
@@ -57,7 +57,7 @@ def silent_corruption() -> Scenario:
     """Return the scenario that silently truncates a Raft log. Data loss in this scenario is not a violation."""
 
     def generate_faults(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
-        victim, lagging, other = servers[0], *_two(rng, servers[1:])
+        victim, lagging, other = servers[0], *_shuffle_first_two(rng, servers[1:])
         cut = Truncation(at + 3_000, 500, victim, FileClass.LOGS, 1 + rng.below(2_000))
         return (Partition(at, 3_500, (lagging,)), cut, Kill(at + 3_500, 11_000, other))
 
@@ -82,7 +82,7 @@ def delayed_messages() -> Scenario:
     """Return the scenario that stalls each server's traffic in turn, then resumes the servers in a different order."""
 
     def generate_faults(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
-        first, second, third = servers[0], *_two(rng, servers[1:])
+        first, second, third = servers[0], *_shuffle_first_two(rng, servers[1:])
         return (Swizzle(at, rng.between(3_000, 12_000), (first, second, third), (second, third, first)),)
 
     question = "Each server's traffic is stalled and then delivered all at once. Are stale messages handled safely?"
@@ -128,7 +128,7 @@ def multi_region() -> Scenario:
     return replace(with_recurring_faults("multi_region", question, generate_faults), setup=Setup(shape=Shape.REGIONS))
 
 
-def _two(rng: Rng, servers: tuple[str, ...]) -> tuple[str, str]:
+def _shuffle_first_two(rng: Rng, servers: tuple[str, ...]) -> tuple[str, str]:
     """Return the first two servers in random order."""
     one, other = servers[:2]
     return (one, other) if rng.below(2) else (other, one)

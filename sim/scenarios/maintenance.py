@@ -88,16 +88,18 @@ _CLIENTS: Final[tuple[Action, ...]] = (
 def maintenance() -> Scenario:
     """Return the scenario that moves streams between servers and lowers storage limits."""
     question = "Streams are moved between servers, and storage limits are lowered. Are any messages lost?"
-    return Scenario("maintenance", question, JetStreamCluster, _plan, _CLIENTS, setup=Setup(servers=_SERVERS))
+    return Scenario(
+        "maintenance", question, JetStreamCluster, _generate_removal_plan, _CLIENTS, setup=Setup(servers=_SERVERS)
+    )
 
 
 def replacement() -> Scenario:
     """Return the scenario that permanently replaces servers with new servers under different names."""
     question = "Servers fail or are decommissioned, and new servers join. Do streams regain all their replicas?"
-    return Scenario("replacement", question, JetStreamCluster, _replacing, _CLIENTS)
+    return Scenario("replacement", question, JetStreamCluster, _generate_replacement_plan, _CLIENTS)
 
 
-def _replacing(rng: Rng, servers: tuple[str, ...]) -> Plan:
+def _generate_replacement_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
     """Generate a plan that replaces one failed server or decommissions every server.
 
     While servers are being replaced, the plan may also change leaders and make the first new server fail.
@@ -118,7 +120,7 @@ def _replacing(rng: Rng, servers: tuple[str, ...]) -> Plan:
     return Plan(_HEAL_MS, _END_MS, tuple(faults))
 
 
-def _plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
+def _generate_removal_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
     """Generate a plan that repeatedly removes a stream's peer and injects a fault soon afterwards."""
     faults: list[Fault] = []
     orders: list[Action] = []
@@ -155,16 +157,16 @@ def with_operator(rng: Rng, plan: Plan, scope_of: Callable[[Plan], Scope]) -> Pl
     """Extend a fault-free plan with operator actions that change servers, stream placement and limits."""
     setup = plan.setup or Setup()
     if setup.servers == 1:
-        return _with(plan, generate_instance(rng, one(rng, _OF_ONE), scope_of(plan)))
-    plan = _with_own_replicas(rng, plan)
+        return _with_extra_fault(plan, generate_instance(rng, one(rng, _OF_ONE), scope_of(plan)))
+    plan = _with_r1_consumers(rng, plan)
     for _ in range(any_size(rng, 4)):
-        more = _with(plan, generate_instance(rng, one(rng, _KINDS), scope_of(plan)))
+        more = _with_extra_fault(plan, generate_instance(rng, one(rng, _KINDS), scope_of(plan)))
         if can_be_operated(more) and survivable(more, setup).survivable:
             plan = more
     return _with_placement(rng, plan, scope_of(plan)) if len(plan.server_names) > _REPLICAS else plan
 
 
-def _with(plan: Plan, fault: Fault) -> Plan:
+def _with_extra_fault(plan: Plan, fault: Fault) -> Plan:
     """Add a fault to the plan, and postpone healing if the fault needs more time."""
     if isinstance(fault, Decommission):
         fault = replace(fault, lasting_ms=fault.lasting_ms + _EMPTIED_MS)
@@ -173,7 +175,7 @@ def _with(plan: Plan, fault: Fault) -> Plan:
     return with_time(replace(plan, faults=(*plan.faults, fault)))
 
 
-def _with_own_replicas(rng: Rng, plan: Plan) -> Plan:
+def _with_r1_consumers(rng: Rng, plan: Plan) -> Plan:
     """Give some consumers a single replica, which is allowed only on streams with limits retention."""
     actions = list(plan.clients or ())
     keeping = {each.stream for each in actions if isinstance(each, AddStream) and "retention" not in each.config}

@@ -63,10 +63,10 @@ def mixed_workload() -> Scenario:
     question = (
         "Clients nak and terminate messages while administrators purge, update and pause. Do counts stay correct?"
     )
-    return Scenario("mixed_workload", question, JetStreamCluster, _plan, _CLIENTS)
+    return Scenario("mixed_workload", question, JetStreamCluster, _generate_plan, _CLIENTS)
 
 
-def _plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
+def _generate_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
     faults: list[Fault] = []
     at = _FIRST_MS
     while at < _HEAL_MS:

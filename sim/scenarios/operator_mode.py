@@ -23,10 +23,10 @@ def operator_mode() -> Scenario:
     """Return the scenario that runs the usual workload in operator mode, with a full resolver on each server."""
     question = "Accounts are closed and deleted while servers are down or isolated. Does every server catch up?"
     deploy = partial(JetStreamCluster, changes_accounts_until=_HEAL_MS * MILLISECOND)
-    return Scenario("operator_mode", question, deploy, _plan, checkers=(account_changes,))
+    return Scenario("operator_mode", question, deploy, _generate_plan, checkers=(account_changes,))
 
 
-def _plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
+def _generate_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
     faults: list[Fault] = []
     at = _FIRST_MS
     while at < _HEAL_MS:

@@ -35,97 +35,99 @@ _LATE: Final = "2026-01-01T00:00:04Z"
 _MS: Final = MILLISECOND
 
 
-def _each(name: str, *values: object) -> tuple[Config, ...]:
+def _value_variants(name: str, *values: object) -> tuple[Config, ...]:
     return tuple({name: value} for value in values)
 
 
-def _flags(*names: str) -> tuple[Config, ...]:
+def _flag_variants(*names: str) -> tuple[Config, ...]:
     return tuple({name: True} for name in names)
 
 
 NEUTRAL_STREAM_OPTIONS: Final[tuple[Config, ...]] = (
-    *_flags("allow_direct", "allow_msg_ttl", "allow_batched", "deny_delete"),
-    *_each("description", "varied"),
-    *_each("metadata", {"owner": "sim"}),
-    *_each("compression", "s2", "none"),
-    *_each("max_consumers", 20),
-    *_each("max_msg_size", 50_000),
-    *_each(
+    *_flag_variants("allow_direct", "allow_msg_ttl", "allow_batched", "deny_delete"),
+    *_value_variants("description", "varied"),
+    *_value_variants("metadata", {"owner": "sim"}),
+    *_value_variants("compression", "s2", "none"),
+    *_value_variants("max_consumers", 20),
+    *_value_variants("max_msg_size", 50_000),
+    *_value_variants(
         "republish", {"src": "own.>", "dest": "again.own.>"}, {"src": "own.0", "dest": "again", "headers_only": True}
     ),
 )
 """The stream options that do not change what the checkers expect of ordinary publishes."""
 STREAM_OPTIONS: Final[tuple[Config, ...]] = (
     *NEUTRAL_STREAM_OPTIONS,
-    *_flags("allow_rollup_hdrs", "allow_msg_ttl", "allow_msg_counter", "allow_atomic", "allow_msg_schedules"),
-    *_flags("deny_purge", "no_ack", "mirror_direct", "sealed"),
-    *_each("retention", "limits", "interest", "workqueue"),
-    *_each("storage", "file", "memory"),
-    *_each("discard", "old", "new"),
-    *_each("persist_mode", "default", "async"),
-    *_each("max_msgs", 1, 7, -1),
-    *_each("max_bytes", 400, 2_000),
-    *_each("max_age", 300 * _MS, SECOND, 3 * SECOND),
-    *_each("max_msgs_per_subject", 1, 3),
-    *_each("max_msg_size", 120),
-    *_each("max_consumers", 2),
-    *_each("duplicate_window", 100 * _MS, SECOND),
-    *_each("first_seq", 2, 1_000, 1 << 40),
-    *_each("subject_delete_marker_ttl", SECOND),
-    *_each("placement", {"tags": [TAG]}, {"cluster": "sim"}),
-    *_each("subject_transform", {"src": "own.*", "dest": "own.to.{{wildcard(1)}}"}, {"src": "own.0", "dest": "own.1"}),
-    *_each("consumer_limits", {"max_ack_pending": 5}, {"inactive_threshold": 3 * SECOND}),
+    *_flag_variants("allow_rollup_hdrs", "allow_msg_ttl", "allow_msg_counter", "allow_atomic", "allow_msg_schedules"),
+    *_flag_variants("deny_purge", "no_ack", "mirror_direct", "sealed"),
+    *_value_variants("retention", "limits", "interest", "workqueue"),
+    *_value_variants("storage", "file", "memory"),
+    *_value_variants("discard", "old", "new"),
+    *_value_variants("persist_mode", "default", "async"),
+    *_value_variants("max_msgs", 1, 7, -1),
+    *_value_variants("max_bytes", 400, 2_000),
+    *_value_variants("max_age", 300 * _MS, SECOND, 3 * SECOND),
+    *_value_variants("max_msgs_per_subject", 1, 3),
+    *_value_variants("max_msg_size", 120),
+    *_value_variants("max_consumers", 2),
+    *_value_variants("duplicate_window", 100 * _MS, SECOND),
+    *_value_variants("first_seq", 2, 1_000, 1 << 40),
+    *_value_variants("subject_delete_marker_ttl", SECOND),
+    *_value_variants("placement", {"tags": [TAG]}, {"cluster": "sim"}),
+    *_value_variants(
+        "subject_transform", {"src": "own.*", "dest": "own.to.{{wildcard(1)}}"}, {"src": "own.0", "dest": "own.1"}
+    ),
+    *_value_variants("consumer_limits", {"max_ack_pending": 5}, {"inactive_threshold": 3 * SECOND}),
     {"discard": "new", "discard_new_per_subject": True, "max_msgs_per_subject": 2},
     {"allow_msg_ttl": True, "max_age": SECOND},
     {"subject_delete_marker_ttl": 2 * SECOND, "max_age": 500 * _MS},
 )
 CHECKED_SOURCE_OPTIONS: Final[tuple[Config, ...]] = (
-    *_each("filter_subject", "own.a", "own.*"),
-    *_each("opt_start_seq", 5),
-    *_each(
+    *_value_variants("filter_subject", "own.a", "own.*"),
+    *_value_variants("opt_start_seq", 5),
+    *_value_variants(
         "subject_transforms", [{"src": "own.a", "dest": "moved.a"}], [{"src": "own.*", "dest": "to.{{wildcard(1)}}"}]
     ),
 )
 """The options of a mirror or source for which the checkers know which messages must be copied."""
 SOURCE_OPTIONS: Final[tuple[Config, ...]] = (
     *CHECKED_SOURCE_OPTIONS[1:],
-    *_each("filter_subject", "own.0"),
-    *_each("subject_transforms", [{"src": "own.0", "dest": ""}, {"src": "own.1", "dest": "moved.1"}]),
-    *_each("opt_start_time", _EARLY),
-    *_each("external", {"api": "$JS.elsewhere.API", "deliver": "copies"}),
-    *_each("consumer", FEED),
+    *_value_variants("filter_subject", "own.0"),
+    *_value_variants("subject_transforms", [{"src": "own.0", "dest": ""}, {"src": "own.1", "dest": "moved.1"}]),
+    *_value_variants("opt_start_time", _EARLY),
+    *_value_variants("external", {"api": "$JS.elsewhere.API", "deliver": "copies"}),
+    *_value_variants("consumer", FEED),
 )
 NEUTRAL_CONSUMER_OPTIONS: Final[tuple[Config, ...]] = (
-    *_each("description", "varied"),
-    *_each("metadata", {"owner": "sim"}),
-    *_each("max_batch", 100),
-    *_each("max_expires", 5 * SECOND),
-    *_each("max_bytes", 1 << 20),
-    *_each("sample_freq", "100%"),
-    *_each("replay_policy", "instant"),
+    *_value_variants("description", "varied"),
+    *_value_variants("metadata", {"owner": "sim"}),
+    *_value_variants("max_batch", 100),
+    *_value_variants("max_expires", 5 * SECOND),
+    *_value_variants("max_bytes", 1 << 20),
+    *_value_variants("sample_freq", "100%"),
+    *_value_variants("replay_policy", "instant"),
 )
 """The consumer options that do not change what the checkers expect of deliveries."""
 CONSUMER_OPTIONS: Final[tuple[Config, ...]] = (
     *NEUTRAL_CONSUMER_OPTIONS,
-    *_flags("headers_only", "mem_storage", "sourcing"),
-    *_each("deliver_policy", "all", "last", "new"),
-    *_each("ack_policy", "none", "all", "explicit"),
-    *_each("ack_wait", 100 * _MS, SECOND),
-    *_each("max_deliver", 1, 2, 4),
-    *_each("backoff", [100 * _MS], [200 * _MS, 600 * _MS]),
-    *_each("filter_subject", "own.0", "own.*"),
-    *_each("filter_subjects", ["own.0", "own.2"], ["own.1", "own.to.*"]),
-    *_each("replay_policy", "original"),
-    *_each("max_waiting", 1, 3),
-    *_each("max_ack_pending", 1, 4, -1),
-    *_each("max_batch", 4),
-    *_each("inactive_threshold", 1_500 * _MS, 60 * SECOND),
-    *_each("num_replicas", 1, 3),
-    *_each("pause_until", _EARLY, _LATE),
-    *_each("rate_limit_bps", 8_000),
-    *_each("deliver_group", "clerks"),
-    *_each("idle_heartbeat", 500 * _MS),
-    *_each("priority_policy", "none"),
+    *_flag_variants("headers_only", "mem_storage", "sourcing"),
+    *_value_variants("deliver_policy", "all", "last", "new"),
+    *_value_variants("ack_policy", "none", "all", "explicit"),
+    *_value_variants("ack_wait", 100 * _MS, SECOND),
+    *_value_variants("max_deliver", 1, 2, 4),
+    *_value_variants("backoff", [100 * _MS], [200 * _MS, 600 * _MS]),
+    *_value_variants("filter_subject", "own.0", "own.*"),
+    *_value_variants("filter_subjects", ["own.0", "own.2"], ["own.1", "own.to.*"]),
+    *_value_variants("replay_policy", "original"),
+    *_value_variants("max_waiting", 1, 3),
+    *_value_variants("max_ack_pending", 1, 4, -1),
+    *_value_variants("max_batch", 4),
+    *_value_variants("inactive_threshold", 1_500 * _MS, 60 * SECOND),
+    *_value_variants("num_replicas", 1, 3),
+    *_value_variants("pause_until", _EARLY, _LATE),
+    *_value_variants("rate_limit_bps", 8_000),
+    *_value_variants("deliver_group", "clerks"),
+    *_value_variants("idle_heartbeat", 500 * _MS),
+    *_value_variants("priority_policy", "none"),
     {"direct": True, "durable_name": ""},
     {"durable_name": ""},
     {"flow_control": True, "idle_heartbeat": 500 * _MS},

@@ -29,7 +29,7 @@ def generate(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
     at = BEGIN_MS + rng.between(1_500, 2_500)
     first, other, *rest = shuffled(rng, setup.server_names)
     minority = (one(rng, (LEADER, LEADER, first)), *rest[2 : 2 + rng.below(2)])
-    outage = _outage(rng, at, minority)
+    outage = _generate_outage(rng, at, minority)
     before: tuple[tuple[Fault, ...], ...] = (
         (),
         (Kill(at - 1_000, 1_000 + any_size(rng, 300) - 150, other),),
@@ -47,7 +47,7 @@ def generate(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
     return Plan(heal_ms, heal_ms + QUIET_MS, (*one(rng, before), *outage), clients, setup)
 
 
-def _outage(rng: Rng, at: int, minority: tuple[str, ...]) -> tuple[Fault, ...]:
+def _generate_outage(rng: Rng, at: int, minority: tuple[str, ...]) -> tuple[Fault, ...]:
     deaf = (Partition(at, _ELECTIONS_MS + STEP_DOWN_NS // MILLISECOND, minority, heard=True),)
     outages: tuple[tuple[Fault, ...], ...] = (
         deaf,

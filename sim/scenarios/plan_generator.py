@@ -145,14 +145,14 @@ def generate_fault_free(rng: Rng) -> Plan:
         routes_end=rng.below(2) == 0,
     )
     heal_ms = BEGIN_MS + one(rng, (2_000, 4_000, 8_000))
-    return Plan(heal_ms, heal_ms + QUIET_MS, (), _clients(rng, setup, heal_ms), setup)
+    return Plan(heal_ms, heal_ms + QUIET_MS, (), _generate_clients(rng, setup, heal_ms), setup)
 
 
 def generate(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
     """Generate a complete plan, including the number of servers."""
     del servers
     if rng.below(12) == 0:
-        return with_changing_leaders(rng, _concurrent_publishers(rng))
+        return with_changing_leaders(rng, _generate_concurrent_plan(rng))
     plan = generate_fault_free(rng)
     if rng.below(4) == 0:
         plan = with_operator(rng, plan, scope_of)
@@ -177,7 +177,7 @@ def generate(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
     return plan
 
 
-def _concurrent_publishers(rng: Rng) -> Plan:
+def _generate_concurrent_plan(rng: Rng) -> Plan:
     """Generate a plan with concurrent in-flight publishes on every server and infrequent log compaction."""
     stream, heal_ms = _STREAMS[0], BEGIN_MS + 4_000
     config: dict[str, object] = {"storage": one(rng, ("file", "memory"))}
@@ -222,14 +222,14 @@ def with_fault(rng: Rng, plan: Plan) -> Plan:
     """Add a random survivable fault to the plan, or leave the plan unchanged if three attempts fail."""
     for _ in range(3):
         with suppress(CannotGenerateError):
-            fault = _next_fault(rng, plan)
+            fault = _generate_next_fault(rng, plan)
             more = with_time(replace(plan, faults=(*plan.faults, fault)))
             if fault.at_ms <= plan.heal_ms and is_covered(more):
                 return more
     return plan
 
 
-def _next_fault(rng: Rng, plan: Plan) -> Fault:
+def _generate_next_fault(rng: Rng, plan: Plan) -> Fault:
     """Generate a fault that starts at a random time, closely follows an earlier fault, or repeats an earlier fault."""
     way = rng.below(6) if plan.faults else -1
     if way == 0:
@@ -333,19 +333,19 @@ def with_action(rng: Rng, plan: Plan) -> Plan:
     actions = plan.clients or ()
     with suppress(CannotGenerateError):
         name = next(f"x{number}" for number in itertools.count(len(actions)) if f"x{number}" not in clients_of(actions))
-        added = _rare(rng, plan) if rng.below(4) == 0 else (_any_action(rng, plan, name),)
+        added = _generate_rare_action(rng, plan) if rng.below(4) == 0 else (_generate_action(rng, plan, name),)
         return replace(plan, clients=(*actions, *added))
     return plan
 
 
-def _any_action(rng: Rng, plan: Plan, name: str) -> Action:
+def _generate_action(rng: Rng, plan: Plan, name: str) -> Action:
     """Generate an action of a random type, using ``name`` if the action needs a client."""
     scope = scope_of(plan)
     kind = one(rng, (*_OTHERS, Publish, Publish, Pull))
     stream = one(rng, scope.streams)
-    config = _config_of(plan, stream)
+    config = _stream_config_of(plan, stream)
     if kind is Publish:
-        return _again_later(rng, publish(rng, scope, name, stream), config)
+        return _schedule_duplicates(rng, publish(rng, scope, name, stream), config)
     given: dict[str, object] = {}
     if "client" in kind.__struct_fields__:
         given |= {"client": name, "at_ms": one(rng, (0, 0, rng.between(0, scope.until_ms)))}
@@ -362,21 +362,21 @@ def _any_action(rng: Rng, plan: Plan, name: str) -> Action:
     action: Action = generate_instance(rng, kind, scope, **given)
     if isinstance(action, Pull) and action.consumer == _PUSHED:
         return Work(action.at_ms, action.client, stream=action.stream, consumer=action.consumer)
-    return _quick(action) if isinstance(action, Work) else action
+    return _speed_up_push_client(action) if isinstance(action, Work) else action
 
 
-def _quick(work: Work) -> Work:
+def _speed_up_push_client(work: Work) -> Work:
     """Make a push consumer's client fast enough to keep up, which avoids thousands of redeliveries."""
     return replace(work, work_ms=min(work.work_ms, 1)) if work.consumer == _PUSHED else work
 
 
-def _config_of(plan: Plan, stream: str) -> dict[str, object]:
+def _stream_config_of(plan: Plan, stream: str) -> dict[str, object]:
     """Return the initial configuration of one of the plan's streams."""
     added = (action for action in plan.clients or () if isinstance(action, AddStream) and action.stream == stream)
     return next((action.config for action in added), {})
 
 
-def _again_later(rng: Rng, publisher: Publish, config: dict[str, object]) -> Publish:
+def _schedule_duplicates(rng: Rng, publisher: Publish, config: dict[str, object]) -> Publish:
     """Schedule a publisher's duplicates to be sent at once, late in the duplicate window, or just after the window."""
     window = config.get("duplicate_window")
     if not isinstance(window, int) or not publisher.again_one_in:
@@ -394,17 +394,17 @@ def publish(rng: Rng, scope: Scope, name: str, stream: str, **given: object) -> 
     return generate_instance(rng, Publish, scope, client=name, stream=stream, subject=subject, ids=ids, **given)
 
 
-def _clients(rng: Rng, setup: Setup, heal_ms: int) -> tuple[Action, ...]:
+def _generate_clients(rng: Rng, setup: Setup, heal_ms: int) -> tuple[Action, ...]:
     """Generate streams, consumers, their clients, and a few additional client actions."""
-    special = {0: _two_paces, 1: _too_slow, 2: _full_stream}.get(rng.below(12))
-    actions = _mixture(rng, setup, heal_ms) if special is None else special(rng, setup.servers)
+    special = {0: _generate_fast_and_slow, 1: _generate_late_acker, 2: _generate_full_stream}.get(rng.below(12))
+    actions = _generate_mixed_workload(rng, setup, heal_ms) if special is None else special(rng, setup.servers)
     plan = Plan(heal_ms, heal_ms + 1, (), actions, setup)
     for _ in range(rng.below(5)):
         plan = with_action(rng, plan)
     return plan.clients or ()
 
 
-def _two_paces(rng: Rng, servers: int) -> tuple[Action, ...]:
+def _generate_fast_and_slow(rng: Rng, servers: int) -> tuple[Action, ...]:
     """Generate an interest stream with a fast and a slow client, each of which may leave messages unacknowledged."""
     stream, *_ = _STREAMS
     config: dict[str, object] = {"ack_wait": 200 * MILLISECOND, "max_deliver": rng.between(2, 4)}
@@ -421,7 +421,7 @@ def _two_paces(rng: Rng, servers: int) -> tuple[Action, ...]:
     )
 
 
-def _too_slow(rng: Rng, servers: int) -> tuple[Action, ...]:
+def _generate_late_acker(rng: Rng, servers: int) -> tuple[Action, ...]:
     """Generate a client that acknowledges each message only after the ack wait has expired."""
     stream, consumer, wait = _STREAMS[0], _CONSUMERS[0], one(rng, (50, 200))
     config: dict[str, object] = {"ack_wait": wait * MILLISECOND, "max_deliver": one(rng, (-1, -1, 3))}
@@ -435,7 +435,7 @@ def _too_slow(rng: Rng, servers: int) -> tuple[Action, ...]:
     )
 
 
-def _full_stream(rng: Rng, servers: int) -> tuple[Action, ...]:
+def _generate_full_stream(rng: Rng, servers: int) -> tuple[Action, ...]:
     """Generate a stream that repeatedly fills up and is drained by acknowledgements or by ``max_age``."""
     stream, consumer, age = _STREAMS[0], _CONSUMERS[0], one(rng, (100, 300)) * MILLISECOND
     most = rng.between(4, 20)
@@ -456,13 +456,18 @@ def _full_stream(rng: Rng, servers: int) -> tuple[Action, ...]:
     )
 
 
-def _mixture(rng: Rng, setup: Setup, heal_ms: int) -> tuple[Action, ...]:
+def _generate_mixed_workload(rng: Rng, setup: Setup, heal_ms: int) -> tuple[Action, ...]:
     """Generate one or two streams, a few consumers, and the clients that use them."""
-    streams = [_featured(rng, add_stream(rng, name, setup.servers)) for name in _STREAMS[: 1 + (rng.below(3) == 0)]]
+    streams = [
+        _enable_random_features(rng, add_stream(rng, name, setup.servers))
+        for name in _STREAMS[: 1 + (rng.below(3) == 0)]
+    ]
     consumers = [
-        AddConsumer(BEGIN_MS, stream.stream, name, _varied(rng, stream, consumer_config(rng, stream, name)))
+        AddConsumer(
+            BEGIN_MS, stream.stream, name, _vary_consumer_config(rng, stream, consumer_config(rng, stream, name))
+        )
         for stream in streams
-        for name in _consumers_of(rng, stream)
+        for name in _choose_consumer_names(rng, stream)
     ]
     actions: tuple[Action, ...] = (*streams, *consumers)
     plan = Plan(heal_ms, heal_ms + 1, (), actions, setup)
@@ -470,7 +475,7 @@ def _mixture(rng: Rng, setup: Setup, heal_ms: int) -> tuple[Action, ...]:
     names = iter(f"{letter}{number}" for number in range(1, 12) for letter in "pq")
     for stream in streams:
         publisher = publish(rng, scope, next(names), stream.stream, at_ms=0, count=one(rng, (50, 200, 400)))
-        actions = (*actions, _again_later(rng, publisher, stream.config))
+        actions = (*actions, _schedule_duplicates(rng, publisher, stream.config))
         if "allow_atomic" in stream.config and rng.below(2):
             burst = generate_instance(rng, Burst, scope, client=next(names), stream=stream.stream, atomic=True, at_ms=0)
             actions = (*actions, burst)
@@ -481,7 +486,10 @@ def _mixture(rng: Rng, setup: Setup, heal_ms: int) -> tuple[Action, ...]:
         where = {"stream": consumer.stream, "consumer": consumer.consumer, "client": next(names)}
         if consumer.consumer == _PUSHED or rng.below(2):
             ignored = one(rng, (0, 3, 7)) if "max_deliver" in consumer.config else 0
-            actions = (*actions, _quick(generate_instance(rng, Work, scope, **where, at_ms=0, ignore_one_in=ignored)))
+            actions = (
+                *actions,
+                _speed_up_push_client(generate_instance(rng, Work, scope, **where, at_ms=0, ignore_one_in=ignored)),
+            )
         else:
             actions = (*actions, generate_instance(rng, Pull, scope, **where, at_ms=0))
         if rng.below(4) == 0:
@@ -491,13 +499,17 @@ def _mixture(rng: Rng, setup: Setup, heal_ms: int) -> tuple[Action, ...]:
             actions = (*actions, generate_instance(rng, Pull, scope, **where | {"client": next(names)}, at_ms=0))
     if rng.below(2):
         actions = (*actions, Inspect(0, "i1", 200, streams[0].stream))
-    own = (one(rng, (_own, _own, _erasing))(rng, setup.servers),) if rng.below(3) else ()
+    own = (
+        (one(rng, (_generate_feature_client, _generate_feature_client, _generate_erasing_client))(rng, setup.servers),)
+        if rng.below(3)
+        else ()
+    )
     if setup.servers == 1 and rng.below(4) == 0:
-        actions = (*actions, *_flood(rng))
-    return (*actions, *_copies(rng, streams, setup.servers), *own)
+        actions = (*actions, *_generate_large_stream(rng))
+    return (*actions, *_generate_mirror_or_source(rng, streams, setup.servers), *own)
 
 
-def _own(rng: Rng, servers: int) -> Send:
+def _generate_feature_client(rng: Rng, servers: int) -> Send:
     """Generate a client that uses a less common feature, such as message TTLs, counters or fast batches."""
     second = rng.between(2, 9)
     wishes: tuple[tuple[dict[str, object], dict[str, str]], ...] = (
@@ -533,7 +545,7 @@ def _own(rng: Rng, servers: int) -> Send:
     )
 
 
-def _erasing(rng: Rng, servers: int) -> Send:
+def _generate_erasing_client(rng: Rng, servers: int) -> Send:
     """Generate a client that securely erases some messages, while stream limits may remove other messages."""
     config: dict[str, object] = one(rng, ({}, {"max_msgs_per_subject": 4}, {"max_msgs": 40}))
     replicas, text = one(rng, (1, min(3, servers))), "own " * one(rng, (1, 60))
@@ -543,7 +555,7 @@ def _erasing(rng: Rng, servers: int) -> Send:
     )
 
 
-def _flood(rng: Rng) -> tuple[Action, ...]:
+def _generate_large_stream(rng: Rng) -> tuple[Action, ...]:
     """Generate a stream so large that a standalone server removes its messages incrementally.
 
     The large stream is generated only for standalone servers, because simulating it on a cluster would take too long.
@@ -565,7 +577,7 @@ def _flood(rng: Rng) -> tuple[Action, ...]:
     return (stream, *keeping, filling, one(rng, removals))
 
 
-def _copies(rng: Rng, streams: list[AddStream], servers: int) -> tuple[AddStream, ...]:
+def _generate_mirror_or_source(rng: Rng, streams: list[AddStream], servers: int) -> tuple[AddStream, ...]:
     """Sometimes generate a mirror or a sourcing stream whose origins use limits retention."""
     origins = tuple(stream.stream for stream in streams if "retention" not in stream.config)
     if not origins or rng.below(2):
@@ -576,7 +588,7 @@ def _copies(rng: Rng, streams: list[AddStream], servers: int) -> tuple[AddStream
     return (AddStream(BEGIN_MS, "COPIES", replicas, sources=origins),)
 
 
-def _consumers_of(rng: Rng, stream: AddStream) -> tuple[str, ...]:
+def _choose_consumer_names(rng: Rng, stream: AddStream) -> tuple[str, ...]:
     """Choose the names of a stream's consumers. A work queue gets exactly one consumer."""
     if stream.config.get("retention") == "workqueue":
         return (one(rng, (*_CONSUMERS, _PUSHED)),)
@@ -589,7 +601,7 @@ def add_stream(rng: Rng, name: str, servers: int) -> AddStream:
     return AddStream(BEGIN_MS, name, replicas, config=stream_config(rng))
 
 
-def _featured(rng: Rng, stream: AddStream) -> AddStream:
+def _enable_random_features(rng: Rng, stream: AddStream) -> AddStream:
     """Randomly enable atomic batches, rollups and the ``discard: new`` policy on a stream."""
     more: dict[str, object] = {"allow_atomic": True} if rng.below(2) else {}
     if rng.below(2):
@@ -646,7 +658,7 @@ def consumer_config(rng: Rng, stream: AddStream, name: str) -> dict[str, object]
     return config
 
 
-def _varied(rng: Rng, stream: AddStream, config: dict[str, object]) -> dict[str, object]:
+def _vary_consumer_config(rng: Rng, stream: AddStream, config: dict[str, object]) -> dict[str, object]:
     """Sometimes give a consumer configuration a wider filter, a start sequence, a backoff or ack sampling."""
     wait, most = config["ack_wait"], config.get("max_deliver", 0)
     more: dict[str, object] = {}
@@ -670,12 +682,12 @@ def _with_priorities(rng: Rng, config: dict[str, object]) -> dict[str, object]:
     return config | {"priority_policy": policy, "priority_groups": ["g"]} | more
 
 
-def _rare(rng: Rng, plan: Plan) -> tuple[Action, ...]:
+def _generate_rare_action(rng: Rng, plan: Plan) -> tuple[Action, ...]:
     """Generate a client crash, a deletion, or a change to a stream's replica count or limits."""
     scope = scope_of(plan)
     at, stream = rng.between(scope.from_ms, scope.until_ms), one(rng, scope.streams)
     late = rng.between(scope.until_ms // 2, scope.until_ms + _LATE_MS)
-    kind = one(rng, (Crash, Scale, Update, _lowered, Delete))
+    kind = one(rng, (Crash, Scale, Update, _generate_limit_decrease, Delete))
     if kind is Crash:
         return (Crash(at, one(rng, scope.clients), any_size(rng, 3_000)),)
     if kind is Scale:
@@ -684,10 +696,14 @@ def _rare(rng: Rng, plan: Plan) -> tuple[Action, ...]:
     if kind is Update:
         config = {"max_msgs": any_size(rng, 100)} | stream_config(rng)
         return (Update(at, {name: value for name, value in config.items() if name not in _DURATIONS}, stream),)
-    return (_lowered(rng, late, stream),) if kind is _lowered else _deleted(rng, plan, late)
+    return (
+        (_generate_limit_decrease(rng, late, stream),)
+        if kind is _generate_limit_decrease
+        else _generate_deletion(rng, plan, late)
+    )
 
 
-def _lowered(rng: Rng, at: int, stream: str) -> Update:
+def _generate_limit_decrease(rng: Rng, at: int, stream: str) -> Update:
     """Generate an update that lowers a stream limit late in the run, when no later publish will trigger the limit."""
     age = one(rng, (200, 1_000)) * MILLISECOND
     limits: tuple[dict[str, object], ...] = (
@@ -698,7 +714,7 @@ def _lowered(rng: Rng, at: int, stream: str) -> Update:
     return Update(at, one(rng, limits), stream)
 
 
-def _deleted(rng: Rng, plan: Plan, at: int) -> tuple[Action, ...]:
+def _generate_deletion(rng: Rng, plan: Plan, at: int) -> tuple[Action, ...]:
     """Generate the deletion of a consumer or a stream. A deleted stream is sometimes recreated soon afterwards."""
     scope = scope_of(plan)
     if scope.consumers and rng.below(3):

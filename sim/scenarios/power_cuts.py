@@ -35,8 +35,8 @@ def standalone() -> Scenario:
         "standalone",
         question,
         StandaloneServer,
-        partial(_plan, 0),
-        clients=_clients(1, 0),
+        partial(_generate_plan, 0),
+        clients=_build_workload(1, 0),
         setup=Setup(servers=1),
         properties=all_except(STANDALONE),
     )
@@ -49,13 +49,13 @@ def power_cuts() -> Scenario:
         "power_cuts",
         question,
         partial(JetStreamCluster, quicker=_QUICKER),
-        partial(_plan, _ELECTED_MS),
-        clients=_clients(3, _ELECTED_MS),
+        partial(_generate_plan, _ELECTED_MS),
+        clients=_build_workload(3, _ELECTED_MS),
         properties=all_except(SHORT_RUN),
     )
 
 
-def _plan(after_ms: int, rng: Rng, servers: tuple[str, ...]) -> Plan:
+def _generate_plan(after_ms: int, rng: Rng, servers: tuple[str, ...]) -> Plan:
     faults: list[Fault] = []
     at = after_ms + _FIRST_MS
     while at < after_ms + _HEAL_MS:
@@ -66,7 +66,7 @@ def _plan(after_ms: int, rng: Rng, servers: tuple[str, ...]) -> Plan:
     return Plan(after_ms + _HEAL_MS, after_ms + _END_MS, tuple(faults))
 
 
-def _clients(replicas: int, begin_ms: int) -> tuple[Action, ...]:
+def _build_workload(replicas: int, begin_ms: int) -> tuple[Action, ...]:
     """Return a workload with two sequential publishers, one burst publisher and one fast worker."""
     adding = AddStream(begin_ms, replicas=replicas), AddConsumer(begin_ms, config={"ack_wait": 2_000_000_000})
     publishing = [Publish(0, f"p{n}", 1_000, every_ms=20 * replicas, again_one_in=10) for n in (1, 2)]

@@ -104,13 +104,15 @@ def raft_fuzz() -> Scenario:
         usual,
         name="raft_fuzz",
         question="A bare Raft group runs with random settings and back-to-back faults. Do all properties hold?",
-        deploy=_tuned,
-        plan=_generate,
+        deploy=_deploy_with_random_config,
+        plan=_generate_plan,
         properties=all_except(SHORT_RUN),
     )
 
 
-def _tuned(world: World, network: Network, history: History, setup: Setup, actions: tuple[Action, ...]) -> RaftGroup:
+def _deploy_with_random_config(
+    world: World, network: Network, history: History, setup: Setup, actions: tuple[Action, ...]
+) -> RaftGroup:
     """Build a Raft group with a random configuration, which may disable pre-vote or make split votes likely."""
     rng, election = world.stream("tuning"), _ELECTION_MS * MILLISECOND
     careful = rng.below(2) == 0
@@ -135,7 +137,7 @@ def _tuned(world: World, network: Network, history: History, setup: Setup, actio
     return RaftGroup(world, network, history, setup, actions, tuning=tuning)
 
 
-def _generate(rng: Rng, servers: tuple[str, ...]) -> Plan:
+def _generate_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
     """Generate faults of a few kinds, most of which start just after an earlier fault starts or ends."""
     del servers
     latency = one(rng, (1, 5, 15)) * MILLISECOND
@@ -149,31 +151,33 @@ def _generate(rng: Rng, servers: tuple[str, ...]) -> Plan:
         plan = with_ambush(rng, plan, _BEGIN_MS)
     for _ in range(any_size(rng, _FAULTS_MAX) if ambushes else rng.between(4, _FAULTS_MAX)):
         kind = one(rng, kinds)
-        fault: Fault = generate_instance(rng, kind, scope, **_timing(rng, plan.faults), **_slowness(rng, kind))
+        fault: Fault = generate_instance(
+            rng, kind, scope, **_generate_fault_timing(rng, plan.faults), **_generate_delays(rng, kind)
+        )
         if plan.faults and rng.below(4) == 0:
             fault = once_more(rng, plan.faults)
         more = replace(plan, faults=(*plan.faults, fault))
         if fault.at_ms < _HEAL_MS and is_covered(more):
             plan = more
     if rng.below(8) == 0:
-        plan = replace(plan, faults=(*plan.faults, _short_leader_terms(rng)))
+        plan = replace(plan, faults=(*plan.faults, _isolate_new_leaders(rng)))
     return with_loose_contact(rng, plan, _BEGIN_MS) if rng.below(4) == 0 else plan
 
 
-def _short_leader_terms(rng: Rng) -> Ambush:
+def _isolate_new_leaders(rng: Rng) -> Ambush:
     """Generate a fault that isolates each new leader with unreplicated entries, forcing log truncations."""
     away, reign = rng.between(2 * _ELECTION_MS, 3 * _ELECTION_MS), rng.between(20, _ELECTION_MS)
     return Ambush(0, _HEAL_MS, Cue.WINS, Blow.PARTITION, down_ms=away, times=_FAULTS_MAX, late_ms=reign)
 
 
-def _slowness(rng: Rng, kind: type[Fault]) -> dict[str, int]:
+def _generate_delays(rng: Rng, kind: type[Fault]) -> dict[str, int]:
     """Generate network and disk delays of up to three election timeouts, so messages arrive in a later term."""
     late = rng.between(_ELECTION_MS // 10, 3 * _ELECTION_MS)
     fields = {"delay_ms": late, "sync_ms": late, "jitter_us": late * 1_000}
     return {name: value for name, value in fields.items() if name in kind.__struct_fields__}
 
 
-def _timing(rng: Rng, earlier: tuple[Fault, ...]) -> dict[str, int]:
+def _generate_fault_timing(rng: Rng, earlier: tuple[Fault, ...]) -> dict[str, int]:
     """Generate a fault's start time and duration. A fault is either very short or lasts several election timeouts."""
     timing = {"lasting_ms": one(rng, (any_size(rng, _ELECTION_MS), rng.between(_ELECTION_MS, 8 * _ELECTION_MS)))}
     if earlier and rng.below(4):

@@ -46,10 +46,10 @@ _CLIENTS: Final[tuple[Action, ...]] = (
 def retention() -> Scenario:
     """Return the scenario that tests the three retention policies under server faults."""
     question = "Do work queue, interest and limits retention remove exactly the right messages on every replica?"
-    return Scenario("retention", question, JetStreamCluster, _plan, _CLIENTS)
+    return Scenario("retention", question, JetStreamCluster, _generate_plan, _CLIENTS)
 
 
-def _plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
+def _generate_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
     faults: list[Fault] = []
     at = _FIRST_MS
     while at < _HEAL_MS:

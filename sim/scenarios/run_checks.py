@@ -67,10 +67,10 @@ def check_run(
     history: History, properties: Iterable[str] = PROPERTY_IDS, checkers: Iterable[CustomChecker] = ()
 ) -> CheckResult:
     """Check a history and report failures of the run itself. An aborted run reports only why it aborted."""
-    failed = tuple(_failure(failure) for failure in history.of(Failed))
+    failed = tuple(_failure_verdict(failure) for failure in history.of(Failed))
     if failed and next(history.of(Ended), None) is None:
         return CheckResult(failed)
-    own = [_check_custom(history, checker) for checker in checkers]
+    own = [_run_custom_checker(history, checker) for checker in checkers]
     own += [
         conclude(outcome, title, [Finding(ran.detail)] if ran.outcome == outcome else [], examined=1, kind=kind)
         for ran in history.of(AppRan)
@@ -84,7 +84,7 @@ def check_run(
     return CheckResult((*checked.verdicts, *own, *failed))
 
 
-def _check_custom(history: History, checker: CustomChecker) -> Verdict:
+def _run_custom_checker(history: History, checker: CustomChecker) -> Verdict:
     """Run a user-defined checker on a history."""
     found = checker(collect(history, without_deleted=True))
     if isinstance(found, Verdict):
@@ -94,7 +94,7 @@ def _check_custom(history: History, checker: CustomChecker) -> Verdict:
     return conclude(name, title, [Finding(str(finding)) for finding in found], examined=1)
 
 
-def _failure(failure: Failed) -> Verdict:
+def _failure_verdict(failure: Failed) -> Verdict:
     title, kind, step, expected = _RUNS[failure.what]
     request = failure.request or step
     findings = [violation(failure.at, request, expected=expected, actual=each) for each in failure.findings]
@@ -103,7 +103,7 @@ def _failure(failure: Failed) -> Verdict:
 
 def _check_with_plan(history: History, properties: Iterable[str]) -> CheckResult:
     """Check a history. If no cluster could survive the plan's faults, report losses as allowed and give the reason."""
-    result = check_history(history, properties=properties, bounds=_bounds(history))
+    result = check_history(history, properties=properties, bounds=_time_bounds(history))
     plan = None if result.kind is Kind.OK else plan_of(history)
     if plan is None:
         return result
@@ -111,10 +111,10 @@ def _check_with_plan(history: History, properties: Iterable[str]) -> CheckResult
     if cover.survivable or not any(not verdict.ok and verdict.property_id in LOSSES for verdict in result.verdicts):
         return result
     why = "; ".join(cover.reasons)
-    return CheckResult(tuple(_excused(verdict, why) for verdict in result.verdicts))
+    return CheckResult(tuple(_mark_loss_allowed(verdict, why) for verdict in result.verdicts))
 
 
-def _bounds(history: History) -> Bounds:
+def _time_bounds(history: History) -> Bounds:
     """Return the time bounds for the checkers, with a shorter election deadline if the plan shortens timeouts.
 
     A simulated client sends a new pull request when its previous request ends or times out. The checkers therefore look
@@ -135,7 +135,7 @@ def _bounds(history: History) -> Bounds:
     return bounds
 
 
-def _excused(verdict: Verdict, why: str) -> Verdict:
+def _mark_loss_allowed(verdict: Verdict, why: str) -> Verdict:
     if verdict.ok or verdict.property_id not in FOLLOWS:
         return verdict
     return replace(verdict, kind=Kind.ALLOWED_LOSS, note=why)

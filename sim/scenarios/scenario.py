@@ -168,7 +168,7 @@ def run(scenario: Scenario, seed: int, plan: Plan | None = None, *, capture: boo
     history = History(world, capture=Capture(world) if capture or film else None)
     try:
         with infrequent_gc(), scenario.within():
-            _play(scenario, world, history, plan)
+            _execute_plan(scenario, world, history, plan)
     except (BadPlanError, BdbQuit):  # A debugger raises BdbQuit when the user quits.
         raise
     except StuckError as error:
@@ -237,7 +237,7 @@ def deploy(scenario: Scenario, world: World, history: History, plan: Plan) -> tu
     return network, scenario.deploy(world, network, history, setup, actions)
 
 
-def _play(scenario: Scenario, world: World, history: History, plan: Plan) -> None:
+def _execute_plan(scenario: Scenario, world: World, history: History, plan: Plan) -> None:
     """Execute the plan and record its history."""
     setup = plan.setup or Setup()
     network, cluster = deploy(scenario, world, history, plan)

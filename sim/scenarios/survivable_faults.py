@@ -62,9 +62,9 @@ def survivable(plan: Plan, setup: Setup) -> Cover:
     servers = min([setup.servers, *(len(fault.members) for fault in plan.faults if isinstance(fault, Reshape))])
     replicas = [action.replicas for action in plan.clients or () if isinstance(action, AddStream | Scale | Send | Vary)]
     replicas += [1 for action in plan.clients or () if isinstance(action, Meddle)]
-    of_streams = tuple(fault for fault in plan.faults if not _is_about_metadata(fault))
-    for faults, members in ((_one_at_a_time(plan.faults), servers), (of_streams, min([servers, *replicas]))):
-        damaged, quorum = _damaged(faults, replace(plan, setup=setup).server_names), members // 2 + 1
+    of_streams = tuple(fault for fault in plan.faults if not _affects_only_metadata(fault))
+    for faults, members in ((_merge_decommissions(plan.faults), servers), (of_streams, min([servers, *replicas]))):
+        damaged, quorum = _damaged_servers(faults, replace(plan, setup=setup).server_names), members // 2 + 1
         if len(damaged) > members - quorum:
             verb = "loses" if len(damaged) == 1 else "lose"
             reasons.append(f"{listed(damaged)} {verb} fsynced data, and the quorum is {quorum} of {members}")
@@ -79,7 +79,7 @@ def damages(fault: Fault) -> bool:
     )
 
 
-def _one_at_a_time(faults: tuple[Fault, ...]) -> tuple[Fault, ...]:
+def _merge_decommissions(faults: tuple[Fault, ...]) -> tuple[Fault, ...]:
     """Return the faults with all decommissions merged into one, because servers are decommissioned one at a time."""
     planned = [fault for fault in faults if isinstance(fault, Decommission)]
     if len(planned) <= 1:
@@ -87,14 +87,14 @@ def _one_at_a_time(faults: tuple[Fault, ...]) -> tuple[Fault, ...]:
     return (*(fault for fault in faults if fault not in planned), replace(planned[0], target=LEADER))
 
 
-def _is_about_metadata(fault: Fault) -> bool:
+def _affects_only_metadata(fault: Fault) -> bool:
     """Return whether a fault affects only the metadata, which is replicated on every server."""
     if isinstance(fault, Decommission):
         return True
     return isinstance(fault, BitFlips | Truncation | StaleRestore) and fault.files is FileClass.META
 
 
-def _damaged(faults: tuple[Fault, ...], servers: tuple[str, ...]) -> list[str]:
+def _damaged_servers(faults: tuple[Fault, ...], servers: tuple[str, ...]) -> list[str]:
     """Return the damaged servers, counting each fault that targets the leader as a different server."""
     struck = [target for fault in faults if damages(fault) for target in fault.servers()]
     named = [server for server in servers if server in struck]

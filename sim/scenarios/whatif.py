@@ -17,10 +17,12 @@ from sim.world.world import World
 def whatif() -> Scenario:
     """Return the scenario, which checks only for lost messages. Its plans come from ``sim.whatif.failures``."""
     question = "One failure strikes a given configuration. Is an acknowledged message lost?"
-    return Scenario("whatif", question, _deploy, lambda _rng, _servers: Plan(1_000, 30_000), properties=("P3",))
+    return Scenario("whatif", question, _deploy_servers, lambda _rng, _servers: Plan(1_000, 30_000), properties=("P3",))
 
 
-def _deploy(world: World, network: Network, history: History, setup: Setup, actions: tuple[Action, ...]) -> Cluster:
+def _deploy_servers(
+    world: World, network: Network, history: History, setup: Setup, actions: tuple[Action, ...]
+) -> Cluster:
     if setup.servers == 1:
         return StandaloneServer(world, network, history, setup, actions)
     cluster = JetStreamCluster(world, network, history, setup, actions)

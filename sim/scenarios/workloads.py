@@ -43,16 +43,19 @@ def workloads(scenarios: Iterable[Scenario]) -> Scenario:
         "workloads",
         "The workload of another scenario meets random faults and large batches. Do all properties hold?",
         partial(JetStreamCluster, as_served=True),
-        partial(_generate, choices),
+        partial(_generate_plan, choices),
         clients=(),
     )
 
 
-def _generate(choices: Sequence[tuple[Action, ...]], rng: Rng, servers: tuple[str, ...]) -> Plan:
+def _generate_plan(choices: Sequence[tuple[Action, ...]], rng: Rng, servers: tuple[str, ...]) -> Plan:
     del servers
     # A workload with more kinds of action is drawn more often, because it has more ways to fail.
     chosen = one(rng, [each for each in choices for _ in {type(action) for action in each}])
-    clients = (*(_accelerate(rng, each) for each in chosen), *(_large_batches(rng) if rng.below(3) == 0 else ()))
+    clients = (
+        *(_accelerate_action(rng, each) for each in chosen),
+        *(_generate_large_batches(rng) if rng.below(3) == 0 else ()),
+    )
     count = max(3, *(action.replicas for action in clients if isinstance(action, AddStream)))
     setup = Setup(count, quicker=_QUICKER, snapshot_entries=one(rng, SNAPSHOTS), routes_end=rng.below(2) == 0)
     plan = Plan(BEGIN_MS + _ACTIVE_MS, BEGIN_MS + _ACTIVE_MS + QUIET_MS, (), clients, setup)
@@ -63,7 +66,7 @@ def _generate(choices: Sequence[tuple[Action, ...]], rng: Rng, servers: tuple[st
     return _with_inactive_thresholds(plan) if rng.below(4) == 0 else plan
 
 
-def _accelerate(rng: Rng, action: Action) -> Action:
+def _accelerate_action(rng: Rng, action: Action) -> Action:
     """Divide the times of an action by ``_QUICKER``, and limit the number of its writes."""
     times = {name: -(-value // _QUICKER) for name, value in asdict(action).items() if name.endswith("_ms")}
     action = replace(action, **times | {"at_ms": BEGIN_MS + times["at_ms"]})
@@ -78,7 +81,7 @@ def _accelerate(rng: Rng, action: Action) -> Action:
     return action
 
 
-def _large_batches(rng: Rng) -> tuple[Action, ...]:
+def _generate_large_batches(rng: Rng) -> tuple[Action, ...]:
     """Generate a stream and three large atomic batches. If the stream has a limit, a batch crosses that limit."""
     size = one(rng, _BATCH_SIZES)
     room = rng.between(size // 2, 5 * size // 2)

@@ -181,13 +181,13 @@ def plan_of_failure(
     at = start_ms + rng.below(1_000)
     begin = at - _BEFORE_MS
     if failure.cuts_power and settings.sync_interval and not is_refjs_cluster:
-        synced, at = _between_fsyncs(settings.sync_interval // MILLISECOND, start_ms, seed)
+        synced, at = _choose_fsync_window(settings.sync_interval // MILLISECOND, start_ms, seed)
         hits_every_copy = settings.num_replicas == 1 or not failure.replicas_needed
         begin = (synced if hits_every_copy else at) - _BEFORE_MS
     faults = failure.faults(at, load.down_ms, setup.server_names)
     ends = [fault.at_ms + fault.lasting_ms for fault in faults if fault.lasting_ms < _FOREVER_MS]
     over = max(ends, default=at + (_ELECTION_MS if faults else _RESTART_MS))
-    clients = _clients(settings, load, rng, begin, over + _AFTER_MS)
+    clients = _build_workload(settings, load, rng, begin, over + _AFTER_MS)
     if not faults:
         clients += tuple(Crash(at, f"c{n}-1", _RESTART_MS) for n in range(1, len(settings.consumers) + 1))
     waits = (each.ack_wait // MILLISECOND for each in settings.consumers if each.ack_policy != "none")
@@ -195,7 +195,7 @@ def plan_of_failure(
     return Plan(over + 1 if len(ends) == len(faults) else end - 1, end, faults, clients, setup, "whatif", seed)
 
 
-def _between_fsyncs(interval_ms: int, start_ms: int, seed: int) -> tuple[int, int]:
+def _choose_fsync_window(interval_ms: int, start_ms: int, seed: int) -> tuple[int, int]:
     """Return the time of a periodic fsync and a time before the next one.
 
     Successive seeds divide the interval evenly, starting with its end, so that even one seed finds the largest loss.
@@ -205,7 +205,7 @@ def _between_fsyncs(interval_ms: int, start_ms: int, seed: int) -> tuple[int, in
     return synced, synced + (interval_ms - 1) * (256 - early) // 256
 
 
-def _clients(settings: Settings, load: Load, rng: Rng, begin_ms: int, end_ms: int) -> tuple[Action, ...]:
+def _build_workload(settings: Settings, load: Load, rng: Rng, begin_ms: int, end_ms: int) -> tuple[Action, ...]:
     """Return the actions that create the stream and its consumers, and that use them between the two times."""
     config: dict[str, object] = {"storage": settings.storage, "duplicate_window": settings.duplicate_window}
     every_ms = 1_000 * _PUBLISHERS // load.rate

@@ -89,13 +89,13 @@ def read_info(text: str, path: str) -> StreamFile | ConsumerFile | None:
         return None
     try:
         info = msgspec.convert(data, _Info)
-        return _consumer(info, path) if info.stream_name else _stream(info, path)
+        return _parse_consumer_info(info, path) if info.stream_name else _parse_stream_info(info, path)
     except msgspec.ValidationError as error:
         problem = re.sub(r"value '.*'", "value", explain_mismatch(error))
         raise BadSettingsError(f"{path} is not valid stream or consumer info: {problem}") from None
 
 
-def _stream(info: _Info, path: str) -> StreamFile:
+def _parse_stream_info(info: _Info, path: str) -> StreamFile:
     config = msgspec.convert(info.config, _StreamConfig)
     window = config.duplicate_window or min(2 * MINUTE, config.max_age or 2 * MINUTE)
     settings = Settings(
@@ -116,7 +116,9 @@ def _stream(info: _Info, path: str) -> StreamFile:
     if info.config.get("mirror") or info.config.get("sources"):
         warnings.append("`mirror` and `sources` are not simulated. The clients publish to this stream directly.")
     is_clustered = settings.num_replicas > 1 or bool(info.cluster and info.cluster.name)
-    return StreamFile(path, settings, is_clustered, _ignored(info.config, "name", *STREAM_FIELDS), tuple(warnings))
+    return StreamFile(
+        path, settings, is_clustered, _find_ignored_settings(info.config, "name", *STREAM_FIELDS), tuple(warnings)
+    )
 
 
 def _average_rate(state: _State) -> float | None:
@@ -132,7 +134,7 @@ def _average_rate(state: _State) -> float | None:
     )
 
 
-def _consumer(info: _Info, path: str) -> ConsumerFile:
+def _parse_consumer_info(info: _Info, path: str) -> ConsumerFile:
     config = info.config
     fields = {name: config[name] for name in CONSUMER_FIELDS if config.get(name)}
     fields |= {"name": info.name or "worker", "is_push": bool(config.get("deliver_subject"))}
@@ -140,11 +142,11 @@ def _consumer(info: _Info, path: str) -> ConsumerFile:
         raise BadSettingsError(f"{path} describes the internal consumer of a mirror or source; leave the file out")
     consumer = msgspec.convert(fields, Consumer)
     replicas = msgspec.convert(config.get("num_replicas") or 0, int) or (0 if config.get("durable_name") else 1)
-    ignored = _ignored(config, "name", "durable_name", "deliver_subject", *CONSUMER_FIELDS)
+    ignored = _find_ignored_settings(config, "name", "durable_name", "deliver_subject", *CONSUMER_FIELDS)
     return ConsumerFile(path, info.stream_name, consumer, replicas, bool(config.get("mem_storage")), ignored)
 
 
-def _ignored(config: dict[str, object], *used: str) -> tuple[str, ...]:
+def _find_ignored_settings(config: dict[str, object], *used: str) -> tuple[str, ...]:
     """Return the names of the other settings that have a value."""
     others = (name for name, value in config.items() if name not in used and value not in _UNSET)
     return tuple(name for name in others if _SETTING.fullmatch(name))

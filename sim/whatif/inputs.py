@@ -42,7 +42,7 @@ def read_files(paths: Iterable[Path], servers: int | None = None) -> list[tuple[
 
     ``servers`` overrides the cluster size that the files suggest. Raises ``BadSettingsError`` for unusable input.
     """
-    files = [_read(path) for path in dict.fromkeys(paths)]
+    files = [_read_input_file(path) for path in dict.fromkeys(paths)]
     configs = [file for file in files if isinstance(file, ServerFile)]
     streams = [file for file in files if isinstance(file, StreamFile)]
     consumers = [file for file in files if isinstance(file, ConsumerFile)]
@@ -53,14 +53,16 @@ def read_files(paths: Iterable[Path], servers: int | None = None) -> list[tuple[
                 "for that stream"
             )
     if not streams:
-        return [_combine(configs, None, [], servers)]
+        return [_combine_settings(configs, None, [], servers)]
     return [
-        _combine(configs, stream, [file for file in consumers if file.stream == stream.settings.stream], servers)
+        _combine_settings(
+            configs, stream, [file for file in consumers if file.stream == stream.settings.stream], servers
+        )
         for stream in streams
     ]
 
 
-def _read(path: Path) -> ServerFile | StreamFile | ConsumerFile:
+def _read_input_file(path: Path) -> ServerFile | StreamFile | ConsumerFile:
     try:
         with path.open("rb") as file:
             data = file.read(FILE_BYTES_MAX + 1)
@@ -74,7 +76,7 @@ def _read(path: Path) -> ServerFile | StreamFile | ConsumerFile:
     return read_info(text, str(path)) or read_server_file(text, str(path))
 
 
-def _combine(
+def _combine_settings(
     configs: list[ServerFile], stream: StreamFile | None, consumers: list[ConsumerFile], servers: int | None
 ) -> tuple[Settings, Provenance]:
     notes = Provenance()
@@ -99,7 +101,7 @@ def _combine(
     if not consumers:
         notes.used += _consumer_settings(Consumer(), "assumed, because no consumer info was given")
         return settings, notes
-    return replace(settings, consumers=tuple(_consumer(file, settings, notes) for file in consumers)), notes
+    return replace(settings, consumers=tuple(_validate_consumer(file, settings, notes) for file in consumers)), notes
 
 
 def _cluster_size(configs: list[ServerFile], stream: StreamFile | None) -> tuple[int, str]:
@@ -134,7 +136,7 @@ def _sync_interval(configs: list[ServerFile], notes: Provenance) -> Nanos:
     return simulated
 
 
-def _consumer(file: ConsumerFile, settings: Settings, notes: Provenance) -> Consumer:
+def _validate_consumer(file: ConsumerFile, settings: Settings, notes: Provenance) -> Consumer:
     consumer = file.consumer
     bench = Workbench()
     bench.stream("S", "s")

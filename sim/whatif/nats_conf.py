@@ -79,38 +79,38 @@ def without_values(error: str, path: str) -> str:
 
 def read_server_file(text: str, path: str) -> ServerFile:
     """Return the relevant settings of a configuration, or raise ``BadSettingsError``."""
-    top = _fields(parse_config(text, path))
+    top = _lowercase_fields(parse_config(text, path))
     if not top.keys() & _TYPICAL:
         raise BadSettingsError(
             f"{path} is neither a server configuration nor the output of `nats stream info --json` "
             "or `nats consumer info --json`"
         )
     switch = top["jetstream"].content if "jetstream" in top else True
-    jetstream = _fields(switch)
+    jetstream = _lowercase_fields(switch)
     if "enabled" in jetstream:
         switch = jetstream["enabled"].content
     if switch is False or (isinstance(switch, str) and switch.lower().startswith("disable")):
         raise BadSettingsError(f"{path} disables JetStream; pass only the files of servers that run JetStream")
-    cluster = _fields(top["cluster"].content) if "cluster" in top else None
+    cluster = _lowercase_fields(top["cluster"].content) if "cluster" in top else None
     ignored = [
-        *_names("", top, "jetstream", "cluster"),
-        *_names("jetstream.", jetstream, "enabled", *_SYNC),
-        *_names("cluster.", cluster or {}, "routes"),
+        *_other_setting_names("", top, "jetstream", "cluster"),
+        *_other_setting_names("jetstream.", jetstream, "enabled", *_SYNC),
+        *_other_setting_names("cluster.", cluster or {}, "routes"),
     ]
-    return ServerFile(path, _sync_interval(jetstream, path), _routes(cluster), tuple(ignored))
+    return ServerFile(path, _parse_sync_interval(jetstream, path), _count_routes(cluster), tuple(ignored))
 
 
-def _fields(content: Content) -> dict[str, Value]:
+def _lowercase_fields(content: Content) -> dict[str, Value]:
     return {key.lower(): value for key, value in content.items()} if isinstance(content, dict) else {}
 
 
-def _names(prefix: str, fields: dict[str, Value], *used: str) -> Iterator[str]:
+def _other_setting_names(prefix: str, fields: dict[str, Value], *used: str) -> Iterator[str]:
     """Yield the names of the other settings. A key of any other form may be a stray part of a secret."""
     others = (key for key, value in fields.items() if key not in used and not value.used)
     return (f"{prefix}{key}" for key in others if _SETTING.fullmatch(key))
 
 
-def _sync_interval(jetstream: dict[str, Value], path: str) -> Nanos | None:
+def _parse_sync_interval(jetstream: dict[str, Value], path: str) -> Nanos | None:
     found = [value for key, value in jetstream.items() if key in _SYNC]
     if not found:
         return None
@@ -127,7 +127,7 @@ def _sync_interval(jetstream: dict[str, Value], path: str) -> Nanos | None:
     return interval or None  # nats-server uses its default for 0
 
 
-def _routes(cluster: dict[str, Value] | None) -> int | None:
+def _count_routes(cluster: dict[str, Value] | None) -> int | None:
     if cluster is None:
         return None
     routes = cluster["routes"].content if "routes" in cluster else None

@@ -32,11 +32,15 @@ _EXPIRED: Final = "A retry is stored again if it arrives more than `duplicate_wi
 def changes_to_try(failure: Failure, settings: Settings, load: Load, now: Prediction) -> dict[str, Settings]:
     """Return the changed settings that may reduce the predicted impact, keyed by a description of the change."""
     return dict(
-        (*_durability(failure, settings, now), *_replicas(failure, settings, now), *_timers(settings, load, now))
+        (
+            *_suggest_durability(failure, settings, now),
+            *_suggest_replicas(failure, settings, now),
+            *_suggest_timers(settings, load, now),
+        )
     )
 
 
-def _durability(failure: Failure, settings: Settings, now: Prediction) -> Iterator[tuple[str, Settings]]:
+def _suggest_durability(failure: Failure, settings: Settings, now: Prediction) -> Iterator[tuple[str, Settings]]:
     names: list[str] = []
     if settings.storage == "memory":
         names.append("storage: file")
@@ -47,7 +51,7 @@ def _durability(failure: Failure, settings: Settings, now: Prediction) -> Iterat
         yield ", ".join(names), replace(settings, storage="file", sync_interval=interval)
 
 
-def _replicas(failure: Failure, settings: Settings, now: Prediction) -> Iterator[tuple[str, Settings]]:
+def _suggest_replicas(failure: Failure, settings: Settings, now: Prediction) -> Iterator[tuple[str, Settings]]:
     needed = failure.replicas_needed
     if now.lost.worst != 0 and 0 < needed <= settings.num_replicas:
         needed = _REPLICAS_MAX
@@ -59,7 +63,7 @@ def _replicas(failure: Failure, settings: Settings, now: Prediction) -> Iterator
         )
 
 
-def _timers(settings: Settings, load: Load, now: Prediction) -> Iterator[tuple[str, Settings]]:
+def _suggest_timers(settings: Settings, load: Load, now: Prediction) -> Iterator[tuple[str, Settings]]:
     if now.stored_twice.worst:
         window = max(_WINDOW, 2 * load.down_ms * MILLISECOND + MINUTE)
         if settings.duplicate_window < window:

@@ -47,46 +47,48 @@ def print_introduction(console: Console, release: Release, load: Load, seeds: in
         f"of {load.batch}. An outage lasts {load.down_ms / 1000:g} s. {_CLIENTS} Each figure is the median / the worst "
         f"of {counted(seeds, 'seed')}; more seeds can find a worse case."
     )
-    _paragraph(console, about_the_model(release), 0)
+    _print_paragraph(console, about_the_model(release), 0)
     console.print()
-    _paragraph(console, workload, 0)
+    _print_paragraph(console, workload, 0)
 
 
 def print_report(console: Console, report: Report) -> None:
     """Print the figures of one stream, the settings that would change them, and the settings that were read."""
-    _heading(console, f"Stream {report.stream}")
-    console.print(_table(report))
+    _print_heading(console, f"Stream {report.stream}")
+    console.print(_build_table(report))
     if report.not_applicable:
         skipped = f"Not possible with so few servers or replicas: {listed(report.not_applicable)}."
-        _paragraph(console, f"{skipped} If your cluster is larger, pass `--servers` or the stream's configuration.")
+        _print_paragraph(
+            console, f"{skipped} If your cluster is larger, pass `--servers` or the stream's configuration."
+        )
     for warning in report.warnings:
-        _paragraph(console, f"Warning: {warning}", style="yellow")
-    _heading(console, "Failures, and what would change their impact")
+        _print_paragraph(console, f"Warning: {warning}", style="yellow")
+    _print_heading(console, "Failures, and what would change their impact")
     rules = list(dict.fromkeys(rule for answer in report.failures for rule in answer.rules))
     for answer in report.failures:
         numbers = [str(number) for number, rule in enumerate(rules, 1) if rule in answer.rules]
         see = f" (rule{'s' * (len(numbers) > 1)} {listed(numbers)})" if numbers else ""
-        _paragraph(console, f"{answer.failure}: {answer.description}{see}")
-        for line in _details(answer, report.average_rate):
-            _paragraph(console, line, 6)
+        _print_paragraph(console, f"{answer.failure}: {answer.description}{see}")
+        for line in _describe_details(answer, report.average_rate):
+            _print_paragraph(console, line, 6)
     for number, rule in enumerate(rules, 1):
-        _paragraph(console, f"Rule {number}. {rule}")
-    _heading(console, "Settings used")
+        _print_paragraph(console, f"Rule {number}. {rule}")
+    _print_heading(console, "Settings used")
     for origin in dict.fromkeys(used.origin for used in report.used):
         values = ", ".join(f"{used.name} {used.value}" for used in report.used if used.origin == origin)
-        _paragraph(console, f"{values} ({origin})")
+        _print_paragraph(console, f"{values} ({origin})")
     if report.ignored:
-        _heading(console, "Settings ignored")
+        _print_heading(console, "Settings ignored")
     for path, names in report.ignored.items():
-        _paragraph(console, f"{path}: {', '.join(names)}")
+        _print_paragraph(console, f"{path}: {', '.join(names)}")
 
 
-def _heading(console: Console, text: str) -> None:
+def _print_heading(console: Console, text: str) -> None:
     console.print()
     console.print(Text(printable(text), style="bold"))
 
 
-def _paragraph(console: Console, text: str, indent: int = 2, style: str = "") -> None:
+def _print_paragraph(console: Console, text: str, indent: int = 2, style: str = "") -> None:
     """Print wrapped text. Continuation lines of an indented paragraph are indented further."""
     first, rest = " " * indent, " " * (indent and indent + 2)
     width = max(_WIDTH_MIN, min(console.width, _WIDTH_MAX))
@@ -101,7 +103,7 @@ def _paragraph(console: Console, text: str, indent: int = 2, style: str = "") ->
     console.print(Text("\n".join(lines), style=style), soft_wrap=True)
 
 
-def _table(report: Report) -> Table:
+def _build_table(report: Report) -> Table:
     table = Table(box=None, pad_edge=False)
     table.add_column("failure")
     table.add_column("rules of")
@@ -120,17 +122,17 @@ def _table(report: Report) -> Table:
 def cells(prediction: Prediction) -> tuple[str, str, str]:
     """Return the lost messages, the stall and the duplicates, each as ``median / worst``."""
     return (
-        _pair(prediction.lost, ",", "all"),
-        _pair(prediction.stall_seconds, ".1f", "endless"),
-        _pair(prediction.duplicates, ",", ""),
+        _format_median_and_worst(prediction.lost, ",", "all"),
+        _format_median_and_worst(prediction.stall_seconds, ".1f", "endless"),
+        _format_median_and_worst(prediction.duplicates, ",", ""),
     )
 
 
-def _pair(spread: Spread[int] | Spread[float], form: str, unbounded: str) -> str:
+def _format_median_and_worst(spread: Spread[int] | Spread[float], form: str, unbounded: str) -> str:
     return " / ".join(unbounded if value is None else format(value, form) for value in (spread.median, spread.worst))
 
 
-def _details(answer: Answer, average_rate: float | None) -> Iterator[str]:
+def _describe_details(answer: Answer, average_rate: float | None) -> Iterator[str]:
     seconds = answer.nats_server.lost_seconds.worst
     if answer.nats_server.lost.worst and seconds:
         scaled = (

@@ -103,11 +103,11 @@ def run_trials(
 def summarise(impacts: Sequence[Impact]) -> Prediction:
     """Return the median and the worst case of each figure."""
     return Prediction(
-        _spread([impact.lost for impact in impacts]),
-        _spread([impact.lost_seconds for impact in impacts]),
-        _spread([impact.stall_seconds for impact in impacts]),
-        _spread([impact.duplicates for impact in impacts]),
-        _spread([impact.stored_twice for impact in impacts]),
+        _median_and_worst([impact.lost for impact in impacts]),
+        _median_and_worst([impact.lost_seconds for impact in impacts]),
+        _median_and_worst([impact.stall_seconds for impact in impacts]),
+        _median_and_worst([impact.duplicates for impact in impacts]),
+        _median_and_worst([impact.stored_twice for impact in impacts]),
     )
 
 
@@ -121,6 +121,6 @@ def size(value: float | None) -> float:
     return inf if value is None else value
 
 
-def _spread(values: Sequence[Number | None]) -> Spread[Number]:
+def _median_and_worst(values: Sequence[Number | None]) -> Spread[Number]:
     ordered = sorted(values, key=size)
     return Spread(ordered[len(ordered) // 2], ordered[-1])

@@ -36,13 +36,13 @@ class BatchedRng:
         """Return a random number in ``[0, bound)``."""
         assert bound > 0
         if self._at == self._end:
-            self._roll()
+            self._generate_batch()
         if bound != self._bound:
-            self._turn_to(bound)
+            self._rescale_batch(bound)
         self._at += 1
         return self._below[self._at - 1]
 
-    def _roll(self) -> None:
+    def _generate_batch(self) -> None:
         """Generate the next batch, which equals the results of repeated calls to ``Rng.next64``."""
         from sim.world.splitmix import ROLLED, roll  # noqa: PLC0415 - NumPy is slow to import
 
@@ -50,7 +50,7 @@ class BatchedRng:
         self._at, self._bound, self._end = 0, 0, ROLLED
         self._known = {}
 
-    def _turn_to(self, bound: int) -> None:
+    def _rescale_batch(self, bound: int) -> None:
         """Scale the current batch of random numbers to a different range."""
         known = self._known.get(bound)
         if known is None:

@@ -35,9 +35,11 @@ class Clock:
 
     def shows(self, simulated: Nanos) -> Nanos:
         """Return the clock's reading, in nanoseconds since the Unix epoch, at the given simulated time."""
-        shown = self._start + _scaled(simulated, self._pace, _MILLION)
+        shown = self._start + _multiply_and_divide(simulated, self._pace, _MILLION)
         if self._floor:
-            return max(shown, self._floor + _scaled(simulated - self._changed, self._slow_pace, _MILLION))
+            return max(
+                shown, self._floor + _multiply_and_divide(simulated - self._changed, self._slowed_rate, _MILLION)
+            )
         return shown
 
     def when(self, shown: Nanos) -> Nanos:
@@ -45,13 +47,13 @@ class Clock:
 
         If the clock has already passed ``shown``, the result is some time in the past.
         """
-        first = _scaled(shown - self._start, _MILLION, self._pace, self._pace - 1)
+        first = _multiply_and_divide(shown - self._start, _MILLION, self._pace, self._pace - 1)
         if self._floor:
-            return min(first, self._changed - (self._floor - shown) * _MILLION // self._slow_pace)
+            return min(first, self._changed - (self._floor - shown) * _MILLION // self._slowed_rate)
         return first
 
     @property
-    def _slow_pace(self) -> int:
+    def _slowed_rate(self) -> int:
         """The rate at which the clock runs after being set back, which is 10 % slower than its normal rate."""
         return self._pace * 9 // 10
 
@@ -69,7 +71,7 @@ class Clock:
         self._start = raw - simulated * self._pace // _MILLION
 
 
-def _scaled(number: int, by: int, of: int, rounding: int = 0) -> int:
+def _multiply_and_divide(number: int, by: int, of: int, rounding: int = 0) -> int:
     """Return ``(number * by + rounding) // of``.
 
     The intermediate products are kept small so that compiled code does not need to allocate big integers.

@@ -153,14 +153,14 @@ _Files: TypeAlias = dict[str, _File]
 def _perform(files: _Files, write: _Write) -> None:
     """Apply one write to the files of one storage tier."""
     if not isinstance(write, _Append):  # faster than a match statement in compiled code
-        _perform_rare(files, write)
+        _apply_rare_write(files, write)
     elif write.name in files:
         files[write.name].append(write.data)
     else:
         files[write.name] = _File(write.data)
 
 
-def _perform_rare(files: _Files, write: _Rare) -> None:
+def _apply_rare_write(files: _Files, write: _Rare) -> None:
     match write:
         case _Truncate():
             if write.name in files:
@@ -185,7 +185,7 @@ def _perform_rare(files: _Files, write: _Rare) -> None:
             assert_never(write)
 
 
-def _target(write: _Write) -> str:
+def _target_file(write: _Write) -> str:
     """Return the name of the file that a write modifies."""
     match write:
         case _Link():
@@ -196,16 +196,16 @@ def _target(write: _Write) -> str:
             return write.name
 
 
-def _is_bound(write: _Write, directory: str) -> bool:
+def _is_synced_with_directory(write: _Write, directory: str) -> bool:
     """Return whether an fsync of ``directory`` also makes this write durable.
 
     A directory fsync covers file removals from that directory. A directory fsync is also assumed to cover a misdirected
     write, because that write may have hit any file.
     """
-    return isinstance(write, _Stray) or (isinstance(write, _Remove) and _directory(write.name) == directory)
+    return isinstance(write, _Stray) or (isinstance(write, _Remove) and _directory_of(write.name) == directory)
 
 
-def _directory(name: str) -> str:
+def _directory_of(name: str) -> str:
     return name[: name.rfind("/") + 1]
 
 
@@ -283,7 +283,7 @@ class SimDisk:
     def append(self, name: str, data: bytes) -> None:
         """Append ``data`` to the file ``name``, creating the file if it does not exist."""
         if name not in self._visible:
-            self._cue(Cue.CREATES_A_FILE)
+            self._signal_cue(Cue.CREATES_A_FILE)
         self._write(_Append(name, data))
 
     def read(self, name: str) -> bytes:
@@ -305,16 +305,16 @@ class SimDisk:
 
     def truncate(self, name: str, size: int) -> None:
         """Truncate the file ``name`` to ``size`` bytes."""
-        self._cue(Cue.TRUNCATES_A_FILE)
+        self._signal_cue(Cue.TRUNCATES_A_FILE)
         self._write(_Truncate(name, size))
 
     def replace(self, name: str, data: bytes) -> None:
         """Atomically replace the content of the file ``name`` with ``data``."""
         before = self.read(name)
-        self._cue(Cue.REPLACES_A_FILE)
+        self._signal_cue(Cue.REPLACES_A_FILE)
         self._write(_Replace(name, data))
-        if self._disk_behaviour == DiskBehaviour() and self._has_directory_of(name):
-            self._overtake(name, before)
+        if self._disk_behaviour == DiskBehaviour() and self._has_durable_directory(name):
+            self._cancel_unsynced_writes(name, before)
             self._durable[name] = _File(data)
 
     def link(self, name: str, other: str) -> None:
@@ -323,7 +323,7 @@ class SimDisk:
 
     def remove(self, name: str) -> None:
         """Remove the file ``name`` if it exists."""
-        self._cue(Cue.REMOVES_A_FILE)
+        self._signal_cue(Cue.REMOVES_A_FILE)
         self._write(_Remove(name))
 
     def list(self, prefix: str) -> list[str]:
@@ -359,7 +359,7 @@ class SimDisk:
 
     def sync(self, done: Callable[[], None]) -> None:
         """Start an fsync of all previous writes, and call ``done`` on completion unless the power fails first."""
-        self._cue(Cue.SYNCS)
+        self._signal_cue(Cue.SYNCS)
         delay = self.sync_ns + self._batched_rng.below(self.jitter_ns + 1)
         self._world.after(delay, _Sync(self, done))
 
@@ -379,7 +379,7 @@ class SimDisk:
             return
         kept = max(0, self._flushed - self.durable_writes)
         self._unsynced[kept:] = [_Done()] * (len(self._unsynced) - kept)
-        self._visible = _copy(self._durable)
+        self._visible = _copy_files(self._durable)
         for write in self._unsynced:
             _perform(self._visible, write)
 
@@ -392,9 +392,9 @@ class SimDisk:
         for write in pending[:kept]:
             _perform(self._durable, write)
         if fate is Fate.TORN and kept < len(pending):
-            self._tear(pending[kept])
+            self._tear_write(pending[kept])
         self._unsynced = []
-        self._visible = _copy(self._durable)
+        self._visible = _copy_files(self._durable)
         return len(pending) - kept
 
     def wipe(self) -> None:
@@ -404,7 +404,7 @@ class SimDisk:
 
     def discard(self, prefix: str) -> None:
         """Erase the files whose names start with ``prefix``, as if they had existed only in a process's memory."""
-        self._unsynced = [_Done() if _target(write).startswith(prefix) else write for write in self._unsynced]
+        self._unsynced = [_Done() if _target_file(write).startswith(prefix) else write for write in self._unsynced]
         for tier in (self._visible, self._durable):
             for name in [name for name in tier if name.startswith(prefix)]:
                 del tier[name]
@@ -420,7 +420,7 @@ class SimDisk:
         self._make_durable(self.written)
         self._durable[name], self._visible[name] = _File(data), _File(data)
 
-    def _cue(self, cue: Cue) -> None:
+    def _signal_cue(self, cue: Cue) -> None:
         self._world.cues.give(cue, self.server)
 
     def _write(self, write: _Write) -> None:
@@ -433,27 +433,29 @@ class SimDisk:
         _perform(self._visible, write)
         if self._strays and isinstance(write, _Append) and self._durable:
             self._strays -= 1
-            write = self._stray(write)
+            write = self._misdirect_write(write)
         self._unsynced.append(write)
         self._count()
 
-    def _has_directory_of(self, name: str) -> bool:
+    def _has_durable_directory(self, name: str) -> bool:
         """Return whether the directory that contains the file is already durable."""
-        return any(known.startswith(_directory(name)) for known in self._durable)
+        return any(known.startswith(_directory_of(name)) for known in self._durable)
 
-    def _overtake(self, name: str, before: bytes) -> None:
+    def _cancel_unsynced_writes(self, name: str, before: bytes) -> None:
         """Cancel the unsynced writes to a replaced file, so that they cannot later overwrite its new content.
 
         Hard links to a replaced file keep the old content. Replacing a file fsyncs its directory, so pending removals
         from that directory also become durable.
         """
-        bound = [at for at, write in enumerate(self._unsynced, 1) if _is_bound(write, _directory(name))]
+        bound = [
+            at for at, write in enumerate(self._unsynced, 1) if _is_synced_with_directory(write, _directory_of(name))
+        ]
         if bound:
             self._make_durable(self.durable_writes + bound[-1])
         for at, write in enumerate(self._unsynced):
             if isinstance(write, _Link) and write.name == name:
                 self._unsynced[at] = _Replace(write.other, before)
-            elif _target(write) == name:
+            elif _target_file(write) == name:
                 self._unsynced[at] = _Done()
 
     def _count(self) -> None:
@@ -463,7 +465,7 @@ class SimDisk:
         if self.left > 0:
             self.left -= 1
 
-    def _stray(self, write: _Append) -> _Stray:
+    def _misdirect_write(self, write: _Append) -> _Stray:
         names = sorted(self._durable)
         victim = names[self._batched_rng.below(len(names))]
         return _Stray(write.name, write.data, victim, self._batched_rng.below(len(self._durable[victim].data()) + 1))
@@ -477,9 +479,9 @@ class SimDisk:
 
     def _schedule_sync(self) -> None:
         if self._disk_behaviour.sync_every_ns:
-            self._world.after(self._disk_behaviour.sync_every_ns, partial(self._sync_lazily, self._sync_timer))
+            self._world.after(self._disk_behaviour.sync_every_ns, partial(self._sync_periodically, self._sync_timer))
 
-    def _sync_lazily(self, timer: int) -> None:
+    def _sync_periodically(self, timer: int) -> None:
         if timer == self._sync_timer:
             self._make_durable(self.written)
             self._schedule_sync()
@@ -496,7 +498,7 @@ class SimDisk:
             _perform(self._durable, write)
         del self._unsynced[:settled]
 
-    def _tear(self, write: _Write) -> None:
+    def _tear_write(self, write: _Write) -> None:
         """Simulate a torn write by persisting only part of an append. All other kinds of write are atomic.
 
         A torn write is most likely to end within the first few or the last few bytes of the appended data. The new file
@@ -529,5 +531,5 @@ class _Sync:
             self._done()
 
 
-def _copy(files: _Files) -> _Files:
+def _copy_files(files: _Files) -> _Files:
     return {name: _File(file.data()) for name, file in files.items()}

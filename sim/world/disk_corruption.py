@@ -83,14 +83,14 @@ class Piece:
 
 def files_of(disk: Files, kind: FileClass) -> list[str]:
     """Return the sorted names of the non-empty files in the category ``kind``."""
-    return [name for name in disk.list("") if _belongs(name, kind) and disk.read_part(name, 0, 1)]
+    return [name for name in disk.list("") if _is_in_file_class(name, kind) and disk.read_part(name, 0, 1)]
 
 
 def flip_bits(disk: Files, rng: Rng, kind: FileClass, bits: int) -> list[str]:
     """Flip ``bits`` random bits in each file of the category ``kind``, and return the file names."""
     names = files_of(disk, kind)
     for name in names:
-        _flip(disk, rng, name, bits)
+        _flip_bits(disk, rng, name, bits)
     return names
 
 
@@ -99,11 +99,11 @@ def flip_last_bits(disk: Files, rng: Rng, kind: FileClass, bits: int) -> list[st
     names = files_of(disk, kind)
     names = [names[rng.below(len(names))]] if names else []
     for name in names:
-        _flip(disk, rng, name, bits, _LAST)
+        _flip_bits(disk, rng, name, bits, _LAST)
     return names
 
 
-def _flip(disk: Files, rng: Rng, name: str, bits: int, last: int = 0) -> None:
+def _flip_bits(disk: Files, rng: Rng, name: str, bits: int, last: int = 0) -> None:
     """Flip random bits in a file. If ``last`` is nonzero, change only the final ``last`` bytes."""
     data = bytearray(disk.read(name))
     begin = max(0, len(data) - last) if last else 0
@@ -145,13 +145,13 @@ def bring_back(disk: Files, pieces: list[Piece]) -> list[str]:
     return changed
 
 
-def _belongs(name: str, kind: FileClass) -> bool:
+def _is_in_file_class(name: str, kind: FileClass) -> bool:
     if kind in _NATS_FILES and _NATS_FILES[kind].fullmatch(name):
         return True
     name = _KEY.sub("", name)
     match kind:
         case FileClass.LOGS:
-            return _belongs(name, FileClass.META) or _belongs(name, FileClass.STREAMS)
+            return _is_in_file_class(name, FileClass.META) or _is_in_file_class(name, FileClass.STREAMS)
         case FileClass.VOTES:
             return name.endswith(VOTES)
         case FileClass.META:

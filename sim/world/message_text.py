@@ -61,7 +61,7 @@ def of_event(event: object) -> str:
     """Describe an event that a server handles, for the report of an exception."""
     match event:
         case Received():
-            sent = [_of_operation(each) for each in event.operations[:_ENTRIES_SHOWN]]
+            sent = [_describe_operation(each) for each in event.operations[:_ENTRIES_SHOWN]]
             return f"{', '.join(sent)} from a client"
         case PeerReceived() | PeersReceived():
             messages = [event.message] if isinstance(event, PeerReceived) else event.messages
@@ -75,9 +75,9 @@ def of_event(event: object) -> str:
             return f"the event {type(event).__name__}"
 
 
-def _of_operation(operation: object) -> str:
+def _describe_operation(operation: object) -> str:
     if isinstance(operation, Published):
-        return _readable(b"PUB %b %b" % (operation.subject, operation.body)).strip()
+        return _format_bytes(b"PUB %b %b" % (operation.subject, operation.body)).strip()
     return type(operation).__name__.upper()
 
 
@@ -91,7 +91,7 @@ def of_peer(message: PeerMessage) -> Frame:
             return Frame("snapshot", f"{message.group}: part of a snapshot, {len(message.body)} bytes")
         case RouteTo():
             sent = message.message
-            return Frame("routed", _readable(b"%b reply %b: %b" % (sent.subject, sent.reply, sent.body)))
+            return Frame("routed", _format_bytes(b"%b reply %b: %b" % (sent.subject, sent.reply, sent.body)))
         case (
             InterestUpdate()
             | InterestHeartbeat()
@@ -117,7 +117,7 @@ def of_raft(message: Message) -> Frame:
     match message:
         case AppendEntries() if message.entries:
             first, last = message.entries[0].index, message.entries[-1].index
-            held = ", ".join(_entry(entry) for entry in message.entries[:_ENTRIES_SHOWN])
+            held = ", ".join(_describe_entry(entry) for entry in message.entries[:_ENTRIES_SHOWN])
             return Frame("entries", f"{term}, entries {first} to {last} ({held}), committed {message.commit}")
         case AppendEntries():
             return Frame("heartbeat", f"{term}, no entries after {message.prev_index}, committed {message.commit}")
@@ -155,10 +155,10 @@ def of_client(data: bytes) -> Frame:
         kind = "delivery" if b"$JS.ACK." in data.partition(b"\r\n")[0] else "answer"
     else:
         kind = "session" if verb.strip().partition(b"\r\n")[0] in _OPERATIONS else "other"
-    return Frame(kind, _readable(data))
+    return Frame(kind, _format_bytes(data))
 
 
-def _entry(entry: Entry) -> str:
+def _describe_entry(entry: Entry) -> str:
     """Return a short label for a Raft entry, which is the stored message's ID if the entry has one."""
     if entry.kind is not EntryKind.NORMAL:
         return entry.kind.name.lower()
@@ -168,7 +168,7 @@ def _entry(entry: Entry) -> str:
     return entry.data.decode() if _WORD.fullmatch(entry.data) else f"{len(entry.data)} bytes"
 
 
-def _readable(data: bytes) -> str:
+def _format_bytes(data: bytes) -> str:
     """Return the bytes as a single line of printable text, truncated if too long."""
     text = data[: _SHOWN + 1].decode(errors="replace").replace("\r\n", " \u23ce ")
     clean = "".join(letter if letter.isprintable() else "\u00b7" for letter in text)

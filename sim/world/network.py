@@ -157,18 +157,18 @@ class Network:
     def carry(self, link: Link, deliver: Deliver, size: int = 0) -> None:
         """Send a packet over a link object, which saves frequent senders from looking up the link."""
         self.carried += 1
-        if link.cuts or self._falls(self._loss_ppm) or self._falls(link.loss_ppm):
+        if link.cuts or self._occurs_by_chance(self._loss_ppm) or self._occurs_by_chance(link.loss_ppm):
             self.lost += 1
             return
         if link.clogs:
-            self._hold(link, deliver, size)
+            self._hold_packet(link, deliver, size)
             return
-        self._launch(link, deliver, size)
-        if self._falls(self._duplicate_ppm):
-            self._launch(link, deliver, size)
+        self._schedule_delivery(link, deliver, size)
+        if self._occurs_by_chance(self._duplicate_ppm):
+            self._schedule_delivery(link, deliver, size)
 
-    def _hold(self, link: Link, deliver: Deliver, size: int) -> None:
-        link.held.append(lambda: self._launch(link, deliver, size))
+    def _hold_packet(self, link: Link, deliver: Deliver, size: int) -> None:
+        link.held.append(lambda: self._schedule_delivery(link, deliver, size))
 
     def pipe(self, source: str, target: str) -> Pipe:
         """Open one direction of a TCP connection."""
@@ -194,12 +194,12 @@ class Network:
     def retransmission_ns(self, link: Link) -> Nanos:
         """Return the random extra delay that a TCP segment incurs through loss and retransmission."""
         delay, wait = 0, RETRANSMIT_NS
-        while delay < _LATEST_NS and (self._falls(self._loss_ppm) or self._falls(link.loss_ppm)):
+        while delay < _LATEST_NS and (self._occurs_by_chance(self._loss_ppm) or self._occurs_by_chance(link.loss_ppm)):
             delay += wait
             wait *= 2
         return delay
 
-    def _launch(self, link: Link, deliver: Deliver, size: int) -> None:
+    def _schedule_delivery(self, link: Link, deliver: Deliver, size: int) -> None:
         delay = self.flight_ns(link, size)
         if self._is_fifo:
             link.last_arrival = max(self._world.now + delay, link.last_arrival)
@@ -214,7 +214,7 @@ class Network:
         for resume in held:
             self._world.after(delay, resume)
 
-    def _falls(self, ppm: int) -> bool:
+    def _occurs_by_chance(self, ppm: int) -> bool:
         return ppm > 0 and self._batched_rng.below(MILLION) < ppm
 
 
@@ -239,7 +239,7 @@ class Pipe:
                 self._link.held.append(self._resume)
             self._waiting.append((deliver, size))
             return
-        self._launch(deliver, size)
+        self._schedule_delivery(deliver, size)
 
     def break_off(self) -> None:
         """Discard the TCP segments that are waiting for a blocked link.
@@ -248,7 +248,7 @@ class Pipe:
         """
         self._waiting = []
 
-    def _launch(self, deliver: Deliver, size: int) -> None:
+    def _schedule_delivery(self, deliver: Deliver, size: int) -> None:
         now = self._world.now
         arrival = now + self._network.flight_ns(self._link, size) + self._network.retransmission_ns(self._link)
         self._last_arrival = max(arrival, self._last_arrival)
@@ -260,7 +260,7 @@ class Pipe:
             return
         waiting, self._waiting = self._waiting, []
         for deliver, size in waiting:
-            self._launch(deliver, size)
+            self._schedule_delivery(deliver, size)
 
 
 def between(left: Iterable[str], right: Iterable[str]) -> list[Pair]:

@@ -35,8 +35,8 @@ class Environment(simpy.Environment):
         SimPy events that are due at the same time run in the order in which they were scheduled, and before any plain
         callbacks.
         """
-        self._world.after(int(delay), partial(self._succeed, event, priority), first=True)
+        self._world.after(int(delay), partial(self._trigger_event, event, priority), first=True)
 
-    def _succeed(self, event: simpy.Event, priority: EventPriority) -> None:
+    def _trigger_event(self, event: simpy.Event, priority: EventPriority) -> None:
         super().schedule(event, priority)
         self.step()

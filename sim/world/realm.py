@@ -20,17 +20,17 @@ _UNLIMITED: Final = dict.fromkeys(("subs", "data", "payload", "imports", "export
 _JETSTREAM: Final = dict.fromkeys(("mem_storage", "disk_storage", "streams", "consumer"), -1)
 
 
-def _key(role: Role, name: str) -> str:
+def _derive_public_key(role: Role, name: str) -> str:
     return encode_public(role, sha256(name.encode()).digest())
 
 
-def _token(kind: str, subject: str, issuer: str, at: Nanos, body: dict[str, object]) -> str:
+def _issue_jwt(kind: str, subject: str, issuer: str, at: Nanos, body: dict[str, object]) -> str:
     claims = {"iat": (EPOCH_NS + at) // SECOND, "iss": issuer, "sub": subject}
     payload = json.dumps({**claims, "nats": {**body, "type": kind, "version": 2}}).encode()
     return write_token(payload, lambda message: sha512(decode_public(issuer)[1] + message).digest())
 
 
-_OPERATOR: Final = _key(Role.OPERATOR, "operator")
+_OPERATOR: Final = _derive_public_key(Role.OPERATOR, "operator")
 SYSTEM: Final = "system"
 _APPLICATION: Final = "application"
 """The account of the workload's clients. They present no JWT, so the server uses its default sentinel."""
@@ -40,24 +40,32 @@ def account_jwt(account: str, at: Nanos, *, connections: int = -1, revokes: bool
     """Return the JWT of an account, issued at the simulated time ``at``. With ``revokes``, all users are revoked."""
     limits = {**_UNLIMITED, **_JETSTREAM, "conn": connections}
     revocations = {"*": (EPOCH_NS + at) // SECOND} if revokes else {}
-    return _token("account", _key(Role.ACCOUNT, account), _OPERATOR, at, {"limits": limits, "revocations": revocations})
+    return _issue_jwt(
+        "account",
+        _derive_public_key(Role.ACCOUNT, account),
+        _OPERATOR,
+        at,
+        {"limits": limits, "revocations": revocations},
+    )
 
 
 def deletion_jwt(account: str, at: Nanos) -> str:
     """Return the operator's request to delete an account, issued at the simulated time ``at``."""
-    return _token("generic", _OPERATOR, _OPERATOR, at, {"accounts": [_key(Role.ACCOUNT, account)]})
+    return _issue_jwt("generic", _OPERATOR, _OPERATOR, at, {"accounts": [_derive_public_key(Role.ACCOUNT, account)]})
 
 
 def user_jwt(account: str) -> str:
     """Return the bearer token of the account's only user."""
     body: dict[str, object] = {"subs": -1, "data": -1, "payload": -1, "bearer_token": True}
-    return _token("user", _key(Role.USER, account), _key(Role.ACCOUNT, account), 0, body)
+    return _issue_jwt(
+        "user", _derive_public_key(Role.USER, account), _derive_public_key(Role.ACCOUNT, account), 0, body
+    )
 
 
 def security() -> SecurityConfig:
     """Return the security configuration of a server that trusts the operator."""
     trust = TrustConfig(trusted_keys=(_OPERATOR,), default_sentinel=user_jwt(_APPLICATION))
-    return SecurityConfig(trust=trust, system_account=_key(Role.ACCOUNT, SYSTEM))
+    return SecurityConfig(trust=trust, system_account=_derive_public_key(Role.ACCOUNT, SYSTEM))
 
 
 @final
@@ -85,7 +93,7 @@ class ResolverDirectory:
         self.writable = self.complete = self.deletes = True
         self.interval = MINUTE
         self.timeout = LOOKUP_TIMEOUT
-        self._tokens = {_key(Role.ACCOUNT, name): account_jwt(name, 0) for name in (SYSTEM, _APPLICATION)}
+        self._tokens = {_derive_public_key(Role.ACCOUNT, name): account_jwt(name, 0) for name in (SYSTEM, _APPLICATION)}
         self._deletions: dict[str, str] = {}
 
     def load(self, account: str) -> str:

@@ -145,7 +145,7 @@ class Replica:
                 self._apply_change(event, now)
             case _:
                 assert_never(event)
-        if self.wanted and self.raft.leads() and not self._unsafe_changes:
+        if self.wanted and self.raft.leads() and not self._has_unsafe_changes:
             reshape(self.raft, self.wanted, now)
         return refused + self.drain()
 
@@ -166,7 +166,7 @@ class Replica:
                 appended = entry.data is asked.value
                 effects.append(Reply(asked.answer, entry.index if appended else 0, self.raft.leader))
         if ready.committed:
-            self._compact(ready.committed[0].index, ready.committed[-1].index)
+            self._compact_log(ready.committed[0].index, ready.committed[-1].index)
         return effects
 
     def restore(self, snapshot: Snapshot) -> None:
@@ -182,7 +182,7 @@ class Replica:
         return self.raft.next_deadline()
 
     @property
-    def _unsafe_changes(self) -> bool:
+    def _has_unsafe_changes(self) -> bool:
         """Whether membership changes are applied all at once, rather than in safe steps."""
         return self.raft.state.config.rules.hasty_changes
 
@@ -190,12 +190,12 @@ class Replica:
         """Record the requested membership, or transfer leadership to the next peer if no members are given."""
         self.wanted = order.members or self.wanted
         peers = self.raft.peers
-        if order.members and self._unsafe_changes:
+        if order.members and self._has_unsafe_changes:
             self.raft.change_peers(order.members)
         if not order.members and self.raft.leads() and len(peers) > 1:
             self.raft.transfer(peers[(peers.index(self.raft.me) + 1) % len(peers)], now)
 
-    def _compact(self, first: int, last: int) -> None:
+    def _compact_log(self, first: int, last: int) -> None:
         """Compact the log into a snapshot after every ``compact_every`` applied entries."""
         if last // self._compact_every > (first - 1) // self._compact_every:
             self.raft.compact(last, pack(self.values))

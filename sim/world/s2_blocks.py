@@ -36,22 +36,24 @@ def compressed(stream: bytes, rng: Rng) -> bytes:
             checksum, data = stream[at + _HEAD : at + 2 * _HEAD], stream[at + 2 * _HEAD : end]
             if checksum != _checksum(data):
                 raise ValueError(f"the block has a wrong checksum at byte {at}")
-            frames.append(_frame(_COMPRESSED, checksum + _number(len(data)) + b"".join(_elements(data, rng))))
+            frames.append(
+                _encode_frame(_COMPRESSED, checksum + _encode_varint(len(data)) + b"".join(_encode_elements(data, rng)))
+            )
         else:
-            frames += [stream[at:end], _frame(_PADDING, bytes(rng.below(_HEAD)))]
+            frames += [stream[at:end], _encode_frame(_PADDING, bytes(rng.below(_HEAD)))]
         at = end
     return b"".join(frames)
 
 
-def _frame(kind: bytes, body: bytes) -> bytes:
+def _encode_frame(kind: bytes, body: bytes) -> bytes:
     return kind + len(body).to_bytes(3, "little") + body
 
 
-def _number(value: int) -> bytes:
-    return bytes([value & 127 | 128]) + _number(value >> 7) if value >> 7 else bytes([value])
+def _encode_varint(value: int) -> bytes:
+    return bytes([value & 127 | 128]) + _encode_varint(value >> 7) if value >> 7 else bytes([value])
 
 
-def _elements(data: bytes, rng: Rng) -> Iterator[bytes]:
+def _encode_elements(data: bytes, rng: Rng) -> Iterator[bytes]:
     """Yield the S2 elements that encode ``data``: literals, and copies of earlier bytes."""
     seen: dict[bytes, int] = {}
     said = at = 0
@@ -63,12 +65,12 @@ def _elements(data: bytes, rng: Rng) -> Iterator[bytes]:
         length = _MATCH
         while at + length < len(data) and data[before + length] == data[at + length]:
             length += 1
-        yield _text(data[said:at], rng) + _copy(at - before, length, rng)
+        yield _encode_literal(data[said:at], rng) + _encode_copy(at - before, length, rng)
         said = at = at + length
-    yield _text(data[said:], rng)
+    yield _encode_literal(data[said:], rng)
 
 
-def _text(text: bytes, rng: Rng) -> bytes:
+def _encode_literal(text: bytes, rng: Rng) -> bytes:
     if not text:
         return b""
     less = len(text) - 1
@@ -78,7 +80,7 @@ def _text(text: bytes, rng: Rng) -> bytes:
     return bytes([(_SHORT_TEXT - 1 + size) << 2]) + less.to_bytes(size, "little") + text
 
 
-def _copy(distance: int, length: int, rng: Rng) -> bytes:
+def _encode_copy(distance: int, length: int, rng: Rng) -> bytes:
     """Encode a match as a copy element, followed by a repeat element for any remaining length."""
     first = length if length < 2 * _MATCH else rng.between(_MATCH, min(length - _MATCH, _LONGEST_COPY))
     if first <= _SHORT_COPY and distance < _NEAR and rng.below(2):
@@ -96,7 +98,7 @@ def _copy(distance: int, length: int, rng: Rng) -> bytes:
 
 def _checksum(data: bytes) -> bytes:
     """Return the masked CRC-32C checksum that the S2 framing format requires."""
-    crc, table = 0xFFFF_FFFF, _table()
+    crc, table = 0xFFFF_FFFF, _build_crc_table()
     for byte in data:
         crc = table[(crc ^ byte) & 255] ^ crc >> 8
     crc ^= 0xFFFF_FFFF
@@ -104,7 +106,7 @@ def _checksum(data: bytes) -> bytes:
 
 
 @cache
-def _table() -> list[int]:
+def _build_crc_table() -> list[int]:
     table = list(range(256))
     for _ in range(8):
         table = [each >> 1 ^ 0x82F6_3B78 * (each & 1) for each in table]

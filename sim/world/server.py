@@ -140,7 +140,7 @@ class Server(Generic[E]):
         try:
             self._machine.boot(self.now())
         except PowerCut:
-            self._end_in_write()
+            self._cut_power_in_write()
             return
         except DiskError:
             if not self.disk.full and self.disk.capacity < 0:
@@ -150,15 +150,15 @@ class Server(Generic[E]):
         except Exception as error:
             error.add_note(f"startup of {self.name}")
             raise
-        self._arm()
+        self._arm_timer()
 
     def receive(self, event: E) -> None:
         """Deliver an event to the node. A paused or busy server queues the event, and a stopped server drops it."""
         if self.life is ProcessState.RUNNING and not self.step_ns and not self._busy:
-            self._step(event)
+            self._process_event(event)
         elif self.life is not ProcessState.DOWN:
             self._waiting.append(event)
-            self._work()
+            self._process_queue()
 
     def receiver(self, event: E) -> Callable[[], None]:
         """Return a callback that delivers ``event`` unless the current server process has terminated by then."""
@@ -187,7 +187,7 @@ class Server(Generic[E]):
         """
         self.disk.left, self._cut = writes, cut
 
-    def _end_in_write(self) -> None:
+    def _cut_power_in_write(self) -> None:
         assert self._cut is not None, "PowerCut was raised, but cut_in_write() was not called"
         cut, self._cut = self._cut, None
         cut()
@@ -203,40 +203,40 @@ class Server(Generic[E]):
             return
         self.life = ProcessState.RUNNING
         while self._waiting and self.life is ProcessState.RUNNING and not self.step_ns:
-            self._catch_up()
-        self._work()
-        self._arm()
+            self._process_queued_event()
+        self._process_queue()
+        self._arm_timer()
 
     def set_clock(self, by_ns: Nanos) -> None:
         """Set the server's clock forward by ``by_ns``. A negative value sets the clock back."""
         self.clock.jump(by_ns, self._world.now)
         self._due = NEVER
-        self._arm()
+        self._arm_timer()
 
     def set_drift(self, drift_ppm: int) -> None:
         """Make the server's clock run faster or slower than true time."""
         self.clock.drift(drift_ppm, self._world.now)
         self._due = NEVER
-        self._arm()
+        self._arm_timer()
 
-    def _work(self) -> None:
+    def _process_queue(self) -> None:
         """Start processing the queued events, unless a step is already in progress."""
         if self._waiting and not self._busy and self.life is ProcessState.RUNNING:
             self._busy = True
             generation = self._generation
-            self._world.after(self.step_ns, lambda: self._finish(generation))
+            self._world.after(self.step_ns, lambda: self._finish_step(generation))
 
-    def _finish(self, generation: int) -> None:
+    def _finish_step(self, generation: int) -> None:
         if generation != self._generation:
             return
         self._busy = False
         if self._waiting and self.life is ProcessState.RUNNING:
-            self._catch_up()
-        self._work()
+            self._process_queued_event()
+        self._process_queue()
 
-    def _catch_up(self) -> None:
+    def _process_queued_event(self) -> None:
         assert self._machine is not None
-        self._step(self._machine.take(self._waiting))
+        self._process_event(self._machine.take(self._waiting))
 
     def _stop(self, *, power: bool) -> None:
         if self.life is ProcessState.DOWN:
@@ -249,21 +249,21 @@ class Server(Generic[E]):
         assert self._machine is not None
         self._machine.stopped(power=power)
 
-    def _step(self, event: E) -> None:
+    def _process_event(self, event: E) -> None:
         machine = self._machine
         assert machine is not None
         self.steps += 1
         try:
             machine.step(event, self.clock.shows(self._world.now))
-            self._arm()
+            self._arm_timer()
             machine.watch()
         except PowerCut:
-            self._end_in_write()
+            self._cut_power_in_write()
         except Exception as error:
             error.add_note(f"{self.name} handling {of_event(event)}")
             raise
 
-    def _arm(self) -> None:
+    def _arm_timer(self) -> None:
         """Schedule a timer for the node's next deadline, unless an earlier timer is already scheduled."""
         if self.life is ProcessState.DOWN:
             return
@@ -280,9 +280,9 @@ class Server(Generic[E]):
         self._set_timer(when, self._wakeup, self._generation)
 
     def _set_timer(self, when: Nanos, wakeup: int, generation: int) -> None:
-        self._world.at(when, lambda: self._wake(wakeup, generation))
+        self._world.at(when, lambda: self._on_timer(wakeup, generation))
 
-    def _wake(self, wakeup: int, generation: int) -> None:
+    def _on_timer(self, wakeup: int, generation: int) -> None:
         if generation != self._generation or wakeup != self._wakeup:
             return
         self._armed_at = self._due = NEVER
@@ -292,7 +292,7 @@ class Server(Generic[E]):
         if self._machine.next_deadline() <= self.now():
             self.receive(self._machine.deadline())
         else:
-            self._arm()
+            self._arm_timer()
 
 
 @final

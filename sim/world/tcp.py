@@ -61,14 +61,14 @@ class TcpConnection:
         self._listener = listener
         self._up = network.pipe(client, server)
         self._down = network.pipe(server, client)
-        self._up.send(self._arrive)
+        self._up.send(self._on_connect_request)
 
     # -- client side
 
     def send(self, data: bytes) -> None:
         """Send ``data`` to the server."""
         if not self.over:
-            deliver: Deliver = partial(self._at_server, data)
+            deliver: Deliver = partial(self._deliver_to_server, data)
             if self.capture is not None:
                 deliver = self.capture.follow(self.client, self.server, of_client(data), deliver)
             self._up.send(deliver, len(data))
@@ -78,14 +78,14 @@ class TcpConnection:
         if not self.over:
             self.over = True
             self._down.break_off()
-            self._up.send(self._hung_up)
+            self._up.send(self._on_client_close)
 
     # -- server side
 
     def answer(self, data: bytes) -> None:
         """Send ``data`` to the client."""
         if not self.dead:
-            deliver: Deliver = partial(self._at_client, data)
+            deliver: Deliver = partial(self._deliver_to_client, data)
             if self.capture is not None:
                 deliver = self.capture.follow(self.server, self.client, of_client(data), deliver)
             self._down.send(deliver, len(data))
@@ -94,7 +94,7 @@ class TcpConnection:
         """Close the connection from the server's side, after the data already sent has been delivered."""
         if not self.dead:
             self.dead = True
-            self._down.send(self._end)
+            self._down.send(self._notify_disconnected)
 
     def vanish(self) -> None:
         """Drop the server's side without notifying the client. Data that was already sent still arrives."""
@@ -102,36 +102,36 @@ class TcpConnection:
 
     # -- packet arrival
 
-    def _arrive(self) -> None:
+    def _on_connect_request(self) -> None:
         if self.over or not self._listener.powered():
             self.dead = True
             return
         if self._listener.accept(self):
             self.accepted = True
-            self._down.send(self._connected)
+            self._down.send(self._notify_connected)
         else:
             self.close()
 
-    def _at_server(self, data: bytes) -> None:
+    def _deliver_to_server(self, data: bytes) -> None:
         if not self.dead:
             self._listener.received(self, data)
         elif self._listener.powered():
-            self._down.send(self._end)
+            self._down.send(self._notify_disconnected)
 
-    def _hung_up(self) -> None:
+    def _on_client_close(self) -> None:
         if not self.dead and self.accepted:
             self.dead = True
             self._listener.hung_up(self)
 
-    def _connected(self) -> None:
+    def _notify_connected(self) -> None:
         if not self.over:
             self._caller.connected(self)
 
-    def _at_client(self, data: bytes) -> None:
+    def _deliver_to_client(self, data: bytes) -> None:
         if not self.over:
             self._caller.received(self, data)
 
-    def _end(self) -> None:
+    def _notify_disconnected(self) -> None:
         if not self.over:
             self.over = True
             self._caller.disconnected(self)

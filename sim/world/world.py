@@ -101,7 +101,7 @@ class World:
         while position > 0 and queue[position - 1].turn <= turn:
             position -= 1
             if position == near:
-                position = _index_below(queue, turn, position)
+                position = _find_insert_index(queue, turn, position)
                 break
         queue.insert(position, _Due(turn, action))
 
@@ -140,7 +140,7 @@ class World:
         return self.now < self._until
 
 
-def _index_below(queue: list[_Due], turn: int, end: int) -> int:
+def _find_insert_index(queue: list[_Due], turn: int, end: int) -> int:
     """Return the index at which to insert ``turn`` among the first ``end`` entries of the queue."""
     low = 0
     while low < end:

@@ -66,8 +66,8 @@ class Imports:
 
 def read_limits(body: Fields) -> AccountLimitClaims:
     """Parse the account limits in ``body``. Raise ``ClaimsError`` if a field is invalid."""
-    default = _read_jetstream(body)
-    tiers = tuple([(name, _read_jetstream(Fields(tier))) for name, tier in body.members("tiered_limits")])
+    default = _read_jetstream_limits(body)
+    tiers = tuple([(name, _read_jetstream_limits(Fields(tier))) for name, tier in body.members("tiered_limits")])
     return AccountLimitClaims(
         shared=AccountLimits(
             max_connections=body.number("conn"),
@@ -89,7 +89,7 @@ def _allows_storage(limits: JetStreamLimits) -> bool:
     return bool(limits.max_memory or limits.max_storage)
 
 
-def _read_jetstream(body: Fields) -> JetStreamLimits:
+def _read_jetstream_limits(body: Fields) -> JetStreamLimits:
     return JetStreamLimits(
         max_memory=body.number("mem_storage"),
         max_storage=body.number("disk_storage"),
@@ -110,16 +110,16 @@ def read_exports(items: list[Fields]) -> Exports:
     for item in items:
         subject = item.text("subject")
         if item.text("type") == "stream":
-            streams.append(_stream_export(item, subject))
+            streams.append(_read_stream_export(item, subject))
         elif item.text("type") == "service":
-            services.append(_service_export(item, subject))
+            services.append(_read_service_export(item, subject))
         else:
             raise ClaimsError(f"invalid export type: {item.text('type')}")
         revocations[subject] = {name: number_of(value) for name, value in item.members("revocations")}
     return Exports(tuple(streams), tuple(services), revocations)
 
 
-def _stream_export(item: Fields, subject: str) -> StreamExport:
+def _read_stream_export(item: Fields, subject: str) -> StreamExport:
     return StreamExport(
         subject,
         account_token_position=item.number("account_token_position"),
@@ -127,7 +127,7 @@ def _stream_export(item: Fields, subject: str) -> StreamExport:
     )
 
 
-def _service_export(item: Fields, subject: str) -> ServiceExport:
+def _read_service_export(item: Fields, subject: str) -> ServiceExport:
     try:
         response = ResponseType(item.text("response_type") or ResponseType.SINGLETON.value)
     except ValueError as error:
@@ -135,7 +135,7 @@ def _service_export(item: Fields, subject: str) -> ServiceExport:
     latency = None
     if item.has("service_latency"):
         service = item.object("service_latency")
-        latency = LatencyConfig(service.text("results"), _sampling(service.member("sampling")))
+        latency = LatencyConfig(service.text("results"), _read_sampling_percent(service.member("sampling")))
     return ServiceExport(
         subject,
         response=response,
@@ -147,7 +147,7 @@ def _service_export(item: Fields, subject: str) -> ServiceExport:
     )
 
 
-def _sampling(value: Json | None) -> int:
+def _read_sampling_percent(value: Json | None) -> int:
     """Return the percentage of requests whose latency is tracked, or 0 if tracing headers select the requests."""
     if value is None or (value.kind == "string" and value.text.lower() == _HEADERS):
         return 0
@@ -165,15 +165,15 @@ def read_imports(items: list[Fields]) -> Imports:
     services: list[ServiceImport] = []
     for item in items:
         if item.text("type") == "stream":
-            streams.append(_stream_import(item))
+            streams.append(_read_stream_import(item))
         elif item.text("type") == "service":
-            services.append(_service_import(item))
+            services.append(_read_service_import(item))
         else:
             raise ClaimsError(f"invalid import type: {item.text('type')}")
     return Imports(tuple(streams), tuple(services))
 
 
-def _stream_import(item: Fields) -> StreamImport:
+def _read_stream_import(item: Fields) -> StreamImport:
     """Parse a stream import from an account JWT.
 
     If a stream import has no ``local_subject`` field, the legacy ``to`` field gives the prefix for local subjects.
@@ -188,7 +188,7 @@ def _stream_import(item: Fields) -> StreamImport:
     )
 
 
-def _service_import(item: Fields) -> ServiceImport:
+def _read_service_import(item: Fields) -> ServiceImport:
     """Parse a service import from an account JWT.
 
     If a service import has no ``local_subject`` field, ``to`` is the exporter's subject and ``subject`` is the
@@ -212,9 +212,9 @@ def read_mappings(members: list[tuple[str, Json]]) -> tuple[MappingConfig, ...]:
     for source, value in members:
         if value.kind != "array":
             raise ClaimsError("mapping is no array")
-        mappings.append(MappingConfig(source, tuple([_target(Fields(item)) for item in value.items])))
+        mappings.append(MappingConfig(source, tuple([_read_map_target(Fields(item)) for item in value.items])))
     return tuple(mappings)
 
 
-def _target(item: Fields) -> MapTarget:
+def _read_map_target(item: Fields) -> MapTarget:
     return MapTarget(item.text("subject"), item.number("weight") or 100, item.text("cluster"))

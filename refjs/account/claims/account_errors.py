@@ -15,7 +15,7 @@ def faults(claims: AccountClaims, verify: Verify) -> list[str]:
     found: list[str] = []
     imports: list[StreamImport | ServiceImport] = [*claims.stream_imports, *claims.service_imports]
     for each in imports:
-        found += _import_faults(claims.claims.subject, each, verify)
+        found += _import_errors(claims.claims.subject, each, verify)
     exports = [each.subject for each in claims.stream_exports] + [each.subject for each in claims.service_exports]
     found += ["subject cannot be empty" for subject in exports if not subject]
     found += permission_faults(claims.default_permissions)
@@ -29,7 +29,7 @@ def faults(claims: AccountClaims, verify: Verify) -> list[str]:
     return found
 
 
-def _import_faults(account: str, wanted: StreamImport | ServiceImport, verify: Verify) -> list[str]:
+def _import_errors(account: str, wanted: StreamImport | ServiceImport, verify: Verify) -> list[str]:
     found: list[str] = []
     if not wanted.account:
         found.append("account to import from is not specified")
@@ -45,7 +45,10 @@ def _import_faults(account: str, wanted: StreamImport | ServiceImport, verify: V
         found.append(f'activation token doesn\'t match account it is being included in, "{wanted.subject}"')
     if wanted.account not in {activation.claims.issuer, activation.issuer_account}:
         found.append(f'activation token doesn\'t match account for import "{wanted.subject}"')
-    given, asked = _kind(is_service=activation.is_service), _kind(is_service=isinstance(wanted, ServiceImport))
+    given, asked = (
+        _kind_name(is_service=activation.is_service),
+        _kind_name(is_service=isinstance(wanted, ServiceImport)),
+    )
     if given != asked:
         found.append(f"mismatch between token import type {given} and type of import {asked}")
     if not is_subset(wanted.subject.encode(), activation.subject.encode()):
@@ -54,5 +57,5 @@ def _import_faults(account: str, wanted: StreamImport | ServiceImport, verify: V
     return found
 
 
-def _kind(*, is_service: bool) -> str:
+def _kind_name(*, is_service: bool) -> str:
     return "service" if is_service else "stream"

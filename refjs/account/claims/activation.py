@@ -23,11 +23,11 @@ def activated(
     subject = wanted.subject.encode()
     for export in exports:
         if is_subset(subject, export.subject.encode()):
-            return not export.token_required or _holds(importer, exporter, export.subject, wanted, verify, now)
+            return not export.token_required or _is_token_valid(importer, exporter, export.subject, wanted, verify, now)
     return False
 
 
-def _holds(
+def _is_token_valid(
     importer: str,
     exporter: AccountClaims,
     export: str,

@@ -50,11 +50,11 @@ class Request:
 
     def sign(self, sign: Sign) -> str:
         """Return the request as a JWT signed by the server."""
-        payload = self._payload("")
+        payload = self._payload_json("")
         digest = base64.b32encode(hashlib.sha256(payload.encode()).digest()).decode().rstrip("=")
-        return write_token(self._payload(digest).encode(), sign)
+        return write_token(self._payload_json(digest).encode(), sign)
 
-    def _payload(self, token_id: str) -> str:
+    def _payload_json(self, token_id: str) -> str:
         server = Members()
         server.text("name", self.server_name)
         server.text("host", self.server_host)
@@ -88,11 +88,11 @@ def describe_tls(tls: TlsState) -> str:
     session.some_text("version", tls.version)
     session.some_text("cipher", tls.cipher)
     if tls.certificates:
-        session.raw("verified_chains", array([string_array([_pem(each) for each in tls.certificates])]))
+        session.raw("verified_chains", array([string_array([_format_pem(each) for each in tls.certificates])]))
     return session.done()
 
 
-def _pem(certificate: bytes) -> str:
+def _format_pem(certificate: bytes) -> str:
     text = base64.b64encode(certificate).decode()
     lines = [text[start : start + _PEM_LINE] for start in range(0, len(text), _PEM_LINE)]
     return "\n".join(["-----BEGIN CERTIFICATE-----", *lines, "-----END CERTIFICATE-----", ""])
@@ -124,13 +124,13 @@ def read_response(token: str, verify: Verify, *, is_strict: bool = False) -> Res
         raise ClaimsError("Not an authorization response claim")
     body = claims.body
     response = Response(claims, body.text("jwt"), body.text("error"), body.text("issuer_account"))
-    fault = _fault(response, is_strict=is_strict)
+    fault = _response_error(response, is_strict=is_strict)
     if fault:
         raise ClaimsError(f"Authorization response had validation errors: {fault}")
     return response
 
 
-def _fault(response: Response, *, is_strict: bool) -> str:
+def _response_error(response: Response, *, is_strict: bool) -> str:
     if not is_public(response.claims.subject, Role.USER):
         return "Subject must be a user public key"
     if not is_public(response.claims.audience, Role.SERVER):

@@ -58,12 +58,12 @@ class Fields:
 
     def text(self, name: str) -> str:
         """Return a string field, or an empty string if the field is absent."""
-        value = self._take(name, "string")
+        value = self._get_field(name, "string")
         return "" if value is None else value.text
 
     def number(self, name: str, default: int = 0) -> int:
         """Return a 64-bit integer field, or ``default`` if the field is absent."""
-        value = self._take(name, "number")
+        value = self._get_field(name, "number")
         if value is None:
             return default
         try:
@@ -76,27 +76,27 @@ class Fields:
 
     def flag(self, name: str) -> bool:
         """Return a boolean field, or False if the field is absent."""
-        value = self._take(name, "bool")
+        value = self._get_field(name, "bool")
         return value is not None and value.text == "true"
 
     def texts(self, name: str) -> tuple[str, ...]:
         """Return the strings of an array field, or an empty tuple if the field is absent."""
-        value = self._take(name, "array")
+        value = self._get_field(name, "array")
         return () if value is None else tuple([text_of(item) for item in value.items])
 
     def object(self, name: str) -> Fields:
         """Return an object field, or an empty object if the field is absent."""
-        value = self._take(name, "object")
+        value = self._get_field(name, "object")
         return Fields(Json("object") if value is None else value)
 
     def objects(self, name: str) -> list[Fields]:
         """Return the objects of an array field, or an empty list if the field is absent."""
-        value = self._take(name, "array")
+        value = self._get_field(name, "array")
         return [] if value is None else [Fields(item) for item in value.items]
 
     def values(self, name: str) -> list[Json]:
         """Return the raw items of an array field, or an empty list if the field is absent."""
-        value = self._take(name, "array")
+        value = self._get_field(name, "array")
         return [] if value is None else value.items
 
     def members(self, name: str) -> list[tuple[str, Json]]:
@@ -104,14 +104,14 @@ class Fields:
 
         The keys of the nested object keep their original case.
         """
-        value = self._take(name, "object")
+        value = self._get_field(name, "object")
         return [] if value is None else list(zip(value.keys, value.items, strict=True))
 
     def member(self, name: str) -> Json | None:
         """Return a field of any type, or None if the field is absent."""
         return self._members.get(name)
 
-    def _take(self, name: str, kind: str) -> Json | None:
+    def _get_field(self, name: str, kind: str) -> Json | None:
         value = self._members.get(name)
         if value is not None and value.kind != kind:
             raise ClaimsError(f"{name} is no {kind}")

@@ -159,7 +159,7 @@ class ActivationClaims:
 
 def read_operator(token: str, verify: Verify) -> OperatorClaims:
     """Parse an operator JWT. Raise ``ClaimsError`` if the JWT is invalid."""
-    claims = _read(token, verify, "operator", (Role.OPERATOR,))
+    claims = _read_claims(token, verify, "operator", (Role.OPERATOR,))
     body = claims.body
     return OperatorClaims(
         claims=claims,
@@ -173,7 +173,7 @@ def read_operator(token: str, verify: Verify) -> OperatorClaims:
 
 def read_account(token: str, verify: Verify) -> AccountClaims:
     """Parse an account JWT. Raise ``ClaimsError`` if the JWT is invalid."""
-    return _account(_read(token, verify, "account", (Role.ACCOUNT, Role.OPERATOR)))
+    return _read_account_claims(_read_claims(token, verify, "account", (Role.ACCOUNT, Role.OPERATOR)))
 
 
 def unclaimed_account(name: str) -> AccountClaims:
@@ -184,16 +184,16 @@ def unclaimed_account(name: str) -> AccountClaims:
     limits = ",".join([f'"{limit}":-1' for limit in ("subs", "data", "payload", "imports", "exports", "conn", "leaf")])
     body = f'{{"type":"account","limits":{{{limits},"wildcards":true}}}}'
     fields = read_object(f'{{"sub":"{name}","nats":{body}}}'.encode())
-    return _account(Claims(fields, fields.object("nats")))
+    return _read_account_claims(Claims(fields, fields.object("nats")))
 
 
-def _account(claims: Claims) -> AccountClaims:
+def _read_account_claims(claims: Claims) -> AccountClaims:
     body = claims.body
     exports, imports = read_exports(body.objects("exports")), read_imports(body.objects("imports"))
     authorization, trace = body.object("authorization"), body.object("trace")
     return AccountClaims(
         claims=claims,
-        signing_keys=dict([_signing_key(item) for item in body.values("signing_keys")]),
+        signing_keys=dict([_read_signing_key(item) for item in body.values("signing_keys")]),
         revocations={name: number_of(value) for name, value in body.members("revocations")},
         limits=read_limits(body.object("limits")),
         stream_exports=exports.streams,
@@ -214,19 +214,19 @@ def _account(claims: Claims) -> AccountClaims:
 
 def read_user(token: str, verify: Verify) -> UserClaims:
     """Parse a user JWT. Raise ``ClaimsError`` if the JWT is invalid."""
-    claims = _read(token, verify, "user", (Role.ACCOUNT,))
+    claims = _read_claims(token, verify, "user", (Role.ACCOUNT,))
     return UserClaims(claims, claims.body.text("issuer_account"), read_user_limits(claims.body))
 
 
 def read_activation(token: str, verify: Verify) -> ActivationClaims:
     """Parse an activation token. Raise ``ClaimsError`` if the token is invalid."""
-    claims = _read(token, verify, "activation", (Role.ACCOUNT, Role.OPERATOR))
+    claims = _read_claims(token, verify, "activation", (Role.ACCOUNT, Role.OPERATOR))
     body = claims.body
     kind = body.text("kind")
     return ActivationClaims(claims, body.text("issuer_account"), body.text("subject"), is_service=kind == "service")
 
 
-def _read(token: str, verify: Verify, kind: str, issuers: tuple[Role, ...]) -> Claims:
+def _read_claims(token: str, verify: Verify, kind: str, issuers: tuple[Role, ...]) -> Claims:
     claims = read_token(token, verify)
     if claims.kind != kind:
         raise ClaimsError(f"not {kind} claim")
@@ -243,7 +243,7 @@ def read_user_limits(body: Fields) -> UserLimits:
         max_data=body.number("data"),
         max_payload=body.number("payload"),
         sources=_sources(body),
-        times=tuple([_time_range(item) for item in body.objects("times")]),
+        times=tuple([_read_time_range(item) for item in body.objects("times")]),
         times_location=body.text("times_location"),
         bearer=body.flag("bearer_token"),
         connection_types=body.texts("allowed_connection_types"),
@@ -257,18 +257,18 @@ def read_permissions(body: Fields) -> Permissions:
     if body.has("resp"):
         resp = body.object("resp")
         responses = ResponseRule(resp.number("max") or 1, resp.number("ttl") or 2 * MINUTE)
-    publish = _rule(body.object("pub"))
+    publish = _read_subject_rule(body.object("pub"))
     # An explicitly empty allow list forbids all publishing, but only beside a deny list (PRO-AUT-011).
     if publish.deny and not publish.allow and responses is None and body.object("pub").kind_of("allow") == "array":
         publish = SubjectRule(None, (*publish.deny, ">"))
-    return Permissions(publish, _rule(body.object("sub")), responses)
+    return Permissions(publish, _read_subject_rule(body.object("sub")), responses)
 
 
-def _rule(body: Fields) -> SubjectRule:
+def _read_subject_rule(body: Fields) -> SubjectRule:
     return SubjectRule(body.texts("allow") or None, body.texts("deny"))
 
 
-def _signing_key(item: Json) -> tuple[str, UserLimits | None]:
+def _read_signing_key(item: Json) -> tuple[str, UserLimits | None]:
     """Parse a signing key, which is either a plain string or an object that includes a user template."""
     if item.kind == "string":
         return item.text, None
@@ -288,11 +288,11 @@ def _sources(body: Fields) -> tuple[str, ...]:
     return tuple([text_of(item) for item in body.values("src")])
 
 
-def _time_range(item: Fields) -> TimeRange:
-    return TimeRange(_time_of_day(item.text("start")), _time_of_day(item.text("end")))
+def _read_time_range(item: Fields) -> TimeRange:
+    return TimeRange(_parse_time_of_day(item.text("start")), _parse_time_of_day(item.text("end")))
 
 
-def _time_of_day(text: str) -> int:
+def _parse_time_of_day(text: str) -> int:
     parts = text.split(":")
     if len(parts) != len(_CLOCK) or not all(len(part) == 2 and part.isdecimal() for part in parts):  # noqa: PLR2004
         raise ClaimsError(f"invalid time of day {text}")

@@ -40,20 +40,20 @@ _SEED: Final = _ALPHABET.index("S") << 3
 def encode_public(role: Role, key: bytes) -> str:
     """Encode a 32-byte public key as an nkey."""
     assert len(key) == KEY_SIZE
-    return _encode(bytes([_code(role)]) + key)
+    return _encode_with_crc(bytes([_prefix_byte(role)]) + key)
 
 
 def encode_seed(role: Role, seed: bytes) -> str:
     """Encode a 32-byte seed as an nkey seed for ``role``."""
     assert len(seed) == KEY_SIZE
-    code = _code(role)
-    return _encode(bytes([_SEED | code >> 5, code << 3 & 0xFF]) + seed)
+    code = _prefix_byte(role)
+    return _encode_with_crc(bytes([_SEED | code >> 5, code << 3 & 0xFF]) + seed)
 
 
 def decode_public(text: str) -> tuple[Role, bytes]:
     """Return the role and the 32 raw bytes of a public nkey. Raise ``NkeyError`` if the key is malformed."""
-    data = _decode(text)
-    role = _role(data[0])
+    data = _decode_with_crc(text)
+    role = _role_of_prefix(data[0])
     if len(data) != 1 + KEY_SIZE:
         raise NkeyError("invalid public key")
     return role, data[1:]
@@ -61,10 +61,10 @@ def decode_public(text: str) -> tuple[Role, bytes]:
 
 def decode_seed(text: str) -> tuple[Role, bytes]:
     """Return the role and the 32 raw bytes of an nkey seed. Raise ``NkeyError`` if the seed is malformed."""
-    data = _decode(text)
+    data = _decode_with_crc(text)
     if len(data) != 2 + KEY_SIZE or data[0] & 0xF8 != _SEED:
         raise NkeyError("invalid seed")
-    return _role((data[0] & 0x07) << 5 | data[1] >> 3), data[2:]
+    return _role_of_prefix((data[0] & 0x07) << 5 | data[1] >> 3), data[2:]
 
 
 def is_public(text: str, role: Role) -> bool:
@@ -75,11 +75,11 @@ def is_public(text: str, role: Role) -> bool:
         return False
 
 
-def _code(role: Role) -> int:
+def _prefix_byte(role: Role) -> int:
     return _ALPHABET.index(role.value) << 3
 
 
-def _role(code: int) -> Role:
+def _role_of_prefix(code: int) -> Role:
     letter = _ALPHABET[code >> 3]
     for role in Role:
         if role.value == letter and code & 0x07 == 0:
@@ -87,12 +87,12 @@ def _role(code: int) -> Role:
     raise NkeyError("invalid prefix byte")
 
 
-def _encode(data: bytes) -> str:
+def _encode_with_crc(data: bytes) -> str:
     checksum = binascii.crc_hqx(data, 0).to_bytes(_CRC_SIZE, "little")
     return base64.b32encode(data + checksum).decode().rstrip("=")
 
 
-def _decode(text: str) -> bytes:
+def _decode_with_crc(text: str) -> bytes:
     if _BASE32.fullmatch(text) is None:
         raise NkeyError("invalid encoding")
     try:

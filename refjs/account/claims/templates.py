@@ -38,35 +38,37 @@ class Template:
     def fill(self, permissions: Permissions) -> Permissions:
         """Expand all placeholders in ``permissions``. Raise ``ClaimsError`` if a deny entry cannot be expanded."""
         return replace(
-            permissions, publish=self._fill_rule(permissions.publish), subscribe=self._fill_rule(permissions.subscribe)
+            permissions,
+            publish=self._expand_rule(permissions.publish),
+            subscribe=self._expand_rule(permissions.subscribe),
         )
 
-    def _fill_rule(self, rule: SubjectRule) -> SubjectRule:
+    def _expand_rule(self, rule: SubjectRule) -> SubjectRule:
         """Expand the placeholders in the allow and deny lists of one permission rule.
 
         An allow entry is dropped if it expands to no valid subject. A deny entry that expands to no valid subject
         raises ``ClaimsError``.
         """
-        allow = tuple([each for text in rule.allow or () for each in self._fill_text(text)])
+        allow = tuple([each for text in rule.allow or () for each in self._expand_subject(text)])
         deny = [] if allow or not rule.allow else [">"]
         for text in rule.deny:
-            filled = self._fill_text(text)
+            filled = self._expand_subject(text)
             if not filled:
                 raise ClaimsError("User JWT generated invalid permissions")
             deny += filled
         return SubjectRule(allow or None, tuple(deny))
 
-    def _fill_text(self, text: str) -> list[str]:
+    def _expand_subject(self, text: str) -> list[str]:
         """Return the valid subjects to which ``text`` expands. Text without placeholders is returned unchanged."""
         calls = _PLACEHOLDER.findall(text)
         if not calls:
             return [text]
         rest = _PLACEHOLDER.split(text)[::2]
-        choices = itertools.product(*[self._values(call.strip().lower()) for call in calls])
+        choices = itertools.product(*[self._placeholder_values(call.strip().lower()) for call in calls])
         filled = ["".join([rest[0], *[a + b for a, b in zip(choice, rest[1:], strict=True)]]) for choice in choices]
         return [each for each in filled if each.split() == [each] and is_valid_pattern(each.encode())]
 
-    def _values(self, call: str) -> list[str]:
+    def _placeholder_values(self, call: str) -> list[str]:
         if call in self._simple:
             return [self._simple[call]]
         tag = _TAG.fullmatch(call)

@@ -40,11 +40,11 @@ class Trust:
 
     def demands(self, release: str) -> None:
         """Raise ``ClaimsError`` if an operator requires a server version newer than ``release``."""
-        have = _version(release)
+        have = _parse_version(release)
         for operator in self.operators:
             if not operator.assert_server_version:
                 continue
-            want = _version(operator.assert_server_version)
+            want = _parse_version(operator.assert_server_version)
             for part, expected, actual in zip(("major", "minor", "update"), want, have, strict=True):
                 if expected > actual:
                     raise ClaimsError(
@@ -79,7 +79,7 @@ def out_of_force(claims: Claims, now: Nanos) -> str:
     return ""
 
 
-def _version(text: str) -> list[int]:
+def _parse_version(text: str) -> list[int]:
     parts = text.split(".")
     if len(parts) != VERSION_PARTS or not all(part.isdecimal() for part in parts):
         raise ClaimsError(f"invalid semver {text}")

@@ -102,7 +102,7 @@ class Callout(Worker):
         """
         known = self._heard.get(account.name)
         if known is None:
-            self._heard[account.name] = Subscription(self._inbox + b"*", sink=self._hear)
+            self._heard[account.name] = Subscription(self._inbox + b"*", sink=self._receive_response)
             account.subscribe(self._heard[account.name])
 
     def _request(self, question: _Question, options: ConnectOptions, timeout: Nanos, shown: Claims | None) -> bytes:
@@ -120,15 +120,15 @@ class Callout(Worker):
             user_nkey=question.user_nkey,
             issued_at=now,
             expires=now + timeout // SECOND,
-            client=_describe_client(connection, options, shown),
-            options=_describe_options(options, is_shown=shown is not None),
+            client=_client_info_json(connection, options, shown),
+            options=_connect_options_json(options, is_shown=shown is not None),
             tls="" if connection.tls is None else describe_tls(connection.tls),
         )
         return request.sign(self._identity.sign).encode()
 
     # -- responses ----------------------------------------------------------------------------------------------
 
-    def _hear(self, message: Message) -> bool:
+    def _receive_response(self, message: Message) -> bool:
         question = self._open.pop(message.subject, None)
         if question is not None:
             self._engine.timers.set(question.timer, None)
@@ -139,17 +139,19 @@ class Callout(Worker):
     def work(self) -> None:
         answers, self._answers = self._answers, []
         for question, body in answers:
-            self._decide(question, body, has_waited=False)
+            self._apply_response(question, body, has_waited=False)
 
-    def _decide(self, question: _Question, body: bytes, *, has_waited: bool) -> None:
+    def _apply_response(self, question: _Question, body: bytes, *, has_waited: bool) -> None:
         """Apply a response, after waiting once for the assigned account to be loaded."""
         verdict: Admitted | LoginRefused = LoginRefused()
         try:
             user = self._check_response(question, body)
             authority = question.callout_authority
-            if not has_waited and not authority.prepare(user, lambda: self._decide(question, body, has_waited=True)):
+            if not has_waited and not authority.prepare(
+                user, lambda: self._apply_response(question, body, has_waited=True)
+            ):
                 return
-            verdict = self._admit(question, user)
+            verdict = self._build_login(question, user)
         except ClaimsError as error:
             self._engine.log(Level.WARN, str(error))
         self._engine.hooks.decide(question.connection.id, verdict)
@@ -167,7 +169,7 @@ class Callout(Worker):
         name = callout_authority.account.name
         if not body:
             raise ClaimsError(f'Auth callout violation: "no reason supplied" on account "{name}"')
-        opened = self._open_box(body, callout_authority)
+        opened = self._decrypt_response(body, callout_authority)
         if opened is None:
             reason = "nkeys: could not decrypt input" if len(body) > _BOX_MIN else "nkeys: encrypted input is not valid"
             raise ClaimsError(f'Error decrypting auth callout response on account "{name}": {reason}')
@@ -187,7 +189,7 @@ class Callout(Worker):
         check_algorithm(user.claims, allowed)
         return user
 
-    def _admit(self, question: _Question, user: UserClaims) -> Admitted:
+    def _build_login(self, question: _Question, user: UserClaims) -> Admitted:
         """Return a successful login result that is built from the user JWT issued by the auth service.
 
         The user JWT supplies the user's name, permissions and limits.
@@ -200,7 +202,7 @@ class Callout(Worker):
         if faults:
             raise ClaimsError(f"Error validating user JWT: {faults[0]}")
         assignment = question.callout_authority.assign(user)
-        self._check_circumstances(question.connection, assignment.limits, name)
+        self._check_login_restrictions(question.connection, assignment.limits, name)
         permissions = assignment.default if assignment.limits.permissions == NOTHING else assignment.limits.permissions
         if assignment.account == name:
             permissions = without_callout_subjects(permissions)
@@ -216,7 +218,7 @@ class Callout(Worker):
             has_default_permissions=assignment.limits.permissions == NOTHING,
         )
 
-    def _check_circumstances(self, connection: Connection, limits: UserLimits, name: str) -> None:
+    def _check_login_restrictions(self, connection: Connection, limits: UserLimits, name: str) -> None:
         """Raise ``ClaimsError`` if the user JWT forbids the client's IP address, login time or connection type."""
         if limits.sources and not is_inside(connection.host, limits.sources):
             self._engine.log_client_error(connection, f"Bad src Ip {connection.host}")
@@ -227,7 +229,7 @@ class Callout(Worker):
         if not is_kind_claimed(connection.kind, limits.connection_types):
             raise ClaimsError(f'Authorized user on account "{name}" not allowed to use connection type')
 
-    def _open_box(self, body: bytes, callout_authority: CalloutAuthority) -> bytes | None:
+    def _decrypt_response(self, body: bytes, callout_authority: CalloutAuthority) -> bytes | None:
         """Decrypt a callout response. An unencrypted response is accepted unchanged [observed 2.15.1]."""
         if not callout_authority.xkey or not body.startswith(b"xkv1"):
             return body
@@ -252,7 +254,7 @@ def without_callout_subjects(permissions: Permissions | None) -> Permissions:
     return (permissions or NOTHING).without(publish=secret, subscribe=secret)
 
 
-def _describe_client(connection: Connection, options: ConnectOptions, shown: Claims | None) -> str:
+def _client_info_json(connection: Connection, options: ConnectOptions, shown: Claims | None) -> str:
     members = Members()
     members.some_text("host", connection.host)
     members.some_number("id", connection.id)
@@ -278,7 +280,7 @@ def _user_of(options: ConnectOptions, shown: Claims | None) -> str:
     return "[REDACTED]" if options.auth_token else ""
 
 
-def _describe_options(options: ConnectOptions, *, is_shown: bool) -> str:
+def _connect_options_json(options: ConnectOptions, *, is_shown: bool) -> str:
     members = Members()
     members.some_text("jwt", options.jwt if is_shown else "")
     members.some_text("nkey", options.nkey)

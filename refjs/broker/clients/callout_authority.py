@@ -97,7 +97,7 @@ class ConfiguredAuthority(CalloutAuthority):
             )
         account = self._accounts.get(wanted)
         if account is None:
-            raise _nowhere(wanted, name, "account missing")
+            raise _invalid_account_error(wanted, name, "account missing")
         return UserAssignment(wanted, user.limits, account.config.default_permissions)
 
 
@@ -118,32 +118,32 @@ class ClaimedAuthority(CalloutAuthority):
         self._lookups = lookups
         self._engine = engine
 
-    def _claims(self) -> AccountClaims:
+    def _current_claims(self) -> AccountClaims:
         """Return the callout account's current claims, which may have changed while the request was pending."""
         claims = self._claimed.known(self.issuer)
         if claims is None:
-            raise _nowhere(self.issuer, self.issuer, MISSING)
+            raise _invalid_account_error(self.issuer, self.issuer, MISSING)
         return claims
 
     def may_sign(self, key: str) -> bool:
-        return self._claims().may_sign(key)
+        return self._current_claims().may_sign(key)
 
     def prepare(self, user: UserClaims, resume: Callable[[], None]) -> bool:
-        _permit(user.account, self._claims().callout.allowed_accounts, self.account.name)
+        _check_account_allowed(user.account, self._current_claims().callout.allowed_accounts, self.account.name)
         return self._lookups.prepare(user.account, resume)
 
     def assign(self, user: UserClaims) -> UserAssignment:
         name, wanted = self.account.name, user.account
-        _permit(wanted, self._claims().callout.allowed_accounts, name)
+        _check_account_allowed(wanted, self._current_claims().callout.allowed_accounts, name)
         found = self._claimed.find(wanted)
         if isinstance(found, str):
-            raise _nowhere(wanted, name, found)
+            raise _invalid_account_error(wanted, name, found)
         if out_of_force(found.claims, self._engine.now) or has_expired_operator(self._engine, self._claimed, found):
-            raise _nowhere(wanted, name, "account expired")
+            raise _invalid_account_error(wanted, name, "account expired")
         return UserAssignment(wanted, limits_of(user, found), found.default_permissions)
 
 
-def _permit(wanted: str, allowed: tuple[str, ...], account: str) -> None:
+def _check_account_allowed(wanted: str, allowed: tuple[str, ...], account: str) -> None:
     """Raise ``ClaimsError`` unless ``wanted`` is an allowed account or the auth service's own account."""
     if wanted != account and wanted not in allowed and "*" not in allowed:
         raise ClaimsError(
@@ -151,5 +151,5 @@ def _permit(wanted: str, allowed: tuple[str, ...], account: str) -> None:
         )
 
 
-def _nowhere(wanted: str, account: str, reason: str) -> ClaimsError:
+def _invalid_account_error(wanted: str, account: str, reason: str) -> ClaimsError:
     return ClaimsError(f'No valid account "{wanted}" for auth callout response on account "{account}": {reason}')

@@ -38,11 +38,11 @@ class CalloutUsers(Authenticator):
 
     def decide(self, connection: Connection, options: ConnectOptions) -> Verdict:
         name = options.nkey or options.user
-        if name in self._exempt or self._is_elsewhere(name):
+        if name in self._exempt or self._is_in_exempt_account(name):
             return self._known.decide(connection, options)
         return self._callout.ask(connection, options, self._callout_authority)
 
-    def _is_elsewhere(self, name: str) -> bool:
+    def _is_in_exempt_account(self, name: str) -> bool:
         """Return whether the user is configured in an account that does not use the auth service."""
         account = self._known.account_of(name)
         return bool(self._delegated and account) and account not in self._delegated

@@ -67,14 +67,14 @@ class ClaimLedger:
 
     def save(self, claims: Claims) -> str:
         """Store an uploaded account JWT. Return an error message, or an empty string on success."""
-        fault = self._why_outdated(claims) if self._engine.profile.strict_jwts else ""
-        return fault or self._write(claims, self._engine.now)
+        fault = self._outdated_reason(claims) if self._engine.profile.strict_jwts else ""
+        return fault or self._save_jwt(claims, self._engine.now)
 
     def delete(self, account: str, request: Claims) -> str:
         """Delete an account's JWT. Return an error message, or an empty string on success."""
         if self._engine.profile.strict_jwts and issued_at(self._store.load(account)) > request.issued_at:
             return _REISSUED
-        return self._erase(account, request, self._engine.now)
+        return self._delete_jwt(account, request, self._engine.now)
 
     # -- copies from other servers ------------------------------------------------------------------------------
 
@@ -89,9 +89,9 @@ class ClaimLedger:
         theirs = (claims.issued_at, received)
         # If nothing else orders the two JWTs, their text does, so that all servers choose the same one.
         is_newer = theirs > ours or (theirs == ours and claims.token > stored)
-        if stored == claims.token or not is_newer or self._why_outdated(claims):
+        if stored == claims.token or not is_newer or self._outdated_reason(claims):
             return False
-        return not self._write(claims, received)
+        return not self._save_jwt(claims, received)
 
     def merge_deletion(self, account: str, request: Claims, received: Nanos) -> bool:
         """Apply a deletion from another server unless it is outdated. Return whether the account was deleted."""
@@ -101,24 +101,24 @@ class ClaimLedger:
         known = self._store.deletion(account) if erased is None else erased.token
         if not self._store.load(account) and issued_at(known) > request.issued_at:
             return False
-        return not self._erase(account, request, max(received, 0 if erased is None else erased.received))
+        return not self._delete_jwt(account, request, max(received, 0 if erased is None else erased.received))
 
     # -- the store ----------------------------------------------------------------------------------------------
 
-    def _why_outdated(self, claims: Claims) -> str:
+    def _outdated_reason(self, claims: Claims) -> str:
         if issued_at(self._store.load(claims.subject)) > claims.issued_at:
             return OLDER
         is_deleted = issued_at(self._store.deletion(claims.subject)) >= claims.issued_at
         return _DELETED if is_deleted and self._engine.profile.strict_jwts else ""
 
-    def _write(self, claims: Claims, received: Nanos) -> str:
+    def _save_jwt(self, claims: Claims, received: Nanos) -> str:
         fault = self._store.save(claims.subject, claims.token)
         if not fault:
             self._received[claims.subject] = received
             self._erased.pop(claims.subject, None)
         return fault
 
-    def _erase(self, account: str, request: Claims, received: Nanos) -> str:
+    def _delete_jwt(self, account: str, request: Claims, received: Nanos) -> str:
         is_strict = self._engine.profile.strict_jwts
         known = self._store.deletion(account)
         record = known if issued_at(known) >= request.issued_at else request.token

@@ -55,9 +55,9 @@ class ClaimLookups(Worker):
         self._inbox = b"$SYS._INBOX.%b." % engine.secrets.token(TOKEN_SIZE)
         self._pack_timer = Timer(self._on_pack_timeout)
         if self._store.writable:
-            accounts.fetch = self._fetch
+            accounts.fetch = self._start_lookup
             self._system.subscribe(Subscription(self._inbox + b"*", sink=self._receive))
-            self._system.observers.append(self._interest_changed)
+            self._system.observers.append(self._on_interest_change)
         if self._store.complete:
             engine.timers.set(self._pack_timer, engine.now + self._store.interval)
 
@@ -74,8 +74,8 @@ class ClaimLookups(Worker):
         """
         found = self._accounts.find(name)
         if isinstance(found, str) or out_of_force(found.claims, self._engine.now):
-            self._fetch(name)
-        if self._is_ready(name):
+            self._start_lookup(name)
+        if self._is_account_ready(name):
             return True
         self._waiting.append((name, resume))
         return False
@@ -93,12 +93,12 @@ class ClaimLookups(Worker):
     def work(self) -> None:
         waiting, self._waiting = self._waiting, []
         for name, resume in waiting:
-            if self._is_ready(name):
+            if self._is_account_ready(name):
                 resume()
             else:
                 self._waiting.append((name, resume))
 
-    def _is_ready(self, name: str) -> bool:
+    def _is_account_ready(self, name: str) -> bool:
         """Return whether nothing delays the account or any account that it imports from, directly or indirectly."""
         if not self._lookups and not self._holds:
             return True
@@ -111,7 +111,7 @@ class ClaimLookups(Worker):
 
     # -- lookups ------------------------------------------------------------------------------------------------
 
-    def _fetch(self, name: str) -> None:
+    def _start_lookup(self, name: str) -> None:
         """Start a lookup, unless one is pending or nobody could answer it.
 
         A cluster member always waits, because its routes may be about to connect.
@@ -125,13 +125,13 @@ class ClaimLookups(Worker):
 
     def _responders(self, name: str) -> list[Subscription]:
         """Return the subscriptions of clients and other servers that receive a lookup of the account ``name``."""
-        return [each for each in self._system.receivers(_lookup(name)) if each.sink is None]
+        return [each for each in self._system.receivers(_lookup_subject(name)) if each.sink is None]
 
     def _ask(self, name: str) -> None:
         responders = [each for each in self._responders(name) if each.subject == LOOKUP]
         # One subscription of a leaf node can stand for any number of servers.
         self._lookups[name].unanswered += len(responders) if all(each.peer for each in responders) else 0
-        self._engine.router.post(self._system, _lookup(name), self._inbox + name.encode(), 0, b"")
+        self._engine.router.post(self._system, _lookup_subject(name), self._inbox + name.encode(), 0, b"")
 
     def _give_up(self, name: str) -> None:
         self._engine.log_rate_limited(Level.WARN, "Account fetch failed: fetching jwt timed out")
@@ -158,7 +158,7 @@ class ClaimLookups(Worker):
 
     # -- synchronization ----------------------------------------------------------------------------------------
 
-    def _interest_changed(self, subscription: Subscription, delta: int) -> None:
+    def _on_interest_change(self, subscription: Subscription, delta: int) -> None:
         """Query a full resolver as soon as it becomes reachable."""
         if delta <= 0 or not (subscription.peer or subscription.link is not None):
             return
@@ -188,5 +188,5 @@ def pack_hash(store: ClaimStore) -> bytes:
     return value.to_bytes(_HASH_SIZE, "big")
 
 
-def _lookup(name: str) -> Subject:
+def _lookup_subject(name: str) -> Subject:
     return LOOKUP.replace(b"*", name.encode())

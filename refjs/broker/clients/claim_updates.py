@@ -38,11 +38,13 @@ class ClaimUpdates:
             if admitted is None or connection.closing:
                 continue
             self._engine.router.dirty.append(connection)
-            if _closes(connection, admitted, before, claims):
+            if _close_if_rejected(connection, admitted, before, claims):
                 continue
             is_changed = has_new_defaults and admitted.has_default_permissions
             if connection.kind not in LEAF_KINDS:
-                regrants.apply(connection, admitted, _with_defaults(admitted, claims) if is_changed else admitted)
+                regrants.apply(
+                    connection, admitted, _with_default_permissions(admitted, claims) if is_changed else admitted
+                )
             elif is_changed:  # A leaf node learns its permissions only in the handshake, so it must reconnect.
                 connection.closing = "Credentials Revoked"
         regrants.finish()
@@ -62,7 +64,9 @@ class ClaimUpdates:
                     connection.fail(VIOLATION)
 
 
-def _closes(connection: Connection, admitted: Admitted, before: AccountClaims, claims: AccountClaims) -> bool:
+def _close_if_rejected(
+    connection: Connection, admitted: Admitted, before: AccountClaims, claims: AccountClaims
+) -> bool:
     """Close a connection if the new claims no longer accept its user JWT. Return whether it was closed."""
     user = admitted.claims
     if user is None:
@@ -77,7 +81,7 @@ def _closes(connection: Connection, admitted: Admitted, before: AccountClaims, c
     return bool(connection.closing)
 
 
-def _with_defaults(admitted: Admitted, claims: AccountClaims) -> Admitted:
+def _with_default_permissions(admitted: Admitted, claims: AccountClaims) -> Admitted:
     permissions = claims.default_permissions
     if admitted.by_callout and claims.callout.auth_users:
         permissions = without_callout_subjects(permissions)

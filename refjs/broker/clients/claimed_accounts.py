@@ -85,7 +85,7 @@ class ClaimedAccounts:
         found = self._read(name, token)
         if found is None:
             return INVALID if known is None else known
-        self._take(name, found)
+        self._apply_claims(name, found)
         return found
 
     def find_system(self, name: str) -> str:
@@ -97,7 +97,7 @@ class ClaimedAccounts:
         found = self.find(name)
         if found == MISSING and self.store.writable:
             self._temporary = name
-            self._take(name, unclaimed_account(name))
+            self._apply_claims(name, unclaimed_account(name))
             return ""
         return found if isinstance(found, str) else ""
 
@@ -106,7 +106,7 @@ class ClaimedAccounts:
         found = self._read(name, token)
         if found is None:
             return INVALID
-        self._take(name, found)
+        self._apply_claims(name, found)
         return ""
 
     def want(self, name: str) -> None:
@@ -210,7 +210,7 @@ class ClaimedAccounts:
         self._wanted[name] = None
         account = self._engine.accounts.get(name)
         if account is not None:
-            self._close_all(account, text)
+            self._close_connections(account, text)
             self._engine.accounts.put(AccountConfig(name, nkey=name, name_tag=account.config.name_tag))
 
     # -- applying claims ----------------------------------------------------------------------------------------
@@ -229,7 +229,7 @@ class ClaimedAccounts:
         verify = self._engine.crypto.signature_matches
         return claims if self.trust.accepts(name, claims, self._engine.now) and not faults(claims, verify) else None
 
-    def _take(self, name: str, claims: AccountClaims) -> None:
+    def _apply_claims(self, name: str, claims: AccountClaims) -> None:
         """Apply ``claims`` to the account and to its existing connections."""
         before = self._claims.get(name)
         self._claims[name] = claims
@@ -264,7 +264,7 @@ class ClaimedAccounts:
             timer = self._renewals[name] = Timer(_Renewal(self, name).on_timeout)
         if timer is not None:
             self._engine.timers.set(timer, min(future, default=None))
-        return self._engine.accounts.put(self._with_imports(config))
+        return self._engine.accounts.put(self._with_authorized_imports(config))
 
     def saved(self, name: str, token: str) -> None:
         """Apply an account JWT that has just been stored, if the account is in use.
@@ -276,7 +276,7 @@ class ClaimedAccounts:
         elif name in self._importers or name in self._wanted:
             self.find(name)
 
-    def _with_imports(self, config: AccountConfig) -> AccountConfig:
+    def _with_authorized_imports(self, config: AccountConfig) -> AccountConfig:
         """Return a copy of an account configuration without the imports that are not authorized.
 
         An import is rejected if the exporting account is unknown or does not allow the import. Each rejected import is
@@ -285,7 +285,7 @@ class ClaimedAccounts:
         faults: dict[StreamImport | ServiceImport, str] = {}
         imports: list[StreamImport | ServiceImport] = [*config.service_imports, *config.stream_imports]
         for wanted in imports:
-            fault = self._fault_of_import(config, wanted)
+            fault = self._import_error(config, wanted)
             if fault:
                 faults[wanted] = fault
         reported = self._faults.get(config.name, [])
@@ -299,7 +299,7 @@ class ClaimedAccounts:
             service_imports=tuple([each for each in config.service_imports if each not in faults]),
         )
 
-    def _fault_of_import(self, importer: AccountConfig, wanted: StreamImport | ServiceImport) -> str:
+    def _import_error(self, importer: AccountConfig, wanted: StreamImport | ServiceImport) -> str:
         """Return the reason for rejecting an import, or an empty string if the import is valid (PRO-AUT-016)."""
         kind = "service" if isinstance(wanted, ServiceImport) else "stream"
         exporter = self.find(wanted.account)
@@ -325,9 +325,9 @@ class ClaimedAccounts:
         """Close all connections of an account whose JWT has expired."""
         account = self._engine.accounts.get(name)
         if account is not None:
-            self._close_all(account, EXPIRED)
+            self._close_connections(account, EXPIRED)
 
-    def _close_all(self, account: Account, text: str) -> None:
+    def _close_connections(self, account: Account, text: str) -> None:
         for connection in connections_of(self._engine, account):
             if not connection.closing:
                 self._engine.router.dirty.append(connection)

@@ -75,7 +75,7 @@ class Clients:
             connection.on_error = self._router.observer.error
         self._router.dirty.append(connection)
         if len(self._router.connections) >= self._engine.options.max_connections:
-            connection.out.append(encode.info(self._info(connection)))
+            connection.out.append(encode.info(self._encode_server_info(connection)))
             self._engine.log_client_error(connection, _TOO_MANY)
             connection.fail(_TOO_MANY)
             return
@@ -83,7 +83,7 @@ class Clients:
         self.closed.tally.connections += 1
         connection.account.connections[conn] = None
         self.logins.welcome(connection)
-        connection.out.append(encode.info(self._info(connection)))
+        connection.out.append(encode.info(self._encode_server_info(connection)))
         timer = Timer(_Pinger(self, connection).on_timeout)
         self._timers[conn] = timer
         self._engine.timers.set(timer, self._engine.now + self._ping_interval(connection))
@@ -103,7 +103,7 @@ class Clients:
         self.announcement = announcement
         for connection in self._router.connections.values():
             if connection.greeted and connection.options.protocol:
-                connection.out.append(encode.info(self._info(connection)))
+                connection.out.append(encode.info(self._encode_server_info(connection)))
                 self._router.dirty.append(connection)
 
     def limits_changed(self) -> None:
@@ -120,7 +120,7 @@ class Clients:
     def ask_to_leave(self, connection: Connection) -> None:
         """Send a lame duck notice to one client, if the client supports asynchronous INFO (EVT-REQ-004)."""
         if connection.greeted and connection.options.protocol:
-            connection.out.append(encode.info(self._info(connection, lame_duck=True)))
+            connection.out.append(encode.info(self._encode_server_info(connection, lame_duck=True)))
             self._router.dirty.append(connection)
 
     def close(self, conn: ConnId, reason: str) -> None:
@@ -139,7 +139,7 @@ class Clients:
             farewell(conn)
         self._engine.hooks.disconnected(connection)
 
-    def _info(self, connection: Connection, *, confirm: bool = False, lame_duck: bool = False) -> bytes:
+    def _encode_server_info(self, connection: Connection, *, confirm: bool = False, lame_duck: bool = False) -> bytes:
         options = self._engine.options
         info = ServerInfo(options.server_id or options.server_name, options.server_name, options.profile.release)
         info.headers = options.headers
@@ -191,10 +191,10 @@ class Clients:
             if observer is not None:
                 observer.operation(connection, operation)
             if isinstance(operation, Message):
-                self._publish(connection, operation)
+                self._handle_publish(connection, operation)
                 continue
             self._router.deliver_posts()
-            self._handle(connection, operation)
+            self._handle_operation(connection, operation)
             if connection.barred and not connection.closing:
                 self.logins.holds(connection, operations[index + 1 :])
                 return
@@ -218,16 +218,16 @@ class Clients:
                 self.receive(conn, held)
                 self._router.speaker = speaker
 
-    def _handle(self, connection: Connection, operation: Operation) -> None:
+    def _handle_operation(self, connection: Connection, operation: Operation) -> None:
         match operation:
             case Message():
-                self._publish(connection, operation)
+                self._handle_publish(connection, operation)
             case Subscribe():
-                self._subscribe(connection, operation)
+                self._handle_subscribe(connection, operation)
             case Unsubscribe():
-                self._unsubscribe(connection, operation)
+                self._handle_unsubscribe(connection, operation)
             case Ping():
-                self._ping(connection)
+                self._handle_ping(connection)
             case Pong():
                 if connection.pings_out:
                     connection.answered(self._engine.now - connection.pinged)
@@ -246,14 +246,14 @@ class Clients:
             case _:
                 assert_never(operation)
 
-    def _ping(self, connection: Connection) -> None:
+    def _handle_ping(self, connection: Connection) -> None:
         connection.out.append(encode.PONG)
         if connection.connected and not connection.greeted:
             connection.greeted = True
             if connection.options.protocol:
-                connection.out.append(encode.info(self._info(connection, confirm=True)))
+                connection.out.append(encode.info(self._encode_server_info(connection, confirm=True)))
 
-    def _publish(self, connection: Connection, message: Message) -> None:
+    def _handle_publish(self, connection: Connection, message: Message) -> None:
         reply = message.reply
         message.origin = connection
         connection.in_msgs += 1
@@ -266,7 +266,7 @@ class Clients:
         if len(message.body) > connection.max_payload and not self._guard.within_payload(connection, message):
             return
         if options.pedantic and message.subject != connection.literal:
-            self._demand_literal(connection, message.subject)
+            self._check_literal_subject(connection, message.subject)
         if message.header_size and not self._begin_trace(connection, message):
             return
         asked, mappings = message.subject, connection.account.mappings
@@ -274,7 +274,7 @@ class Clients:
             mapped = mappings.apply(asked, self._engine.rng)
             message = message if mapped == asked else message.sent_to(mapped)
         subject, rights = message.subject, connection.rights
-        if _is_reserved(subject) or (rights is not None and not rights.may_publish(subject)):
+        if _is_reserved_subject(subject) or (rights is not None and not rights.may_publish(subject)):
             self._refuse_publish(connection, asked, subject)
             return
         if reply and _is_reserved_reply(reply):
@@ -289,15 +289,15 @@ class Clients:
         if self._router.trace is not None:
             tracing.end(self._engine)
         if not received:
-            self._report_unheard(connection, message)
+            self._report_no_subscribers(connection, message)
 
-    def _report_unheard(self, connection: Connection, message: Message) -> None:
+    def _report_no_subscribers(self, connection: Connection, message: Message) -> None:
         if self._router.observer is not None:
             self._router.observer.unheard(connection, message)
         if message.reply and connection.options.no_responders:
             self._send_no_responders(connection, message.subject, message.reply)
 
-    def _demand_literal(self, connection: Connection, subject: Subject) -> None:
+    def _check_literal_subject(self, connection: Connection, subject: Subject) -> None:
         """Send an error to a client in pedantic mode if its publish subject is not a valid literal."""
         if is_valid_literal(subject):
             connection.literal = subject
@@ -327,7 +327,7 @@ class Clients:
         rights = connection.rights
         if not target:
             return True
-        is_forbidden = _is_reserved(target) or (rights is not None and not rights.may_publish(target))
+        is_forbidden = _is_reserved_subject(target) or (rights is not None and not rights.may_publish(target))
         if is_forbidden and target == headers.get(block, DEST):
             self._guard.refuse_publish(connection, target)
             return False
@@ -350,10 +350,10 @@ class Clients:
                 connection.out.append(encode.hmsg(reply, subscription.sid, b"", len(block), block))
                 subscription.delivered += 1
                 if 0 < subscription.max_msgs <= subscription.delivered:
-                    self._end(connection, subscription)
+                    self._remove_subscription(connection, subscription)
                 return
 
-    def _subscribe(self, connection: Connection, operation: Subscribe) -> None:
+    def _handle_subscribe(self, connection: Connection, operation: Subscribe) -> None:
         subject, queue = operation.subject, operation.queue
         connection.active = self._engine.now
         if not self._guard.may_subscribe(connection, operation):
@@ -373,17 +373,17 @@ class Clients:
         connection.account.subscribe(subscription)
         connection.acknowledge()
 
-    def _unsubscribe(self, connection: Connection, operation: Unsubscribe) -> None:
+    def _handle_unsubscribe(self, connection: Connection, operation: Unsubscribe) -> None:
         connection.active = self._engine.now
         subscription = connection.subs.get(operation.sid)
         if subscription is not None:
             if operation.max_msgs > subscription.delivered:
                 subscription.max_msgs = operation.max_msgs
             else:
-                self._end(connection, subscription)
+                self._remove_subscription(connection, subscription)
         connection.acknowledge()
 
-    def _end(self, connection: Connection, subscription: Subscription) -> None:
+    def _remove_subscription(self, connection: Connection, subscription: Subscription) -> None:
         self._router.end(connection, subscription)
 
     # -- liveness -----------------------------------------------------------------------------------------------
@@ -423,7 +423,7 @@ _BARE_REPLIES: Final = (b"$JS.", b"_GR_.")
 """Reply subjects that nats-server accepts even though no message can be sent to them [observed 2.15.3]."""
 
 
-def _is_reserved(subject: bytes) -> bool:
+def _is_reserved_subject(subject: bytes) -> bool:
     first = subject[0]
     if first != _UNDERSCORE and first != _DOLLAR:  # noqa: PLR1714 (ten times faster under mypyc)
         return False

@@ -26,7 +26,7 @@ class GradualUnsubscribe:
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
-        self._timer = Timer(self._go_on)
+        self._timer = Timer(self._unsubscribe_next_batch)
         self._left: deque[tuple[Account, list[Subscription]]] = deque()
 
     def end(self, account: Account, subscriptions: list[Subscription]) -> None:
@@ -36,7 +36,7 @@ class GradualUnsubscribe:
             self._left.append((account, subscriptions[_AT_ONCE:]))
             self._engine.timers.set(self._timer, self._engine.now + 1)
 
-    def _go_on(self, now: Nanos) -> None:
+    def _unsubscribe_next_batch(self, now: Nanos) -> None:
         account, subscriptions = self._left[0]
         account.unsubscribe_all(subscriptions[-_AT_ONCE:])
         del subscriptions[-_AT_ONCE:]

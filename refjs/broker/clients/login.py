@@ -55,7 +55,7 @@ class Logins:
 
     def welcome(self, connection: Connection) -> None:
         """Prepare a new connection for CONNECT, and start the authentication timeout if required (PRO-CON-010)."""
-        self._limit(connection, None)
+        self._apply_limits(connection, None)
         authenticator = self.authenticator_of(connection)
         if authenticator.nonce:
             connection.nonce = self._engine.secrets.nonce()
@@ -68,10 +68,10 @@ class Logins:
     def forget(self, connection: Connection) -> None:
         """Discard the login state of a closed connection."""
         self._pending_grants.pop(connection.id, None)
-        self._forget_timer(connection)
+        self._cancel_timer(connection)
         connection.account.connections.pop(connection.id, None)
 
-    def _forget_timer(self, connection: Connection) -> None:
+    def _cancel_timer(self, connection: Connection) -> None:
         timer = self._timers.pop(connection.id, None)
         if timer is not None:
             self._engine.timers.drop(timer)
@@ -94,9 +94,11 @@ class Logins:
             return False
         authenticator = self.authenticator_of(connection)
         if authenticator.anonymous():
-            self._authenticate(connection, connection.options, authenticator.decide(connection, connection.options))
+            self._apply_auth_result(
+                connection, connection.options, authenticator.decide(connection, connection.options)
+            )
         else:
-            self._refuse(connection, connection.options, LoginRefused())
+            self._refuse_login(connection, connection.options, LoginRefused())
         return connection.barred
 
     def connect(self, connection: Connection, operation: Connect) -> None:
@@ -106,14 +108,14 @@ class Logins:
         """
         options = parse_connect(operation.options, connection.options if connection.connected else None)
         if options is not None and connection.cookies is not None:
-            _fill_in(options, connection.cookies)
+            _fill_from_cookies(options, connection.cookies)
         if options is not None and not self._engine.options.headers:
             options.headers = False
         if options is None:
             connection.fail("")
         else:
-            self._authenticate(connection, options, self.authenticator_of(connection).decide(connection, options))
-            self._acknowledge(connection)
+            self._apply_auth_result(connection, options, self.authenticator_of(connection).decide(connection, options))
+            self._acknowledge_connect(connection)
 
     def decide(self, connection: Connection, verdict: Admitted | LoginRefused) -> list[Operation]:
         """Complete a pending login, and return the operations that the client sent while the login was pending."""
@@ -122,13 +124,13 @@ class Logins:
             return []
         connection.held = connection.asked = None
         self._engine.router.dirty.append(connection)
-        self._authenticate(connection, options, verdict)
-        self._acknowledge(connection)
+        self._apply_auth_result(connection, options, verdict)
+        self._acknowledge_connect(connection)
         return [] if connection.barred else held
 
     def refuse_unauthenticated(self, connection: Connection) -> None:
         """Close a connection that is not authorized or is no longer authorized (PRO-AUT-008)."""
-        self._refuse(connection, connection.options, LoginRefused())
+        self._refuse_login(connection, connection.options, LoginRefused())
 
     def cancel_auth_timeout(self, connection: Connection) -> None:
         """Stop waiting for CONNECT on a connection, because authentication is no longer required."""
@@ -147,48 +149,48 @@ class Logins:
         clock, profile = self._engine.time, self._engine.profile
         connection.rights = None if permissions is None else CompiledPermissions(permissions, clock, lists, profile)
         connection.responder = connection.rights if permissions and permissions.responses else None
-        self._limit(connection, admitted)
+        self._apply_limits(connection, admitted)
 
     def limit_again(self, connection: Connection) -> None:
         """Apply the server's current limits to a connection (CFG-RLD-003)."""
-        self._limit(connection, connection.admitted)
+        self._apply_limits(connection, connection.admitted)
 
-    def _acknowledge(self, connection: Connection) -> None:
+    def _acknowledge_connect(self, connection: Connection) -> None:
         if not connection.barred and not connection.closing:
             connection.acknowledge()
 
-    def _authenticate(self, connection: Connection, options: ConnectOptions, verdict: Verdict) -> None:
+    def _apply_auth_result(self, connection: Connection, options: ConnectOptions, verdict: Verdict) -> None:
         match verdict:
             case Admitted():
-                self._admit(connection, options, verdict)
+                self._admit_client(connection, options, verdict)
             case LoginRefused():
-                self._refuse(connection, options, verdict)
+                self._refuse_login(connection, options, verdict)
             case Undecided():
-                self._forget_timer(connection)  # The auth callout and account lookups have their own timeouts.
-                self._hold(connection, options)
+                self._cancel_timer(connection)  # The auth callout and account lookups have their own timeouts.
+                self._hold_operations(connection, options)
             case Hashed():
-                self._check(connection, options, verdict)
+                self._check_password_hash(connection, options, verdict)
             case _:
                 assert_never(verdict)
 
-    def _hold(self, connection: Connection, options: ConnectOptions) -> None:
+    def _hold_operations(self, connection: Connection, options: ConnectOptions) -> None:
         connection.barred = True
         connection.held = []
         connection.held_size = 0
         connection.asked = options
 
-    def _check(self, connection: Connection, options: ConnectOptions, hashed: Hashed) -> None:
+    def _check_password_hash(self, connection: Connection, options: ConnectOptions, hashed: Hashed) -> None:
         """Check a client's password against a bcrypt hash (PRO-AUT-002).
 
         If ``passwords_outside`` is set, the application that embeds the broker performs the password check.
         """
         engine = self._engine
         if engine.options.passwords_outside:
-            self._hold(connection, options)
+            self._hold_operations(connection, options)
             self._pending_grants[connection.id] = hashed.granted
             engine.checks.append(CheckPassword(connection.id, hashed.digest, hashed.password))
         else:
-            self._authenticate(connection, options, resolved(hashed, engine.crypto))
+            self._apply_auth_result(connection, options, resolved(hashed, engine.crypto))
 
     def being_checked(self) -> list[tuple[ConnId, Admitted]]:
         """Return the connections with a password check in progress, each with the login result to apply on success."""
@@ -198,29 +200,31 @@ class Logins:
         """Remove and return the login result that a connection will receive if its password is correct."""
         return self._pending_grants.pop(conn, None)
 
-    def _admit(self, connection: Connection, options: ConnectOptions, admitted: Admitted) -> None:
+    def _admit_client(self, connection: Connection, options: ConnectOptions, admitted: Admitted) -> None:
         account = self._engine.accounts.get(admitted.account)
         if account is None:
-            self._refuse(connection, options, LoginRefused(), admitted)
+            self._refuse_login(connection, options, LoginRefused(), admitted)
             return
         others = len(account.connections) - (connection.id in account.connections) + account.remote.clients
         if NO_LIMIT < account.config.limits.max_connections <= others:
             self._close_with_error(connection, TOO_MANY)
             return
         if options.account or options.new_account:
-            self._refuse(connection, options, LoginRefused(), admitted)
+            self._refuse_login(connection, options, LoginRefused(), admitted)
             return
         if not connection.named and options is not connection.options:
             connection.named = True
-            connection.label += _label(account, options, admitted)
+            connection.label += _log_label_suffix(account, options, admitted)
         if options.protocol not in _PROTOCOLS:
             self._close_with_error(connection, "invalid client protocol")
         elif options.no_responders and not options.headers:
             self._close_with_error(connection, "no responders requires headers support")
         else:
-            self._enter(connection, options, account, admitted)
+            self._complete_login(connection, options, account, admitted)
 
-    def _enter(self, connection: Connection, options: ConnectOptions, account: Account, admitted: Admitted) -> None:
+    def _complete_login(
+        self, connection: Connection, options: ConnectOptions, account: Account, admitted: Admitted
+    ) -> None:
         """Move the connection into ``account`` and complete its login."""
         if connection.connected or account is not connection.account:  # Drop all subscriptions (PRO-CON-009).
             for subscription in list(connection.subs.values()):
@@ -239,23 +243,25 @@ class Logins:
 
     def _set_timer(self, connection: Connection, admitted: Admitted) -> None:
         """Cancel the authentication timeout, and schedule a disconnect if the login has an expiry time."""
-        self._forget_timer(connection)
+        self._cancel_timer(connection)
         if admitted.expires is not None:
             self._timers[connection.id] = Timer(_AuthExpiry(connection, self._engine).on_timeout)
             self._engine.timers.set(self._timers[connection.id], admitted.expires)
 
-    def _limit(self, connection: Connection, admitted: Admitted | None) -> None:
+    def _apply_limits(self, connection: Connection, admitted: Admitted | None) -> None:
         """Apply the lowest of the server, account and user limits to a connection (PRO-ACC-006, PRO-LIV-005)."""
         options = self._engine.options
         payload, subscriptions = max(options.max_payload, NO_LIMIT), options.max_subscriptions or NO_LIMIT
         if admitted is not None:
             account = connection.account.config.limits
-            payload = _lower(_lower(payload, account.max_payload), admitted.max_payload)
-            subscriptions = _lower(_lower(subscriptions, account.max_subscriptions), admitted.max_subscriptions)
+            payload = _lower_limit(_lower_limit(payload, account.max_payload), admitted.max_payload)
+            subscriptions = _lower_limit(
+                _lower_limit(subscriptions, account.max_subscriptions), admitted.max_subscriptions
+            )
         connection.max_payload = payload
         connection.max_subscriptions = max(subscriptions, NO_LIMIT)
 
-    def _refuse(
+    def _refuse_login(
         self, connection: Connection, options: ConnectOptions, refused: LoginRefused, verified: Admitted | None = None
     ) -> None:
         if refused.warning:
@@ -271,12 +277,12 @@ class Logins:
         connection.fail(text)
 
 
-def _lower(limit: int, other: int) -> int:
+def _lower_limit(limit: int, other: int) -> int:
     """Return the lower of two limits, either of which may be unset."""
     return other if other > NO_LIMIT and (other < limit or limit <= NO_LIMIT) else limit
 
 
-def _fill_in(options: ConnectOptions, cookies: Cookies) -> None:
+def _fill_from_cookies(options: ConnectOptions, cookies: Cookies) -> None:
     """Use the WebSocket cookies to fill in any credentials that are missing from CONNECT (CFG-WS-004)."""
     options.user = options.user or cookies.user
     options.password = options.password or cookies.password
@@ -299,7 +305,7 @@ def who(options: ConnectOptions, verified: Admitted | None = None, *, reads_jwts
     return ' - Token "[REDACTED]"' if options.auth_token else ""
 
 
-def _label(account: Account, options: ConnectOptions, admitted: Admitted) -> str:
+def _log_label_suffix(account: Account, options: ConnectOptions, admitted: Admitted) -> str:
     """Return the client and user details that are appended to a connection's log label after CONNECT."""
     version = f"v{options.version}" if options.version else ""
     client = ":".join(part for part in (version, options.lang, options.name) if part)

@@ -45,7 +45,7 @@ class OperatorUsers(Authenticator):
         self._lookups = lookups
 
     @property
-    def _config(self) -> TrustConfig:
+    def _trust_config(self) -> TrustConfig:
         config = self._engine.options.security.trust
         assert config is not None, "a server cannot leave operator mode while it runs"
         return config
@@ -54,16 +54,16 @@ class OperatorUsers(Authenticator):
         return False
 
     def decide(self, connection: Connection, options: ConnectOptions) -> Verdict:
-        options.jwt = options.jwt or self._config.default_sentinel
+        options.jwt = options.jwt or self._trust_config.default_sentinel
         try:
             user = read_user(options.jwt, self._engine.crypto.signature_matches)
         except ClaimsError:
-            return self._refuse(connection, "Authentication requires a user JWT")
-        fault = self._fault_of_claims(user)
+            return self._refuse_login(connection, "Authentication requires a user JWT")
+        fault = self._user_claims_error(user)
         if fault:
-            return self._refuse(connection, fault)
-        if self._lookups.prepare(user.account, lambda: self._resume(connection, options, user)):
-            return self._decide(connection, options, user)
+            return self._refuse_login(connection, fault)
+        if self._lookups.prepare(user.account, lambda: self._resume_login(connection, options, user)):
+            return self._authenticate_user(connection, options, user)
         return Undecided()
 
     def why_excluded(self, user: UserClaims) -> str:
@@ -72,65 +72,67 @@ class OperatorUsers(Authenticator):
             check_algorithm(user.claims, self._engine.options.security.allowed_algorithms)
         except ClaimsError as error:
             return f"User JWT not valid: {error}"
-        pinned = self._config.pinned_accounts
+        pinned = self._trust_config.pinned_accounts
         if pinned and user.account not in pinned and user.account != self._engine.accounts.system.name:
             return f"Account {user.account} not listed as operator pinned account"
         return ""
 
-    def _resume(self, connection: Connection, options: ConnectOptions, user: UserClaims) -> None:
+    def _resume_login(self, connection: Connection, options: ConnectOptions, user: UserClaims) -> None:
         """Decide a login that has waited for its account."""
         if connection.closing or connection.stopped:
             return
-        fault = self._fault_of_claims(user)  # A reload may have changed the result.
-        verdict = self._refuse(connection, fault) if fault else self._decide(connection, options, user)
+        fault = self._user_claims_error(user)  # A reload may have changed the result.
+        verdict = self._refuse_login(connection, fault) if fault else self._authenticate_user(connection, options, user)
         if not isinstance(verdict, Undecided):
             self._engine.hooks.decide(connection.id, verdict)
 
-    def _decide(
+    def _authenticate_user(
         self, connection: Connection, options: ConnectOptions, user: UserClaims
     ) -> Admitted | LoginRefused | Undecided:
         account = self._accounts.find(user.account)
         if isinstance(account, str):
-            return self._refuse(connection, f"Account JWT lookup error: {account}")
+            return self._refuse_login(connection, f"Account JWT lookup error: {account}")
         if has_expired_operator(self._engine, self._accounts, account):
             return LoginRefused()
         try:
             limits = limits_of(user, account)
         except ClaimsError as error:
-            return self._refuse(connection, str(error))
-        fault = self._fault_of_account(user, account, limits) or self._fault_of_proof(connection, options, user, limits)
+            return self._refuse_login(connection, str(error))
+        fault = self._account_error(user, account, limits) or self._type_or_signature_error(
+            connection, options, user, limits
+        )
         if fault:
-            return self._refuse(connection, fault)
+            return self._refuse_login(connection, fault)
         if account.revokes(user.claims.subject, user.claims.issued_at):
-            return self._refuse(connection, "User authentication revoked")
-        fault = self._fault_of_circumstances(connection, limits)
+            return self._refuse_login(connection, "User authentication revoked")
+        fault = self._address_or_time_error(connection, limits)
         if fault:
-            return self._refuse(connection, fault, Level.ERROR)
+            return self._refuse_login(connection, fault, Level.ERROR)
         if account.callout.auth_users and user.claims.subject not in account.callout.auth_users:
             callout_authority = ClaimedAuthority(account, self._accounts, self._lookups, self._engine)
             return self._callout.ask(connection, options, callout_authority, user.claims)
-        return self._admit(user, account, limits)
+        return self._build_login(user, account, limits)
 
-    def _refuse(self, connection: Connection, reason: str, level: Level = Level.DEBUG) -> LoginRefused:
+    def _refuse_login(self, connection: Connection, reason: str, level: Level = Level.DEBUG) -> LoginRefused:
         self._engine.log(level, f"{connection.label} - {reason}")
         return LoginRefused()
 
     # -- checks, in order (each returns an error message or an empty string) --------------------------------------
 
-    def _fault_of_claims(self, user: UserClaims) -> str:
+    def _user_claims_error(self, user: UserClaims) -> str:
         faults = user_faults(user, self._zones, self._engine.now)
         if faults:
             return f"User JWT no longer valid: &{{Issues:[{' '.join(faults)}]}}"
         return self.why_excluded(user)
 
-    def _fault_of_account(self, user: UserClaims, account: AccountClaims, limits: UserLimits) -> str:
+    def _account_error(self, user: UserClaims, account: AccountClaims, limits: UserLimits) -> str:
         if out_of_force(account.claims, self._engine.now):
             return "Account JWT has expired"
         if limits.bearer and account.limits.disallow_bearer:
             return "Account does not allow bearer tokens"
         return "proxy connection required" if limits.proxy_required else ""
 
-    def _fault_of_proof(
+    def _type_or_signature_error(
         self, connection: Connection, options: ConnectOptions, user: UserClaims, limits: UserLimits
     ) -> str:
         """Check the connection type and the nonce signature, and return any error (PRO-AUT-003, PRO-AUT-009)."""
@@ -150,14 +152,14 @@ class OperatorUsers(Authenticator):
         made = self._engine.crypto.signature_matches(key, connection.nonce.encode(), signature)
         return "" if made else "Signature not verified"
 
-    def _fault_of_circumstances(self, connection: Connection, limits: UserLimits) -> str:
+    def _address_or_time_error(self, connection: Connection, limits: UserLimits) -> str:
         if limits.sources and not is_inside(connection.host, limits.sources):
             return f"Bad src Ip {connection.host}"
         return "Outside connect times" if is_outside(limits, self._zones, self._engine.now) else ""
 
     # -- granting the login -------------------------------------------------------------------------------------
 
-    def _admit(self, user: UserClaims, account: AccountClaims, limits: UserLimits) -> Admitted:
+    def _build_login(self, user: UserClaims, account: AccountClaims, limits: UserLimits) -> Admitted:
         permissions = limits.permissions
         return Admitted(
             user.account,

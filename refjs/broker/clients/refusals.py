@@ -45,13 +45,13 @@ class Refusals:
 
     def refuse_publish(self, connection: Connection, subject: Subject) -> None:
         """Report a permissions violation for a publish on ``subject`` (PRO-PRM-002)."""
-        connection.error(f"Permissions Violation for Publish to {_quoted(subject)}")
-        self._engine.log_client_error(connection, f"Publish Violation - Subject {_quoted(subject)}")
+        connection.error(f"Permissions Violation for Publish to {_quote_subject(subject)}")
+        self._engine.log_client_error(connection, f"Publish Violation - Subject {_quote_subject(subject)}")
 
     def refuse_reply(self, connection: Connection, reply: Subject) -> None:
         """Report a permissions violation for a publish with a reserved reply subject (PRO-SUB-007)."""
-        connection.error(f"Permissions Violation for Publish with Reply of {_quoted(reply)}")
-        self._engine.log_client_error(connection, f"Publish Violation - Reply {_quoted(reply)}")
+        connection.error(f"Permissions Violation for Publish with Reply of {_quote_subject(reply)}")
+        self._engine.log_client_error(connection, f"Publish Violation - Reply {_quote_subject(reply)}")
 
     # -- subscribing ----------------------------------------------------------------------------------------------
 
@@ -63,14 +63,14 @@ class Refusals:
             self._refuse_subscribe(connection, operation)
             return False
         if self._has_too_many_tokens(subject):
-            connection.error(f"Permissions Violation for Subscription to {_quoted(subject)}, too many tokens")
-            sid = _text(operation.sid)
-            text = f"Subscription Violation Too Many Tokens - Subject {_quoted(subject)}, SID {sid}"
+            connection.error(f"Permissions Violation for Subscription to {_quote_subject(subject)}, too many tokens")
+            sid = _decode_subject(operation.sid)
+            text = f"Subscription Violation Too Many Tokens - Subject {_quote_subject(subject)}, SID {sid}"
             self._engine.log_client_error(connection, text)
             return False
         if NO_LIMIT < connection.max_subscriptions <= len(connection.subs):
             connection.error(_MAX_SUBSCRIPTIONS)
-            self._say_once(connection)
+            self._log_subscription_limit(connection)
             return False
         return True
 
@@ -79,7 +79,11 @@ class Refusals:
         return 0 < limit <= subject.count(b".")
 
     def _refuse_subscribe(self, connection: Connection, operation: Subscribe) -> None:
-        subject, queue, sid = _text(operation.subject), _text(operation.queue), _text(operation.sid)
+        subject, queue, sid = (
+            _decode_subject(operation.subject),
+            _decode_subject(operation.queue),
+            _decode_subject(operation.sid),
+        )
         using = f" using queue {go_quote(queue)}" if queue else ""
         connection.error(f"Permissions Violation for Subscription to {go_quote(subject)}{using}")
         named = f", Queue: {go_quote(queue)}" if queue else ""
@@ -87,7 +91,7 @@ class Refusals:
             connection, f"Subscription Violation - Subject {go_quote(subject)}{named}, SID {sid}"
         )
 
-    def _say_once(self, connection: Connection) -> None:
+    def _log_subscription_limit(self, connection: Connection) -> None:
         """Log that the subscription limit was exceeded, with rate limiting per account."""
         account, now = connection.account.name, self._engine.now
         last = self._said.get(account)
@@ -96,9 +100,9 @@ class Refusals:
             self._engine.log_client_error(connection, _MAX_SUBSCRIPTIONS)
 
 
-def _text(subject: bytes) -> str:
+def _decode_subject(subject: bytes) -> str:
     return subject.decode("utf-8", "surrogateescape")
 
 
-def _quoted(subject: bytes) -> str:
-    return go_quote(_text(subject))
+def _quote_subject(subject: bytes) -> str:
+    return go_quote(_decode_subject(subject))

@@ -46,14 +46,14 @@ class SecurityReload:
         """Apply ``security``, and remove the accounts that the new configuration does not define."""
         engine = self._engine
         self._keeps_guests = engine.options.security.server_tags == security.server_tags
-        self._put_accounts(security)
+        self._update_accounts(security)
         self._users.reload(security)
         self._reload_websockets(security)
         stands, limited = self._users.is_still_valid, self._limited
         for connection in list(engine.router.connections.values()):
             admitted = connection.admitted
             if admitted is None or admitted.account in limited or not stands(admitted):
-                self._look_again(connection)
+                self._recheck_connection(connection)
             # Every reload revokes a client's temporary permissions to reply to requests that it has received.
             if connection.responder is not None:
                 connection.responder.forget_replies()
@@ -74,7 +74,7 @@ class SecurityReload:
         if own is not None and users is not None and own.no_auth_user:
             users.reload(replace(security, no_auth_user=own.no_auth_user))
 
-    def _put_accounts(self, security: SecurityConfig) -> None:
+    def _update_accounts(self, security: SecurityConfig) -> None:
         accounts = self._engine.accounts
         self._engine.options.security = security
         for config in configured_accounts(security):
@@ -95,7 +95,7 @@ class SecurityReload:
                 router.dirty.append(connection)
                 self._logins.refuse_unauthenticated(connection)
 
-    def _look_again(self, connection: Connection) -> None:
+    def _recheck_connection(self, connection: Connection) -> None:
         self._engine.router.dirty.append(connection)
         admitted = connection.admitted
         if admitted is None:
@@ -104,11 +104,11 @@ class SecurityReload:
             else:
                 self._logins.cancel_auth_timeout(connection)
         elif admitted.by_callout:
-            self._keep_guest(connection, admitted)
+            self._recheck_callout_login(connection, admitted)
         elif admitted.user and self._users.account_of(admitted.user) != admitted.account:
             connection.closing = _REVOKED
         else:
-            verdict = self._users.still(admitted.user) or self._decide(connection)
+            verdict = self._users.still(admitted.user) or self._reauthenticate(connection)
             if isinstance(verdict, Admitted) and verdict.account == admitted.account:
                 self._regrants.apply(connection, admitted, verdict)
             elif isinstance(verdict, Admitted):
@@ -116,7 +116,7 @@ class SecurityReload:
             else:
                 self._logins.refuse_unauthenticated(connection)
 
-    def _keep_guest(self, connection: Connection, admitted: Admitted) -> None:
+    def _recheck_callout_login(self, connection: Connection, admitted: Admitted) -> None:
         """Close a connection that was accepted by auth callout if the reload invalidates its login (CFG-RLD-005).
 
         The connection stays open only if its account still exists, its JWT's algorithm is still allowed, and
@@ -127,5 +127,5 @@ class SecurityReload:
         if not is_kept or (user is not None and not is_algorithm_allowed(user.claims, allowed)):
             connection.closing = _REVOKED
 
-    def _decide(self, connection: Connection) -> Admitted | LoginRefused | Undecided:
+    def _reauthenticate(self, connection: Connection) -> Admitted | LoginRefused | Undecided:
         return resolved(self._users.decide(connection, connection.options), self._engine.crypto)

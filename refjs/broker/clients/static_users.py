@@ -56,7 +56,7 @@ def resolved(verdict: Verdict, crypto: Crypto) -> Admitted | LoginRefused | Unde
     return verdict
 
 
-def _knows_the_system_only(security: SecurityConfig) -> bool:
+def _has_only_system_users(security: SecurityConfig) -> bool:
     """Return whether all configured users belong to the system account (PRO-ACC-015).
 
     If only the system account has users, clients may connect without credentials.
@@ -137,20 +137,20 @@ class StaticUsers(Authenticator):
         self._same_token = security.token == self._security.token
         self._security, self._users, self._keys = security, {}, {}
         self._new_passwords, self.same_logins = set(), True
-        self._add(GLOBAL, security.users, security.default_permissions, users, keys)
+        self._add_users(GLOBAL, security.users, security.default_permissions, users, keys)
         for account in security.accounts:
-            self._add(account.name, account.users, account.default_permissions, users, keys)
+            self._add_users(account.name, account.users, account.default_permissions, users, keys)
         if len(users) != len(self._users) or len(keys) != len(self._keys):
             self.same_logins = False
         anonymous = security.no_auth_user
         self._anonymous = self._users.get(anonymous) or self._keys.get(anonymous)
         self.required = bool(self._users or self._keys or security.token)
         self.announced = self.required and self._anonymous is None
-        if self.announced and _knows_the_system_only(security):
+        if self.announced and _has_only_system_users(security):
             self._anonymous = _User(GLOBAL, UserConfig(_ANYBODY), None)
         self.nonce = bool(self._keys)
 
-    def _add(
+    def _add_users(
         self,
         account: str,
         configs: tuple[UserConfig, ...],
@@ -165,13 +165,13 @@ class StaticUsers(Authenticator):
         for config in configs:
             user = keys.get(config.nkey) if config.nkey else users.get(config.name)
             if user is None or not user.is_of(account, config, default):
-                user = self._succeed(user, _User(account, config, default))
+                user = self._track_credential_change(user, _User(account, config, default))
             if config.nkey:
                 self._keys[config.nkey] = user
             else:
                 self._users[config.name] = user
 
-    def _succeed(self, before: _User | None, user: _User) -> _User:
+    def _track_credential_change(self, before: _User | None, user: _User) -> _User:
         """Record whether a reload changed a user's credentials, and return the new user entry."""
         callout, config = self._security.callout, user.config
         if callout is not None and not callout.allowed_accounts and callout.account == user.account:
@@ -215,8 +215,8 @@ class StaticUsers(Authenticator):
         if not self.required:
             return Admitted(GLOBAL)
         if self._security.token and not self._users:
-            return self._by_token(options)
-        user = self._find(connection, options)
+            return self._authenticate_by_token(options)
+        user = self._find_user(connection, options)
         if user is None or not user.may_connect_by(connection.kind):
             return LoginRefused()
         if self._security.verify_and_map and options.user:
@@ -225,28 +225,28 @@ class StaticUsers(Authenticator):
         by_password = options.user and not user.config.nkey and not self._security.verify_and_map
         return check_secret(user.config.password, options.password, user.admitted()) if by_password else user.admitted()
 
-    def _by_token(self, options: ConnectOptions) -> Verdict:
+    def _authenticate_by_token(self, options: ConnectOptions) -> Verdict:
         granted = Admitted(GLOBAL, REDACTED)
         return check_secret(self._security.token, options.auth_token, granted) if options.auth_token else LoginRefused()
 
-    def _find(self, connection: Connection, options: ConnectOptions) -> _User | None:
+    def _find_user(self, connection: Connection, options: ConnectOptions) -> _User | None:
         """Look up the client's user by certificate, then by nkey, then by name, and finally use the default user."""
         if self._security.verify_and_map:
-            return self._by_certificate(connection.tls)
+            return self._find_by_certificate(connection.tls)
         if options.nkey and self._keys:
-            return self._by_key(connection.nonce, options)
+            return self._find_by_nkey(connection.nonce, options)
         if options.user:
             return self._users.get(options.user)
-        return None if options.password or options.auth_token else self._nobody(options)
+        return None if options.password or options.auth_token else self._use_default_user(options)
 
-    def _nobody(self, options: ConnectOptions) -> _User | None:
+    def _use_default_user(self, options: ConnectOptions) -> _User | None:
         """Return the default user, and copy its credentials into the client's options [observed 2.15.1]."""
         nobody = self._anonymous
         if nobody is not None and nobody.config.name in self._users:
             options.user, options.password = nobody.config.name, nobody.config.password
         return nobody
 
-    def _by_key(self, nonce: str, options: ConnectOptions) -> _User | None:
+    def _find_by_nkey(self, nonce: str, options: ConnectOptions) -> _User | None:
         """Return the user whose nkey signed the nonce (PRO-AUT-003)."""
         user = self._keys.get(options.nkey)
         signature = decode_signature(options.sig)
@@ -258,7 +258,7 @@ class StaticUsers(Authenticator):
             return None
         return user if self._crypto.signature_matches(key, nonce.encode(), signature) else None
 
-    def _by_certificate(self, tls: TlsState | None) -> _User | None:
+    def _find_by_certificate(self, tls: TlsState | None) -> _User | None:
         """Return the user identified by the verified client certificate (PRO-AUT-005)."""
         if tls is None:
             return None

@@ -86,7 +86,7 @@ class SubscriptionReviews:
         """
         left = _PART if self._engine.incremental else _ALL
         while self.waiting and left > 0:
-            left -= self._look(next(iter(self.waiting)), left) + _CONNECTION
+            left -= self._recheck_subscriptions(next(iter(self.waiting)), left) + _CONNECTION
         if self.waiting:
             self._engine.timers.set(self._timer, self._engine.now + 1)
 
@@ -95,13 +95,13 @@ class SubscriptionReviews:
 
     def go_on_with(self, conn: ConnId) -> None:
         """Recheck the next batch of one connection's subscriptions now, without waiting for the timer."""
-        self._look(conn, _PART)
+        self._recheck_subscriptions(conn, _PART)
 
     def finish(self, conn: ConnId) -> None:
         """Recheck all remaining subscriptions of one connection against its new permissions."""
-        self._look(conn, _ALL)
+        self._recheck_subscriptions(conn, _ALL)
 
-    def _look(self, conn: ConnId, most: int) -> int:
+    def _recheck_subscriptions(self, conn: ConnId, most: int) -> int:
         """Recheck up to ``most`` subscriptions of a connection, and return the number checked."""
         review = self.waiting.get(conn)
         if review is None:
@@ -113,7 +113,7 @@ class SubscriptionReviews:
             if rights is None or connection.subs.get(subscription.sid) is not subscription:
                 continue
             if not rights.may_subscribe(subscription.subject, subscription.queue):
-                self._end(connection, subscription, review.user)
+                self._revoke_subscription(connection, subscription, review.user)
             elif not (rights.filters and has_wildcards(subscription.subject)):
                 subscription.rights = None
         if review.next == len(review.subscriptions):
@@ -122,12 +122,12 @@ class SubscriptionReviews:
                 rights.is_new = False
         return len(part)
 
-    def _end(self, connection: Connection, subscription: Subscription, user: str) -> None:
-        subject, sid = _text(subscription.subject), _text(subscription.sid)
+    def _revoke_subscription(self, connection: Connection, subscription: Subscription, user: str) -> None:
+        subject, sid = _decode_subject(subscription.subject), _decode_subject(subscription.sid)
         self._engine.router.end(connection, subscription)
         if not connection.out:
             self._engine.router.dirty.append(connection)
-        using = f" using queue {go_quote(_text(subscription.queue))}" if subscription.queue else ""
+        using = f" using queue {go_quote(_decode_subject(subscription.queue))}" if subscription.queue else ""
         connection.error(f"Permissions Violation for Subscription to {go_quote(subject)}{using} (sid {go_quote(sid)})")
         self._engine.log(
             Level.INFO,
@@ -135,5 +135,5 @@ class SubscriptionReviews:
         )
 
 
-def _text(subject: bytes) -> str:
+def _decode_subject(subject: bytes) -> str:
     return subject.decode("utf-8", "surrogateescape")

@@ -91,37 +91,37 @@ class Sharing(AccountWatcher):
     def go_on(self) -> None:
         """Apply the account changes made since ``wait`` was called, and resume immediate route updates."""
         self._is_waiting = False
-        self._update_wiring()
+        self._update_routes()
 
     def account_added(self, account: Account) -> None:
         # An account that was removed and added again reuses its old record of installed routes.
         if account.name not in self._wiring:
             self._wiring[account.name] = _Wiring(account)
-        self._map(account)
-        self._follow(account)
+        self._install_mappings(account)
+        self._propagate_change(account)
 
     def cluster_named(self) -> None:
         """Rebuild the subject mappings after the cluster name changes, because mappings can depend on that name."""
         for account in self._engine.accounts.by_name.values():
-            self._map(account)
+            self._install_mappings(account)
 
-    def _map(self, account: Account) -> None:
+    def _install_mappings(self, account: Account) -> None:
         account.mappings = make_mappings(self._mappings_of(account), self._engine.options.cluster_name)
 
     def account_changed(self, account: Account) -> None:
-        self._map(account)
-        if not _share_alike(self._wiring[account.name].config, account.config):
-            self._follow(account)
+        self._install_mappings(account)
+        if not _has_same_sharing(self._wiring[account.name].config, account.config):
+            self._propagate_change(account)
         self._wiring[account.name].config = account.config
 
     def account_removed(self, account: Account) -> None:
-        self._follow(account)
+        self._propagate_change(account)
 
-    def _follow(self, account: Account) -> None:
+    def _propagate_change(self, account: Account) -> None:
         wiring = self._changed[account.name] = self._wiring[account.name]
         wiring.config = account.config
         if not self._is_waiting:
-            self._update_wiring()
+            self._update_routes()
 
     def _mappings_of(self, account: Account) -> list[MappingConfig]:
         """Return an account's configured subject mappings and the mappings for the server's JetStream domains."""
@@ -136,29 +136,29 @@ class Sharing(AccountWatcher):
 
     # -- cross-account routes -----------------------------------------------------------------------------------
 
-    def _update_wiring(self) -> None:
+    def _update_routes(self) -> None:
         """Update the cross-account routes to match the account configurations."""
         old_watches: list[_ImporterWatch] = []
         opened: dict[_Wiring, None] = {}
-        for wiring in self._take_concerned():
+        for wiring in self._take_affected_accounts():
             is_there = wiring.account.name in self._engine.accounts.by_name
-            streams = self._streams_of(wiring.account) if is_there else []
+            streams = self._stream_imports_of(wiring.account) if is_there else []
             if streams != wiring.streams:
                 old_watches += [] if wiring.watch is None else [wiring.watch]
-                wiring.streams, wiring.watch = streams, self._link_streams(wiring.account, streams)
-            services = self._services_of(wiring.account) if is_there else []
+                wiring.streams, wiring.watch = streams, self._link_stream_imports(wiring.account, streams)
+            services = self._collect_service_imports(wiring.account) if is_there else []
             if services != wiring.services:
                 opened[wiring] = None
-                self._count_callers(services, 1, opened)
-                self._count_callers(wiring.services, -1, opened)
+                self._count_importers(services, 1, opened)
+                self._count_importers(wiring.services, -1, opened)
                 wiring.services = services
         for wiring in opened:
-            self._open_services(wiring)
+            self._install_service_routes(wiring)
         # Remove the old shadow subscriptions after adding the new ones, so that unchanged subjects never lose interest.
         for watch in old_watches:
             watch.end()
 
-    def _take_concerned(self) -> list[_Wiring]:
+    def _take_affected_accounts(self) -> list[_Wiring]:
         """Return the accounts whose routes must be rebuilt, and clear the record of changed accounts.
 
         If a change to one account may affect other accounts, all accounts are returned.
@@ -167,7 +167,7 @@ class Sharing(AccountWatcher):
         for name, wiring in changed.items():
             self._made.pop(name, None)
             self._exporters.update(_exporters_of(wiring.config))
-        if not any(self._concerns_others(wiring.config) for wiring in changed.values()):
+        if not any(self._can_affect_importers(wiring.config) for wiring in changed.values()):
             return list(changed.values())
         there = self._engine.accounts.by_name
         self._made = {}
@@ -176,7 +176,7 @@ class Sharing(AccountWatcher):
             wiring for name, wiring in changed.items() if name not in there
         ]
 
-    def _concerns_others(self, config: AccountConfig) -> bool:
+    def _can_affect_importers(self, config: AccountConfig) -> bool:
         """Return whether a change to an account can affect the imports of other accounts.
 
         A change can affect other accounts if the changed account has importers or may be part of an import cycle. In an
@@ -186,7 +186,7 @@ class Sharing(AccountWatcher):
             return True
         return any(closes_cycle(config.name, item, self._made) for item in config.service_imports)
 
-    def _streams_of(self, importer: Account) -> list[_Stream]:
+    def _stream_imports_of(self, importer: Account) -> list[_Stream]:
         found: list[_Stream] = []
         for item in importer.config.stream_imports:
             exporter = self._engine.accounts.get(item.account)
@@ -195,7 +195,7 @@ class Sharing(AccountWatcher):
                 found.append((exporter, item))
         return found
 
-    def _link_streams(self, importer: Account, streams: list[_Stream]) -> _ImporterWatch | None:
+    def _link_stream_imports(self, importer: Account, streams: list[_Stream]) -> _ImporterWatch | None:
         links: list[tuple[Account, StreamLink]] = []
         for exporter, item in streams:
             transform = stream_transform(item)
@@ -208,7 +208,7 @@ class Sharing(AccountWatcher):
             links.append((exporter, link))
         return _ImporterWatch(self._engine, importer, links) if links else None
 
-    def _services_of(self, importer: Account) -> list[_Service]:
+    def _collect_service_imports(self, importer: Account) -> list[_Service]:
         """Return the account's valid service imports, and record them for cycle detection."""
         found: list[_Service] = []
         for item in importer.config.service_imports:
@@ -221,7 +221,7 @@ class Sharing(AccountWatcher):
                 found.append((exporter, export, item))
         return found
 
-    def _count_callers(self, services: list[_Service], delta: int, opened: dict[_Wiring, None]) -> None:
+    def _count_importers(self, services: list[_Service], delta: int, opened: dict[_Wiring, None]) -> None:
         """Add ``delta`` to the import count of each account that exports one of ``services``.
 
         An exporting account is added to ``opened`` if it gains its first importer or loses its last importer.
@@ -232,7 +232,7 @@ class Sharing(AccountWatcher):
                 opened[wiring] = None
             wiring.callers += delta
 
-    def _open_services(self, wiring: _Wiring) -> None:
+    def _install_service_routes(self, wiring: _Wiring) -> None:
         """Install the routes for an account's service imports and for the replies that pass through the account."""
         account, old_shadows = wiring.account, wiring.shadows
         account.service_routes, wiring.shadows = None, []
@@ -242,23 +242,25 @@ class Sharing(AccountWatcher):
             service_route = ServiceImportRoute(
                 self._engine, self.answers, account, exporter, export, transform, share=item.share
             )
-            self._insert(account, item.subject.encode() if transform is None else transform.source, service_route)
+            self._insert_service_route(
+                account, item.subject.encode() if transform is None else transform.source, service_route
+            )
         if wiring.services or wiring.callers:
-            self._open_answers(account)
+            self._install_reply_route(account)
         account.forget_routes()
         for shadow in old_shadows:
             account.lift_shadow(shadow)
 
-    def _open_answers(self, account: Account) -> None:
+    def _install_reply_route(self, account: Account) -> None:
         service_route = self.answers.of(account)
-        self._insert(account, service_route.pattern, service_route)
+        self._insert_service_route(account, service_route.pattern, service_route)
         if not self._engine.cluster_view.is_standalone and account.name not in self._attractions:
             # Subscribe to the service reply subjects, so that other servers forward service replies to this server.
             subscription = Subscription(service_route.pattern, sink=lambda *_: False)
             self._attractions[account.name] = subscription
             account.subscribe(subscription)
 
-    def _insert(self, account: Account, pattern: Subject, service_route: ServiceRoute) -> None:
+    def _insert_service_route(self, account: Account, pattern: Subject, service_route: ServiceRoute) -> None:
         if not is_valid_pattern(pattern):
             return
         if account.service_routes is None:
@@ -274,7 +276,7 @@ def _exporters_of(config: AccountConfig) -> list[str]:
     return [item.account for item in config.stream_imports] + [item.account for item in config.service_imports]
 
 
-def _share_alike(one: AccountConfig, other: AccountConfig) -> bool:
+def _has_same_sharing(one: AccountConfig, other: AccountConfig) -> bool:
     """Return whether two account configurations have the same exports and imports."""
     same_exports = one.stream_exports == other.stream_exports and one.service_exports == other.service_exports
     return same_exports and one.stream_imports == other.stream_imports and one.service_imports == other.service_imports
@@ -299,7 +301,7 @@ class _ImporterWatch:
                 self._patterns.insert(link.pattern, index)
         self._shadows: list[dict[Subscription, Subscription]] = [{} for _ in links]
         for subscription in importer.subscriptions():
-            self._follow(subscription)
+            self._propagate_change(subscription)
         importer.observers.append(self._changed)
 
     def end(self) -> None:
@@ -315,9 +317,9 @@ class _ImporterWatch:
                 exporter.lift_shadow(shadow)
 
     def _changed(self, subscription: Subscription, _: int) -> None:
-        self._follow(subscription)
+        self._propagate_change(subscription)
 
-    def _follow(self, subscription: Subscription) -> None:
+    def _propagate_change(self, subscription: Subscription) -> None:
         """Update the exporting accounts after a subscription in the importing account changes.
 
         The subscriptions of the server's built-in services are not copied to exporting accounts.
@@ -326,9 +328,9 @@ class _ImporterWatch:
             return
         for pattern in self._patterns.patterns_colliding(subscription.subject):
             for position in self._positions[pattern]:
-                self._cast(position, subscription)
+                self._update_shadow(position, subscription)
 
-    def _cast(self, position: int, subscription: Subscription) -> None:
+    def _update_shadow(self, position: int, subscription: Subscription) -> None:
         """Create, replace or remove the exporting account's copy of ``subscription`` for one stream import."""
         exporter, link = self._links[position]
         exporter.forget_routes()

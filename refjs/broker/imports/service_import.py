@@ -50,11 +50,11 @@ class ServiceImportRoute(ServiceRoute):
             return False
         self._entered = True
         try:
-            return self._exporter.has_interest(self._there(target))
+            return self._exporter.has_interest(self._subject_in_exporter(target))
         finally:
             self._entered = False
 
-    def _there(self, target: Subject) -> Subject:
+    def _subject_in_exporter(self, target: Subject) -> Subject:
         there = target if self._transform is None else self._transform.rewrite(target, self._engine.rng)
         mappings = self._exporter.mappings
         return there if mappings is None else mappings.apply(there, self._engine.rng)
@@ -76,17 +76,17 @@ class ServiceImportRoute(ServiceRoute):
         self._entered = True
         self._engine.router.requester = info
         try:
-            request = message.sent_to(self._there(message.target))
+            request = message.sent_to(self._subject_in_exporter(message.target))
             trace = self._engine.router.trace
             if trace is None:
-                return self._send(request)
+                return self._forward_request(request)
             trace.imported(self._exporter.name, message.target, request.target)
-            return self._send_traced(trace, request)
+            return self._forward_traced_request(trace, request)
         finally:
             self._entered = False
             self._engine.router.requester = before
 
-    def _send_traced(self, trace: MessageTrace, request: Message) -> bool:
+    def _forward_traced_request(self, trace: MessageTrace, request: Message) -> bool:
         """Forward a request that is being traced (CFG-TOP-006).
 
         The message trace omits all events in the exporting account, unless the export allows tracing. In that case,
@@ -95,13 +95,13 @@ class ServiceImportRoute(ServiceRoute):
         if self._export.allow_trace and not trace.hidden:
             target = destination(request.headers(), "") or trace.target
             back = ExpectedReply(self._importer, target, ResponseType.STREAM, self._export.response_threshold)
-            return self._send(request, self._replies.of(self._exporter).expect(back))
+            return self._forward_request(request, self._replies.of(self._exporter).expect(back))
         trace.hidden += 1
-        received = self._send(request, DISABLED)
+        received = self._forward_request(request, DISABLED)
         trace.hidden -= 1
         return received
 
-    def _send(self, request: Message, trace_destination: bytes = b"") -> bool:
+    def _forward_request(self, request: Message, trace_destination: bytes = b"") -> bool:
         info = self._engine.router.requester
         assert info is not None, "the requester must be set while a request is forwarded"
         requester = RequestInfo(request.origin, info.account, self._engine.options, share=self._share)

@@ -115,10 +115,10 @@ def _traced(block: bytes) -> str:
         words = [word.capitalize() for word in name.decode("utf-8", "replace").split("-")]
         given.setdefault("-".join(words), []).append(value.decode("utf-8", "replace").strip())
     for prefixes, asks in (
-        (("Uber-Trace-Id", "Uberctx-"), _jaeger_asks(given)),
-        (("X-B3-",), _zipkin_asks(given)),
-        (("B3",), _b3_asks(given)),
-        (("Traceparent", "Tracestate"), _w3c_asks(given)),
+        (("Uber-Trace-Id", "Uberctx-"), _is_jaeger_sampled(given)),
+        (("X-B3-",), _is_zipkin_sampled(given)),
+        (("B3",), _is_b3_sampled(given)),
+        (("Traceparent", "Tracestate"), _is_w3c_sampled(given)),
     ):
         if asks:
             shown = sorted(name for name in given if name.startswith(prefixes))
@@ -126,32 +126,32 @@ def _traced(block: bytes) -> str:
     return ""
 
 
-def _first(given: dict[str, list[str]], name: str) -> str:
+def _first_header_value(given: dict[str, list[str]], name: str) -> str:
     return given[name][0] if name in given else ""
 
 
-def _jaeger_asks(given: dict[str, list[str]]) -> bool:
-    parts = _first(given, "Uber-Trace-Id").split(":")
-    return len(parts) == 4 and _is_odd(parts[3])  # noqa: PLR2004 - trace, span, parent, flags
+def _is_jaeger_sampled(given: dict[str, list[str]]) -> bool:
+    parts = _first_header_value(given, "Uber-Trace-Id").split(":")
+    return len(parts) == 4 and _has_sampled_bit(parts[3])  # noqa: PLR2004 - trace, span, parent, flags
 
 
-def _zipkin_asks(given: dict[str, list[str]]) -> bool:
+def _is_zipkin_sampled(given: dict[str, list[str]]) -> bool:
     if "X-B3-Sampled" in given:
-        return _first(given, "X-B3-Sampled") == "1"
+        return _first_header_value(given, "X-B3-Sampled") == "1"
     return "X-B3-Traceid" in given
 
 
-def _b3_asks(given: dict[str, list[str]]) -> bool:
-    parts = _first(given, "B3").split("-")
+def _is_b3_sampled(given: dict[str, list[str]]) -> bool:
+    parts = _first_header_value(given, "B3").split("-")
     sampled = parts[2] if len(parts) > 2 else parts[0]  # noqa: PLR2004 - trace, span, sampled
     return "B3" in given and sampled != "0"
 
 
-def _w3c_asks(given: dict[str, list[str]]) -> bool:
-    parts = _first(given, "Traceparent").split("-")
-    return len(parts) == 4 and _is_odd(parts[3])  # noqa: PLR2004 - version, trace, parent, flags
+def _is_w3c_sampled(given: dict[str, list[str]]) -> bool:
+    parts = _first_header_value(given, "Traceparent").split("-")
+    return len(parts) == 4 and _has_sampled_bit(parts[3])  # noqa: PLR2004 - version, trace, parent, flags
 
 
-def _is_odd(flags: str) -> bool:
+def _has_sampled_bit(flags: str) -> bool:
     """Return whether the lowest bit of a hexadecimal number is set."""
     return flags[-1:] in tuple("13579bdfBDF")

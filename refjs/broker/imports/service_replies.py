@@ -139,11 +139,11 @@ class ServiceReplyRoute(ServiceRoute):
 
     def give_up(self, expected: ExpectedReply, status: int) -> None:
         """Stop waiting for a service reply, and publish a metric with ``status`` if latency tracking is enabled."""
-        self._end(expected)
+        self._remove_pending_reply(expected)
         if expected.probe is not None:
             expected.probe.failed(status)
 
-    def _end(self, expected: ExpectedReply) -> None:
+    def _remove_pending_reply(self, expected: ExpectedReply) -> None:
         del self._expected[expected.subject]
         self._replies.forget(expected)
         assert expected.timer is not None, "a pending reply must have a timer"
@@ -169,7 +169,7 @@ class ServiceReplyRoute(ServiceRoute):
         if expected is None:
             return False
         if expected.kind is ResponseType.SINGLETON or not message.body:
-            self._end(expected)
+            self._remove_pending_reply(expected)
         else:
             expected.heard = self._engine.now
         if expected.probe is not None:

@@ -61,7 +61,9 @@ class LeafConnections:
 
     def opened(self, event: LeafOpened) -> None:
         """Register an inbound leaf node connection and send it INFO (LEAF-CON-001)."""
-        connection = self._enter(Connection(event.conn, event.host, event.port, self._default(), self._engine.now))
+        connection = self._register_connection(
+            Connection(event.conn, event.host, event.port, self._default_account(), self._engine.now)
+        )
         connection.kind = event.kind
         connection.tls = event.tls
         self._logins.welcome(connection)
@@ -72,12 +74,12 @@ class LeafConnections:
     def reached(self, event: HubReached) -> None:
         """Respond to a hub's INFO with CONNECT (LEAF-CON-002)."""
         wanted = event.remote.account
-        account = self._engine.accounts.get(wanted) if wanted else self._default()
-        belongs_to = account if account is not None else self._default()
+        account = self._engine.accounts.get(wanted) if wanted else self._default_account()
+        belongs_to = account if account is not None else self._default_account()
         connection = Connection(event.conn, event.host, event.port, belongs_to, self._engine.now)
         connection.kind = ConnectionKind.LEAF_REMOTE
         connection.tls = event.tls
-        self._enter(connection)
+        self._register_connection(connection)
         where = f"({event.remote.address}) " if event.remote.address else ""
         self._log(Level.INFO, connection, f"Leafnode connection created for account: {connection.account.name} {where}")
         if account is None:
@@ -125,10 +127,10 @@ class LeafConnections:
             return RETRY_DELAY
         return OLD_VERSION_DELAY if connection.closing.startswith(_OLD_VERSION_TEXT) else 0
 
-    def _default(self) -> Account:
+    def _default_account(self) -> Account:
         return self._engine.accounts.default
 
-    def _enter(self, connection: Connection) -> Connection:
+    def _register_connection(self, connection: Connection) -> Connection:
         self._connections[connection.id] = connection
         self._router.dirty.append(connection)
         self._timers[connection.id] = Timer(_Watch(self, connection).on_timeout)
@@ -136,7 +138,7 @@ class LeafConnections:
 
     def _set_timer(self, connection: Connection, delay: Nanos) -> None:
         due = self._engine.now + delay
-        ends = _end_of_leave(connection)
+        ends = _credentials_expiry(connection)
         self._engine.timers.set(self._timers[connection.id], due if ends is None else min(due, ends))
 
     def _log(self, level: Level, connection: Connection, text: str) -> None:
@@ -144,7 +146,7 @@ class LeafConnections:
         name = f"{connection.host}:{connection.port} - {tag}:{connection.id}"
         self._engine.lines.append(LogLine(level, f"{name} - {text}"))
 
-    def _fail(self, connection: Connection, text: str) -> None:
+    def _close_with_error(self, connection: Connection, text: str) -> None:
         """Log an error, send it to the remote server and close the connection."""
         if text:
             self._log(Level.ERROR, connection, text)
@@ -162,25 +164,25 @@ class LeafConnections:
             if connection.closing:
                 return
             if connection.barred and not isinstance(operation, Connect | InfoGiven | Violation):
-                self._fail(connection, "Authorization Violation")
+                self._close_with_error(connection, "Authorization Violation")
                 return
-            self._handle(connection, operation)
+            self._handle_operation(connection, operation)
             self._router.deliver_posts()
 
-    def _handle(self, connection: Connection, operation: LeafOperation) -> None:
+    def _handle_operation(self, connection: Connection, operation: LeafOperation) -> None:
         match operation:
             case LeafMessage():
-                self._message(connection, operation)
+                self._handle_message(connection, operation)
             case InterestBegan():
-                self._interest(connection, operation)
+                self._handle_subscribe(connection, operation)
             case InterestEnded():
                 link = self.links.get(connection.id)
                 if link is not None:
                     link.heard_end(operation)
             case Connect():
-                self._connect(connection, operation)
+                self._handle_connect(connection, operation)
             case InfoGiven():
-                self._info(connection, operation)
+                self._handle_info(connection, operation)
             case ErrorGiven():
                 self._log_remote_error(connection, operation.text)
             case Ping():
@@ -197,7 +199,7 @@ class LeafConnections:
 
     # -- the handshake ------------------------------------------------------------------------------------------
 
-    def _connect(self, connection: Connection, operation: Connect) -> None:
+    def _handle_connect(self, connection: Connection, operation: Connect) -> None:
         """Handle CONNECT from an inbound leaf node, and accept or reject the leaf node (LEAF-CON-004, LEAF-AUT-001)."""
         if connection.kind is ConnectionKind.LEAF_REMOTE:
             return
@@ -233,15 +235,15 @@ class LeafConnections:
         limit = connection.account.config.limits.max_leafnodes
         known = self.links.get(connection.id)
         if known is None and 0 <= limit <= len(connection.account.leafnodes) + connection.account.remote.leafnodes:
-            self._fail(connection, "maximum account active connections exceeded")
+            self._close_with_error(connection, "maximum account active connections exceeded")
             return
-        self._close_twins(connection, admitted)
+        self._close_duplicates(connection, admitted)
         if connection.closing:
             return
-        link = known if known is not None else self._new_link(connection, self._neighbour(admitted))
+        link = known if known is not None else self._new_link(connection, self._neighbour_from_connect(admitted))
         connection.out.append(encode.info(self._logins.confirmation(link, admitted)))
         if known is None:
-            self._begin(link)
+            self._start_link(link)
             self._engine.hooks.connected(connection)
 
     def reconsider(self) -> None:
@@ -251,7 +253,7 @@ class LeafConnections:
                 self._router.dirty.append(link.connection)
                 link.connection.closing = "Credentials Revoked"
 
-    def _neighbour(self, said: LeafConnect) -> Neighbour:
+    def _neighbour_from_connect(self, said: LeafConnect) -> Neighbour:
         neighbour = Neighbour(said.name, said.server_id)
         neighbour.cluster = said.cluster
         neighbour.domain = said.domain
@@ -261,7 +263,7 @@ class LeafConnections:
         neighbour.isolated = said.isolate or self._engine.options.leaf.isolate
         return neighbour
 
-    def _close_twins(self, connection: Connection, said: LeafConnect) -> None:
+    def _close_duplicates(self, connection: Connection, said: LeafConnect) -> None:
         """Close any older leaf node connection that has the same remote server and accounts as a new connection.
 
         When a leaf node connects again, its previous connection is assumed to be stale.
@@ -271,7 +273,7 @@ class LeafConnections:
             same = (known.name, known.account) == (said.name, said.remote_account)
             if said.name and said.remote_account and same and link.connection.account is connection.account:
                 self._router.dirty.append(link.connection)
-                self._fail(link.connection, _DUPLICATE)
+                self._close_with_error(link.connection, _DUPLICATE)
 
     def announce(self, announcement: Announcement) -> None:
         """Send changed URLs to all inbound leaf nodes (LEAF-RMT-001), and react to a new cluster name."""
@@ -295,7 +297,7 @@ class LeafConnections:
             connection.closing = connection.closing or "Cluster Name Conflict"
             self._router.dirty.append(connection)
 
-    def _info(self, connection: Connection, operation: InfoGiven) -> None:
+    def _handle_info(self, connection: Connection, operation: InfoGiven) -> None:
         """Activate a connection to a hub when the hub confirms the login with an INFO message.
 
         After the hub has confirmed the login, further INFO messages are ignored.
@@ -306,7 +308,7 @@ class LeafConnections:
             return
         event = self._remotes.get(connection.id)
         if event is not None and info.account and connection.id not in self.links:
-            self._begin(self._link_to_hub(connection, event, info))
+            self._start_link(self._link_to_hub(connection, event, info))
 
     def _link_to_hub(self, connection: Connection, event: HubReached, info: LeafInfo) -> LeafLink:
         neighbour = Neighbour(info.server_name, info.server_id)
@@ -325,13 +327,13 @@ class LeafConnections:
         return link
 
     def _new_link(self, connection: Connection, neighbour: Neighbour) -> LeafLink:
-        link = LeafLink(self._router, connection, neighbour, self._services(connection.account))
+        link = LeafLink(self._router, connection, neighbour, self._service_prefixes(connection.account))
         connection.connected = True
         connection.barred = False
         self.links[connection.id] = link
         return link
 
-    def _services(self, account: Account) -> tuple[Subject, ...]:
+    def _service_prefixes(self, account: Account) -> tuple[Subject, ...]:
         """Return the subject prefixes of the built-in services offered to leaf nodes (LEAF-DOM-001, LEAF-DOM-002)."""
         domain = self._engine.options.domain
         prefix = b"$JS.%b.API." % domain.encode() if domain else b"$JS.API."
@@ -343,7 +345,7 @@ class LeafConnections:
         options = self._engine.options
         return not options.domain and (account.name, "") in options.default_js_domains
 
-    def _begin(self, link: LeafLink) -> None:
+    def _start_link(self, link: LeafLink) -> None:
         """Send this server's subscriptions to the remote server, and send a PING to measure the round-trip time.
 
         The subscriptions that are sent include the one used to detect leaf node loops.
@@ -392,7 +394,7 @@ class LeafConnections:
 
     # -- interest and messages ----------------------------------------------------------------------------------
 
-    def _interest(self, connection: Connection, operation: InterestBegan) -> None:
+    def _handle_subscribe(self, connection: Connection, operation: InterestBegan) -> None:
         """Record a remote subscription after checking it for loops and permissions (LEAF-LOP-001, LEAF-PRM-001)."""
         link = self.links.get(connection.id)
         subject = operation.subject
@@ -401,13 +403,13 @@ class LeafConnections:
         if not is_valid_pattern(subject):
             connection.error("Invalid Subscription")
         elif loop := self._loops.find(connection.account, subject):
-            self._fail(connection, loop)
+            self._close_with_error(connection, loop)
         elif not link.neighbour.is_hub and not link.outgoing.concerns(subject):
-            connection.fail(f"Permissions Violation for Subscription to {go_quote(_text(subject))}")
+            connection.fail(f"Permissions Violation for Subscription to {go_quote(_decode_subject(subject))}")
         else:
             link.heard(operation)
 
-    def _message(self, connection: Connection, operation: LeafMessage) -> None:
+    def _handle_message(self, connection: Connection, operation: LeafMessage) -> None:
         """Deliver a remote message, or disconnect a leaf node that publishes on a forbidden subject (LEAF-PRM-001)."""
         link = self.links.get(connection.id)
         subject = operation.subject
@@ -423,7 +425,7 @@ class LeafConnections:
             else:
                 link.deliver(operation, target)
         elif not link.neighbour.is_hub:
-            text = _text(subject)
+            text = _decode_subject(subject)
             self._log(
                 Level.ERROR, connection, f"Publish Violation on {go_quote(text)} - Check other side configuration"
             )
@@ -436,7 +438,7 @@ class LeafConnections:
         if not destination:
             link.deliver(message, target)
         elif not link.to_hub and destination == headers.get(block, DEST) and not link.incoming.passes(destination):
-            text = go_quote(_text(destination))
+            text = go_quote(_decode_subject(destination))
             self._log(Level.ERROR, connection, f"Publish Violation - Subject {text}")
             connection.error(f"Permissions Violation for Publish to {text}")
         else:
@@ -455,7 +457,7 @@ class LeafConnections:
         The connection is closed if its login timed out, its credentials expired or too many PINGs are unanswered.
         """
         self._router.dirty.append(connection)
-        ends = _end_of_leave(connection)
+        ends = _credentials_expiry(connection)
         if connection.id not in self.links:
             connection.fail("Authentication Timeout")
         elif ends is not None and ends <= self._engine.now:
@@ -494,10 +496,10 @@ class _Watch:
         self._leafnodes.on_timeout(self._connection)
 
 
-def _end_of_leave(connection: Connection) -> Nanos | None:
+def _credentials_expiry(connection: Connection) -> Nanos | None:
     """Return the time at which a leaf node's credentials expire, or None if they never expire (PRO-AUT-004)."""
     return connection.admitted.expires if connection.admitted is not None else None
 
 
-def _text(subject: bytes) -> str:
+def _decode_subject(subject: bytes) -> str:
     return subject.decode("utf-8", "surrogateescape")

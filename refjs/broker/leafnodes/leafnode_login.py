@@ -44,16 +44,16 @@ class LeafLogins:
     def welcome(self, connection: Connection) -> None:
         """Send an inbound leaf node the initial INFO, which includes a nonce to sign."""
         connection.nonce = self._engine.secrets.nonce()
-        info = self._info(connection)
+        info = self._build_info(connection)
         info.nonce = connection.nonce
         info.compression = UNCOMPRESSED
         connection.out.append(encode.info(info.encode()))
 
     def info_update(self, connection: Connection) -> bytes:
         """Return the INFO that gives a leaf node the current leaf node URLs."""
-        return self._info(connection).encode()
+        return self._build_info(connection).encode()
 
-    def _info(self, connection: Connection) -> LeafInfo:
+    def _build_info(self, connection: Connection) -> LeafInfo:
         options = self._engine.options
         listener = options.leaf
         info = LeafInfo(options.server_id or options.server_name, options.server_name, options.profile.release)
@@ -123,10 +123,10 @@ class LeafLogins:
         self, connection: Connection, said: LeafConnect, verdict: Admitted | LoginRefused
     ) -> LeafConnect | LoginRefused:
         if isinstance(verdict, Admitted):
-            return self._mistaken(said) or self._admit(connection, verdict) or said
+            return self._validate_connect(said) or self._assign_account(connection, verdict) or said
         return LoginRefused(verdict.text, verdict.reason or f"authentication error{who(connection.options)}")
 
-    def _mistaken(self, said: LeafConnect) -> LoginRefused | None:
+    def _validate_connect(self, said: LeafConnect) -> LoginRefused | None:
         """Return a rejection if the peer is not an acceptable leaf node (LEAF-CON-006, LEAF-CON-008, LEAF-CON-010)."""
         if said.gateway:
             return _refuse_and_log(f'Rejecting connection from gateway "{said.gateway}" on the leafnode port')
@@ -137,11 +137,11 @@ class LeafLogins:
         if said.cluster and said.cluster == self._engine.options.cluster_name:
             return _refuse_and_log(SAME_CLUSTER)
         wanted = self._engine.options.leaf.min_version
-        if wanted and _numbers(said.version) < _numbers(wanted):
+        if wanted and _parse_version(said.version) < _parse_version(wanted):
             return _refuse_and_log(f'connection rejected since minimum version required is "{wanted}"')
         return None
 
-    def _admit(self, connection: Connection, admitted: Admitted) -> LoginRefused | None:
+    def _assign_account(self, connection: Connection, admitted: Admitted) -> LoginRefused | None:
         """Assign a leaf node to its account, or return a rejection if the account does not exist."""
         name = admitted.account
         if self._engine.options.leaf.account and not self._authenticator.required:
@@ -157,7 +157,7 @@ class LeafLogins:
     def confirmation(self, link: LeafLink, said: LeafConnect) -> bytes:
         """Apply the user's permissions to the link, and return the INFO that accepts the leaf node (LEAF-PRM-001)."""
         connection = link.connection
-        info = self._info(connection)
+        info = self._build_info(connection)
         info.account = connection.account.name
         info.account_is_system = connection.account is self._engine.accounts.system
         permissions = connection.admitted.permissions if connection.admitted is not None else None
@@ -197,7 +197,7 @@ def _refuse_and_log(text: str) -> LoginRefused:
     return LoginRefused(text, text)
 
 
-def _numbers(version: str) -> list[int]:
+def _parse_version(version: str) -> list[int]:
     """Return the numeric parts of a version such as ``2.15.1-beta``, ignoring the suffix."""
     parts = version.removeprefix("v").partition("-")[0].split(".")
     return [u64_of(part) or 0 for part in parts]

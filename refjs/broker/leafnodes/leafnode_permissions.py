@@ -58,11 +58,11 @@ class LeafPermissions:
         if known is None:
             if len(self._known) >= _KNOWN_MAX:
                 self._known.clear()
-            known = self._passes(subject)
+            known = self._is_allowed(subject)
             self._known[subject] = known
         return known
 
-    def _passes(self, subject: Subject) -> bool:
+    def _is_allowed(self, subject: Subject) -> bool:
         if subject.startswith(loop_detection.PREFIX):
             return True
         if self._allow is not None and not any(matches(pattern, subject) for pattern in self._allow):

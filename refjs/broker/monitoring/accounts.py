@@ -58,9 +58,9 @@ def account_detail(source: PageSource, name: str) -> str:
     members.number("leafnode_connections", len(source.leaves(account)))
     members.number("client_connections", len(account.connections))
     members.number("subscriptions", len(account))
-    members.some_raw("mappings", _mappings(config))
-    members.some_raw("exports", _exports(config))
-    members.some_raw("imports", _imports(config))
+    members.some_raw("mappings", _mappings_json(config))
+    members.some_raw("exports", _exports_json(config))
+    members.some_raw("imports", _imports_json(config))
     members.some_text("jwt", config.token)
     members.some_text("issuer_key", config.issuer)
     members.text("name_tag", account.tag)
@@ -74,12 +74,12 @@ def account_detail(source: PageSource, name: str) -> str:
 # -- mappings, exports and imports -----------------------------------------------------------------------------------
 
 
-def _mappings(config: AccountConfig) -> str:
-    members = [f"{quote(m.source)}:{_targets(m.targets)}" for m in config.mappings]
+def _mappings_json(config: AccountConfig) -> str:
+    members = [f"{quote(m.source)}:{_map_targets_json(m.targets)}" for m in config.mappings]
     return "{" + ",".join(sorted(members)) + "}" if members else ""
 
 
-def _targets(targets: tuple[MapTarget, ...]) -> str:
+def _map_targets_json(targets: tuple[MapTarget, ...]) -> str:
     """Return the destinations of a subject mapping as JSON.
 
     The weight shown for a destination includes the weights of all earlier destinations for the same cluster.
@@ -96,47 +96,51 @@ def _targets(targets: tuple[MapTarget, ...]) -> str:
     return array(shown)
 
 
-def _exports(config: AccountConfig) -> str:
-    shown = [_service_export(e) for e in config.service_exports] + [_stream_export(e) for e in config.stream_exports]
+def _exports_json(config: AccountConfig) -> str:
+    shown = [_service_export_json(e) for e in config.service_exports] + [
+        _stream_export_json(e) for e in config.stream_exports
+    ]
     return array(shown) if shown else ""
 
 
-def _service_export(export: ServiceExport) -> str:
-    members = _export(export.subject, "service")
+def _service_export_json(export: ServiceExport) -> str:
+    members = _export_fields(export.subject, "service")
     members.some_texts("approved_accounts", list(export.accounts or ()))
     members.text("response_type", _RESPONSES[export.response])
     return members.done()
 
 
-def _stream_export(export: StreamExport) -> str:
-    members = _export(export.subject, "stream")
+def _stream_export_json(export: StreamExport) -> str:
+    members = _export_fields(export.subject, "stream")
     members.some_texts("approved_accounts", list(export.accounts or ()))
     return members.done()
 
 
-def _export(subject: str, kind: str) -> Members:
+def _export_fields(subject: str, kind: str) -> Members:
     members = Members()
     members.text("subject", subject)
     members.text("type", kind)
     return members
 
 
-def _imports(config: AccountConfig) -> str:
-    shown = [_stream_import(i) for i in config.stream_imports] + [_service_import(i) for i in config.service_imports]
+def _imports_json(config: AccountConfig) -> str:
+    shown = [_stream_import_json(i) for i in config.stream_imports] + [
+        _service_import_json(i) for i in config.service_imports
+    ]
     return array(shown) if shown else ""
 
 
-def _stream_import(imported: StreamImport) -> str:
+def _stream_import_json(imported: StreamImport) -> str:
     local = imported.to or (f"{imported.prefix}.{imported.subject}" if imported.prefix else imported.subject)
-    return _import(imported.subject, imported.account, "", local, "stream", share=False)
+    return _import_json(imported.subject, imported.account, "", local, "stream", share=False)
 
 
-def _service_import(imported: ServiceImport) -> str:
+def _service_import_json(imported: ServiceImport) -> str:
     local = imported.to or imported.subject
-    return _import(imported.subject, imported.account, local, local, "service", share=imported.share)
+    return _import_json(imported.subject, imported.account, local, local, "service", share=imported.share)
 
 
-def _import(subject: str, account: str, to: str, local: str, kind: str, *, share: bool) -> str:
+def _import_json(subject: str, account: str, to: str, local: str, kind: str, *, share: bool) -> str:
     members = Members()
     members.text("subject", subject)
     members.text("account", account)
@@ -180,17 +184,17 @@ def account_figures(source: PageSource, account: Account, members: Members | Non
     members.number("total_conns", len(account.connections) + len(leaves))
     members.number("num_subscriptions", len(account))
     kinds = (everybody, routes, leafnodes)
-    members.raw("sent", _by_kind([_traffic(each.out_msgs, each.out_bytes) for each in kinds]))
-    members.raw("received", _by_kind([_traffic(each.in_msgs, each.in_bytes) for each in kinds]))
+    members.raw("sent", _traffic_by_kind_json([_traffic_json(each.out_msgs, each.out_bytes) for each in kinds]))
+    members.raw("received", _traffic_by_kind_json([_traffic_json(each.in_msgs, each.in_bytes) for each in kinds]))
     members.number("slow_consumers", clients.slow_consumers + leafnodes.slow_consumers)
     return members
 
 
-def _traffic(msgs: int, size: int) -> str:
+def _traffic_json(msgs: int, size: int) -> str:
     return f'{{"msgs":{msgs},"bytes":{size}}}'
 
 
-def _by_kind(traffic: list[str]) -> str:
+def _traffic_by_kind_json(traffic: list[str]) -> str:
     """Return the total traffic as JSON, with a breakdown for gateways, routes and leaf nodes."""
     everybody, routes, leafnodes = traffic
-    return f'{everybody[:-1]},"gateways":{_traffic(0, 0)},"routes":{routes},"leafs":{leafnodes}}}'
+    return f'{everybody[:-1]},"gateways":{_traffic_json(0, 0)},"routes":{routes},"leafs":{leafnodes}}}'

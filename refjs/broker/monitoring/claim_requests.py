@@ -51,16 +51,16 @@ class ClaimRequests:
         self._lookups = lookups
         self._cached = " cache" if self._store.writable and not self._store.complete else ""
         self._failed = f"jwt update{self._cached} resulted in error"
-        self._serve(b"$SYS.REQ.ACCOUNT.*.CLAIMS.UPDATE", self._update)
+        self._register_handler(b"$SYS.REQ.ACCOUNT.*.CLAIMS.UPDATE", self._handle_update)
         if self._store.writable:
-            self._serve(b"$SYS.REQ.CLAIMS.UPDATE", self._update)
-            self._serve(b"$SYS.REQ.CLAIMS.LIST", self._list)
-            self._serve(b"$SYS.REQ.CLAIMS.DELETE", self._delete)
+            self._register_handler(b"$SYS.REQ.CLAIMS.UPDATE", self._handle_update)
+            self._register_handler(b"$SYS.REQ.CLAIMS.LIST", self._handle_list)
+            self._register_handler(b"$SYS.REQ.CLAIMS.DELETE", self._handle_delete)
         if self._store.complete:
-            self._serve(LOOKUP, self._look_up)
-            self._serve(PACK, self._pack, queue=b"responder")
+            self._register_handler(LOOKUP, self._handle_lookup)
+            self._register_handler(PACK, self._handle_pack, queue=b"responder")
 
-    def _serve(self, subject: Subject, handler: Handler, queue: bytes = b"") -> None:
+    def _register_handler(self, subject: Subject, handler: Handler, queue: bytes = b"") -> None:
         """Subscribe ``handler`` to the system requests on ``subject``, including those from routes and leaf nodes.
 
         The handler receives the account name from the request subject, or an empty string if the subject has none.
@@ -77,38 +77,38 @@ class ClaimRequests:
 
     # -- queries ------------------------------------------------------------------------------------------------
 
-    def _look_up(self, account: str, reply: Subject, _body: bytes) -> None:
+    def _handle_lookup(self, account: str, reply: Subject, _body: bytes) -> None:
         if not is_public(account, Role.ACCOUNT):
             self._engine.log(Level.ERROR, f'DirResolver - Error looking up account "{account}": invalid public key')
             return
         token = self._store.load(account)
         if not token:
             self._engine.log(Level.DEBUG, f'DirResolver - Could not find account "{account}"')
-        self._send(reply, token)
+        self._post_reply(reply, token)
 
-    def _list(self, _account: str, reply: Subject, _body: bytes) -> None:
+    def _handle_list(self, _account: str, reply: Subject, _body: bytes) -> None:
         accounts = self._store.accounts()
         self._engine.log(Level.DEBUG, f"list request responded with {len(accounts)} account ids")
         members = Members()
         members.raw("data", string_array(accounts))
         members.raw("server", self._info.next())
-        self._send(reply, members.done())
+        self._post_reply(reply, members.done())
 
-    def _pack(self, _account: str, reply: Subject, body: bytes) -> None:
+    def _handle_pack(self, _account: str, reply: Subject, body: bytes) -> None:
         """Reply with every stored account JWT and deletion, followed by an empty message.
 
         If the hash in the request matches the hash of the stored JWTs, only the empty message is sent.
         """
         if body != pack_hash(self._store):
             for account in self._store.accounts():
-                self._send(reply, f"{account}|{self._store.load(account)}")
+                self._post_reply(reply, f"{account}|{self._store.load(account)}")
             for record in self._accounts.ledger.stored_deletions():
-                self._send(reply, f"-{record.account}|{record.token}")
-        self._send(reply, "")
+                self._post_reply(reply, f"-{record.account}|{record.token}")
+        self._post_reply(reply, "")
 
     # -- updates ------------------------------------------------------------------------------------------------
 
-    def _update(self, named: str, reply: Subject, body: bytes) -> None:
+    def _handle_update(self, named: str, reply: Subject, body: bytes) -> None:
         token = body.decode("utf-8", "replace")
         # The response names the account of the request subject, except on a full resolver [observed 2.15.4].
         label = named if named and not self._store.complete else _UNKNOWN
@@ -129,12 +129,12 @@ class ClaimRequests:
             failed = f"jwt update{self._cached}" if self._cached else "jwt"
             self._refuse_update(reply, account, f"{failed} validation failed - validation errors: [{' '.join(found)}]")
         else:
-            self._take(reply, claims.claims)
+            self._store_and_apply_jwt(reply, claims.claims)
 
     def _is_untrusted(self, claims: Claims) -> bool:
         return self._engine.profile.strict_jwts and not self._accounts.trust.trusts(claims.issuer)
 
-    def _take(self, reply: Subject, claims: Claims) -> None:
+    def _store_and_apply_jwt(self, reply: Subject, claims: Claims) -> None:
         """Store an account JWT if the resolver allows it, and apply the JWT if the account is in use."""
         account = claims.subject
         if self._store.writable and self._accounts.keeps(account):
@@ -146,12 +146,12 @@ class ClaimRequests:
         else:
             # A cache may hold an older JWT of the unused account, which the next login must not get.
             self._accounts.merge(ClaimRecord(account, claims.token, received=self._engine.now))
-            self._done(reply, account, f"jwt update{self._cached} skipped")
+            self._confirm_update(reply, account, f"jwt update{self._cached} skipped")
             return
         if fault:
             self._refuse_update(reply, account, f"{self._failed} - {fault}")
         else:
-            self._done(reply, account, f"jwt updated{self._cached}")
+            self._confirm_update(reply, account, f"jwt updated{self._cached}")
 
     def _update_in_memory(self, claims: Claims) -> str:
         known = self._accounts.known(claims.subject)
@@ -159,16 +159,18 @@ class ClaimRequests:
             return OLDER
         return self._accounts.update(claims.subject, claims.token)
 
-    def _done(self, reply: Subject, account: str, message: str) -> None:
+    def _confirm_update(self, reply: Subject, account: str, message: str) -> None:
         self._engine.log(Level.DEBUG, f"{message} - {account}")
-        self._answer(reply, "data", f'{{"account":{quote(account)},"code":{_OK},"message":{quote(message)}}}')
+        self._send_response(reply, "data", f'{{"account":{quote(account)},"code":{_OK},"message":{quote(message)}}}')
 
     def _refuse_update(self, reply: Subject, account: str, text: str) -> None:
         words, _, reason = text.partition(" - ")
         self._engine.log(Level.ERROR, f"{words} - {account} - {reason}")
-        self._answer(reply, "error", f'{{"account":{quote(account)},"code":{_FAILED},"description":{quote(text)}}}')
+        self._send_response(
+            reply, "error", f'{{"account":{quote(account)},"code":{_FAILED},"description":{quote(text)}}}'
+        )
 
-    def _delete(self, _account: str, reply: Subject, body: bytes) -> None:
+    def _handle_delete(self, _account: str, reply: Subject, body: bytes) -> None:
         """Delete the accounts that are listed in an operator's self-signed JWT."""
         about = ""
         try:
@@ -191,20 +193,20 @@ class ClaimRequests:
             self._refuse_deletion(reply, f"{message}, failed for {len(failures)} - " + "\n".join(failures))
         else:
             self._engine.log(Level.DEBUG, message)
-            self._answer(reply, "data", f'{{"code":{_OK},"message":{quote(message)}}}')
+            self._send_response(reply, "data", f'{{"code":{_OK},"message":{quote(message)}}}')
 
     def _refuse_deletion(self, reply: Subject, text: str) -> None:
         self._engine.log(Level.ERROR, text.replace("\n", "; "))
-        self._answer(reply, "error", f'{{"code":{_FAILED},"description":{quote(text)}}}')
+        self._send_response(reply, "error", f'{{"code":{_FAILED},"description":{quote(text)}}}')
 
     # -- responses ----------------------------------------------------------------------------------------------
 
-    def _answer(self, reply: Subject, name: str, value: str) -> None:
+    def _send_response(self, reply: Subject, name: str, value: str) -> None:
         members = Members()
         members.raw("server", self._info.next())
         members.raw(name, value)
-        self._send(reply, members.done())
+        self._post_reply(reply, members.done())
 
-    def _send(self, reply: Subject, text: str) -> None:
+    def _post_reply(self, reply: Subject, text: str) -> None:
         if reply:
             self._engine.router.post(self._engine.accounts.system, reply, b"", 0, text.encode())

@@ -68,20 +68,20 @@ def connz(source: PageSource, options: ConnzOptions) -> str:
     if options.filter_subject and not options.account:
         raise BadOptionError("filter by subject only valid with account filtering")
     if options.account and source.engine.accounts.get(options.account) is None:
-        return _page(source, [], ConnzOptions(), (0, offset, limit), known=False)
-    found = [c for c in _in_state(source, options.state) if _belongs(c, options)]
+        return _page_json(source, [], ConnzOptions(), (0, offset, limit), known=False)
+    found = [c for c in _connections_in_state(source, options.state) if _matches_account(c, options)]
     if options.filter_subject:
-        found = [c for c in found if _wants(c, options.filter_subject.encode())]
+        found = [c for c in found if _has_interest(c, options.filter_subject.encode())]
     if options.cid:
         found = [c for c in found if c.id == options.cid]
     if options.user:
-        found = [c for c in found if _user(c) == options.user]
+        found = [c for c in found if _user_name(c) == options.user]
     key, descending = _ORDERS[sort]
     found.sort(key=lambda c: key(c, source), reverse=descending)
-    return _page(source, found[offset : offset + limit], options, (len(found), offset, limit))
+    return _page_json(source, found[offset : offset + limit], options, (len(found), offset, limit))
 
 
-def _page(
+def _page_json(
     source: PageSource,
     shown: list[_Shown],
     options: ConnzOptions,
@@ -95,11 +95,11 @@ def _page(
     members.number("num_connections", len(shown))
     for name, value in zip(("total", "offset", "limit"), position, strict=True):
         members.number(name, value)
-    members.raw("connections", array([_connection(source, c, options) for c in shown]) if known else "null")
+    members.raw("connections", array([_connection_json(source, c, options) for c in shown]) if known else "null")
     return members.done()
 
 
-def _in_state(source: PageSource, state: int) -> list[_Shown]:
+def _connections_in_state(source: PageSource, state: int) -> list[_Shown]:
     shown: list[_Shown] = []
     if state in (OPEN, ALL):
         shown += source.connections()
@@ -109,16 +109,16 @@ def _in_state(source: PageSource, state: int) -> list[_Shown]:
     return shown
 
 
-def _belongs(connection: _Shown, options: ConnzOptions) -> bool:
+def _matches_account(connection: _Shown, options: ConnzOptions) -> bool:
     """Return whether a connection passes the account filter."""
     if not options.account:
         return True
     return (
-        _account(connection) if isinstance(connection, ClosedConnection) else connection.account.name
+        _account_name(connection) if isinstance(connection, ClosedConnection) else connection.account.name
     ) == options.account
 
 
-def _wants(connection: _Shown, wanted: Subject) -> bool:
+def _has_interest(connection: _Shown, wanted: Subject) -> bool:
     return is_valid_pattern(wanted) and any(collides(s.subject, wanted) for s in _subscriptions(connection))
 
 
@@ -127,7 +127,7 @@ def _subscriptions(connection: _Shown) -> list[Subscription]:
     return connection.subscriptions() if isinstance(connection, ClosedConnection) else list(connection.subs.values())
 
 
-def _connection(source: PageSource, connection: _Shown, options: ConnzOptions) -> str:
+def _connection_json(source: PageSource, connection: _Shown, options: ConnzOptions) -> str:
     members = Members()
     members.number("cid", connection.id)
     members.text("kind", "Client" if client_type(connection.kind) else "Leafnode")
@@ -141,8 +141,8 @@ def _connection(source: PageSource, connection: _Shown, options: ConnzOptions) -
         members.text("reason", connection.reason)
     members.text("rtt", format_duration(connection.rtt))
     members.text("uptime", span(_uptime(connection, source)))
-    members.text("idle", span(_end(connection, source) - connection.active))
-    members.number("pending_bytes", _pending(connection, source))
+    members.text("idle", span(_end_time(connection, source) - connection.active))
+    members.number("pending_bytes", _pending_bytes(connection, source))
     members.number("in_msgs", connection.in_msgs)
     members.number("out_msgs", connection.out_msgs)
     members.number("in_bytes", connection.in_bytes)
@@ -152,12 +152,12 @@ def _connection(source: PageSource, connection: _Shown, options: ConnzOptions) -
     members.some_text("name", asked.name)
     members.some_text("lang", asked.lang)
     members.some_text("version", asked.version)
-    _tls(members, connection, options)
-    _who(members, connection, options)
+    _add_tls_fields(members, connection, options)
+    _add_optional_fields(members, connection, options)
     return members.done()
 
 
-def _tls(members: Members, connection: _Shown, options: ConnzOptions) -> None:
+def _add_tls_fields(members: Members, connection: _Shown, options: ConnzOptions) -> None:
     if isinstance(connection, ClosedConnection):
         version, cipher, certificates = connection.tls_version, connection.tls_cipher, connection.certificates
     elif connection.tls is not None:
@@ -170,13 +170,13 @@ def _tls(members: Members, connection: _Shown, options: ConnzOptions) -> None:
     members.some_raw("tls_peer_certs", certificates if options.auth else "")
 
 
-def _who(members: Members, connection: _Shown, options: ConnzOptions) -> None:
+def _add_optional_fields(members: Members, connection: _Shown, options: ConnzOptions) -> None:
     """Add a connection's user, subscriptions and JWT to its ``/connz`` entry, if the request asks for them."""
     if options.auth:
-        members.some_text("authorized_user", _user(connection))
-        members.some_text("account", _account(connection))
+        members.some_text("authorized_user", _user_name(connection))
+        members.some_text("account", _account_name(connection))
     if options.details:
-        members.some_raw("subscriptions_list_detail", _details(connection))
+        members.some_raw("subscriptions_list_detail", _subscriptions_json(connection))
     elif options.subs:
         subjects = [s.subject.decode(errors="replace") for s in _subscriptions(connection)]
         members.some_texts("subscriptions_list", subjects)
@@ -184,7 +184,7 @@ def _who(members: Members, connection: _Shown, options: ConnzOptions) -> None:
         _add_claims(members, connection)
 
 
-def _details(connection: _Shown) -> str:
+def _subscriptions_json(connection: _Shown) -> str:
     """Return a connection's subscriptions as a JSON array, or an empty string if there are no subscriptions.
 
     If the connection is closed, each subscription entry also includes the account name.
@@ -208,11 +208,11 @@ def _add_claims(members: Members, connection: _Shown) -> None:
     members.some_texts("tags", tags)
 
 
-def _user(connection: _Shown) -> str:
+def _user_name(connection: _Shown) -> str:
     return connection.user if isinstance(connection, ClosedConnection) else user_of(connection)
 
 
-def _account(connection: _Shown) -> str:
+def _account_name(connection: _Shown) -> str:
     """Return the name of a connection's account, or an empty string for the global account."""
     if isinstance(connection, ClosedConnection):
         return connection.account if connection.has_account else ""
@@ -223,15 +223,15 @@ def _num_subs(connection: _Shown) -> int:
     return connection.num_subs if isinstance(connection, ClosedConnection) else len(connection.subs)
 
 
-def _end(connection: _Shown, source: PageSource) -> Nanos:
+def _end_time(connection: _Shown, source: PageSource) -> Nanos:
     return connection.stopped if isinstance(connection, ClosedConnection) else source.engine.now
 
 
 def _uptime(connection: _Shown, source: PageSource) -> Nanos:
-    return _end(connection, source) - connection.started
+    return _end_time(connection, source) - connection.started
 
 
-def _pending(connection: _Shown, source: PageSource) -> int:
+def _pending_bytes(connection: _Shown, source: PageSource) -> int:
     return 0 if isinstance(connection, ClosedConnection) else source.process.pending(connection.id)
 
 
@@ -239,7 +239,7 @@ _ORDERS: Final[dict[str, tuple[Key, bool]]] = {
     "cid": (lambda c, _: c.id, False),
     "start": (lambda c, _: c.id, False),
     "subs": (lambda c, _: _num_subs(c), True),
-    "pending": (_pending, True),
+    "pending": (_pending_bytes, True),
     "msgs_to": (lambda c, _: c.out_msgs, True),
     "msgs_from": (lambda c, _: c.in_msgs, True),
     "bytes_to": (lambda c, _: c.out_bytes, True),

@@ -41,33 +41,35 @@ class SystemEvents:
         self._statsz_subject = f"$SYS.SERVER.{source.server_id}.STATSZ".encode()
         self._statsz_timer = Timer(self._on_statsz_timeout)
         self._conns_timer = Timer(self._on_conns_timeout)
-        self._system.observers.append(self._interest_changed)
+        self._system.observers.append(self._on_interest_change)
 
     # -- clients ------------------------------------------------------------------------------------------------
 
     def connected(self, connection: Connection) -> None:
         """Publish the events for a connection that has joined its account (EVT-SYS-001)."""
         account = connection.account
-        self._publish_connections(account)
-        self._publish(f"$SYS.ACCOUNT.{account.name}.CONNECT", self._begin, connection)
+        self._publish_connection_stats(account)
+        self._publish_event(f"$SYS.ACCOUNT.{account.name}.CONNECT", self._connect_event, connection)
 
     def disconnected(self, connection: Connection) -> None:
         """Publish the events for a connection that was closed or failed authentication (EVT-SYS-002, EVT-SYS-003)."""
         account = connection.account
         if connection.reason == _REFUSED:
-            self._publish(f"$SYS.SERVER.{self._source.server_id}.CLIENT.AUTH.ERR", self._end, connection)
-            self._publish("$SYS.ACCOUNT.CLIENT.AUTH.ERR", self._end, connection, account)
+            self._publish_event(
+                f"$SYS.SERVER.{self._source.server_id}.CLIENT.AUTH.ERR", self._disconnect_event, connection
+            )
+            self._publish_event("$SYS.ACCOUNT.CLIENT.AUTH.ERR", self._disconnect_event, connection, account)
         elif connection.connected:
-            self._publish_connections(account)
-        self._publish(f"$SYS.ACCOUNT.{account.name}.DISCONNECT", self._end, connection)
+            self._publish_connection_stats(account)
+        self._publish_event(f"$SYS.ACCOUNT.{account.name}.DISCONNECT", self._disconnect_event, connection)
 
-    def _begin(self, connection: Connection) -> Members:
-        members = self._head("client_connect")
+    def _connect_event(self, connection: Connection) -> Members:
+        members = self._common_event_fields("client_connect")
         members.raw("client", client_json(connection, rtt=False))
         return members
 
-    def _end(self, connection: Connection) -> Members:
-        members = self._head("client_disconnect")
+    def _disconnect_event(self, connection: Connection) -> Members:
+        members = self._common_event_fields("client_disconnect")
         members.raw("client", client_json(connection))
         members.raw("sent", f'{{"msgs":{connection.in_msgs},"bytes":{connection.in_bytes}}}')
         members.raw("received", f'{{"msgs":{connection.out_msgs},"bytes":{connection.out_bytes}}}')
@@ -80,9 +82,9 @@ class SystemEvents:
         """Return an account's connection statistics, for a system event or a CONNS response (EVT-SYS-004)."""
         from refjs.broker.monitoring.accounts import account_figures  # noqa: PLC0415 - loaded on demand
 
-        return account_figures(self._source, account, self._head("account_connections")).done()
+        return account_figures(self._source, account, self._common_event_fields("account_connections")).done()
 
-    def _publish_connections(self, account: Account) -> None:
+    def _publish_connection_stats(self, account: Account) -> None:
         """Publish the connection statistics of an account, unless it is the global account."""
         if account is self._engine.accounts.default:
             return
@@ -106,7 +108,7 @@ class SystemEvents:
 
     # -- timers -------------------------------------------------------------------------------------------------
 
-    def _interest_changed(self, subscription: Subscription, delta: int) -> None:
+    def _on_interest_change(self, subscription: Subscription, delta: int) -> None:
         """Start the timers for periodic events when a client of any server subscribes in the system account."""
         if delta < 0 or subscription.sink is not None:
             return
@@ -126,19 +128,21 @@ class SystemEvents:
     def _on_conns_timeout(self, now: Nanos) -> None:
         for account in self._source.accounts():
             if account.connections:
-                self._publish_connections(account)
+                self._publish_connection_stats(account)
         if self._system.connections or self._system.leafnodes or not self._engine.cluster_view.is_standalone:
             self._engine.timers.set(self._conns_timer, now + _CONNS_PERIOD)
 
     # -- publishing ---------------------------------------------------------------------------------------------
 
-    def _head(self, kind: str) -> Members:
+    def _common_event_fields(self, kind: str) -> Members:
         """Return the fields that are common to all system events."""
         members = begin_event(_KIND + kind, self._engine.rng, self._engine.now)
         members.raw("server", self._info.next())
         return members
 
-    def _publish(self, subject: str, event: Event, connection: Connection, account: Account | None = None) -> None:
+    def _publish_event(
+        self, subject: str, event: Event, connection: Connection, account: Account | None = None
+    ) -> None:
         """Build and publish a connection event, but only if the event's subject has a subscriber (EVT-GEN-002)."""
         target = self._system if account is None else account
         if target.has_interest(subject.encode()):

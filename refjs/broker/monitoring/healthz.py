@@ -137,13 +137,13 @@ def _check_connections(source: PageSource, options: HealthzOptions) -> list[Heal
     if closed or source.clients.announcement.lame_duck:
         error = f"failed to be ready for connections after 1ms: {', '.join(closed) or 'server'}"
         return [Health(_NOT_LISTENING, error, "CONNECTION")]
-    faults = _missing_hubs(source) if options.leaf_remotes else []
+    faults = _check_hub_connections(source) if options.leaf_remotes else []
     if not faults and options.operators_valid and source.engine.profile.strict_jwts:
-        return _expired_operator(source)
+        return _check_operator_expiry(source)
     return faults
 
 
-def _expired_operator(source: PageSource) -> list[Health]:
+def _check_operator_expiry(source: PageSource) -> list[Health]:
     """Return a health error that names the first trusted operator, if the JWTs of all operators have expired."""
     trust = source.engine.options.security.trust
     if trust is None or not trust.operators:
@@ -158,7 +158,7 @@ def _expired_operator(source: PageSource) -> list[Health]:
     return [Health(_UNAVAILABLE, error, "CONNECTION")]
 
 
-def _missing_hubs(source: PageSource) -> list[Health]:
+def _check_hub_connections(source: PageSource) -> list[Health]:
     """Return one health error for each configured hub that is not connected."""
     faults: list[Health] = []
     for remote in source.process.remotes():
@@ -181,14 +181,14 @@ def _check_jetstream(source: PageSource, jetstream: JetStream, options: HealthzO
     if disk.is_full:
         return [Health(_UNAVAILABLE, "JetStream refuses new messages because the disk is full", "JETSTREAM")]
     if is_standalone:
-        return _check_stored_streams(jetstream, options) or _check_names(source, jetstream, options)
+        return _check_stored_streams(jetstream, options) or _check_named_assets(source, jetstream, options)
     faults = _check_meta(source)
     if faults or options.meta_only:
         return faults
-    return _check_names(source, jetstream, options) or _check_replicas(source, jetstream, options)
+    return _check_named_assets(source, jetstream, options) or _check_replicas(source, jetstream, options)
 
 
-def _check_names(source: PageSource, jetstream: JetStream, options: HealthzOptions) -> list[Health]:
+def _check_named_assets(source: PageSource, jetstream: JetStream, options: HealthzOptions) -> list[Health]:
     """Check that this server has the account, stream and consumer that ``options`` names."""
     account, stream, consumer = options.account, options.stream, options.consumer
     is_standalone = source.engine.cluster_view.is_standalone
@@ -200,7 +200,11 @@ def _check_names(source: PageSource, jetstream: JetStream, options: HealthzOptio
     if not unserved and (streams is None or not (streams.assignments or is_standalone)):
         return [Health(_NOT_FOUND, f'JetStream account "{account}" not found', "ACCOUNT", account)]
     host = None if streams is None else streams.hosts.get(stream)
-    if stream and host is None and not any(each.name == stream and _is_held(source, each) for each in unserved):
+    if (
+        stream
+        and host is None
+        and not any(each.name == stream and _is_assigned_here(source, each) for each in unserved)
+    ):
         error = f'JetStream stream "{stream}" not found on account "{account}"'
         return [Health(_NOT_FOUND, error, "STREAM", account, stream)]
     if consumer and (host is None or not (host.log.fault or consumer in host.replica.consumers)):
@@ -212,7 +216,7 @@ def _check_names(source: PageSource, jetstream: JetStream, options: HealthzOptio
 def _check_stored_streams(jetstream: JetStream, options: HealthzOptions) -> list[Health]:
     """Check the selected streams of a standalone server. A stream that needs a newer release is not unhealthy."""
     return [
-        _stream_fault(host.assignment, "could not be recovered")
+        _stream_error(host.assignment, "could not be recovered")
         for streams in jetstream.streams.values()
         for host in streams.hosts.values()
         if host.log.fault and options.selects(host.assignment)
@@ -234,16 +238,16 @@ def _check_replicas(source: PageSource, jetstream: JetStream, options: HealthzOp
     groups = {group.name: group for group in source.groups()}
     hosted = [host.assignment for streams in jetstream.streams.values() for host in streams.hosts.values()]
     faults = [
-        _stream_fault(each, "is not current: group node unhealthy")
+        _stream_error(each, "is not current: group node unhealthy")
         for each in hosted
         if options.selects(each) and not _is_healthy(groups.get(each.group), source.engine.now - each.timestamp)
     ]
     unserved: dict[str, list[AssignStream]] = {}
     for each in jetstream.dormant():
-        if options.selects(each) and _is_held(source, each):
+        if options.selects(each) and _is_assigned_here(source, each):
             unserved.setdefault(each.account, []).append(each)
     for account, assignments in unserved.items():
-        faults += _explain_unserved(source, account, assignments, is_named=options.account != "")
+        faults += _unserved_stream_errors(source, account, assignments, is_named=options.account != "")
     return faults
 
 
@@ -253,7 +257,9 @@ def _is_healthy(group: GroupView | None, age: Nanos) -> bool:
     return group.is_current or (group.is_new and age < _CREATION)
 
 
-def _explain_unserved(source: PageSource, account: str, streams: list[AssignStream], *, is_named: bool) -> list[Health]:
+def _unserved_stream_errors(
+    source: PageSource, account: str, streams: list[AssignStream], *, is_named: bool
+) -> list[Health]:
     """Return the errors for streams that are assigned to this server, although their account has no JetStream here.
 
     An expired or deleted account is reported only on request, because it would keep every server unhealthy for ever.
@@ -266,13 +272,13 @@ def _explain_unserved(source: PageSource, account: str, streams: list[AssignStre
         error = f'JetStream can not lookup account "{account}": account missing'
         return [Health(_UNAVAILABLE, error, "ACCOUNT", account)]
     reason = "is not current: stream assignment error: JetStream not enabled for account (10039)"
-    return [_stream_fault(each, reason) for each in streams]
+    return [_stream_error(each, reason) for each in streams]
 
 
-def _is_held(source: PageSource, stream: AssignStream) -> bool:
+def _is_assigned_here(source: PageSource, stream: AssignStream) -> bool:
     return source.engine.options.server_name in stream.holders()
 
 
-def _stream_fault(stream: AssignStream, reason: str) -> Health:
+def _stream_error(stream: AssignStream, reason: str) -> Health:
     error = f"JetStream stream '{stream.account} > {stream.name}' {reason}"
     return Health(_UNAVAILABLE, error, "STREAM", stream.account, stream.name)

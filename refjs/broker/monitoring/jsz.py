@@ -81,9 +81,9 @@ def jsz(source: PageSource, options: JszOptions) -> str:
     accounts = [] if source.jetstream is None else list(source.jetstream.streams.values())
     _add_counts(members, local_streams(source), raft=options.raft)
     members.some_raw("meta_cluster", meta_json(source))
-    shown = _chosen(accounts, options)
+    shown = _select_accounts(accounts, options)
     if shown:
-        members.raw("account_details", array([_account(source, streams, options) for streams in shown]))
+        members.raw("account_details", array([_account_json(source, streams, options) for streams in shown]))
     members.number("total", len(accounts))
     return members.done()
 
@@ -98,10 +98,10 @@ def account_jsz(source: PageSource, name: str, options: JszOptions) -> str:
         raise BadOptionError(f'account "{name}" not found')
     if streams is None:
         raise BadOptionError(f'account "{name}" not jetstream enabled')
-    return _account(source, streams, options)
+    return _account_json(source, streams, options)
 
 
-def _chosen(accounts: list[AccountStreams], options: JszOptions) -> list[AccountStreams]:
+def _select_accounts(accounts: list[AccountStreams], options: JszOptions) -> list[AccountStreams]:
     if options.account:
         return [streams for streams in accounts if streams.account.name == options.account]
     if not options.accounts:
@@ -123,7 +123,7 @@ def _add_counts(members: Members, streams: list[LocalStream], *, raft: bool) -> 
     members.number("bytes", sum([host.replica.stream.store.bytes for host in hosts]))
 
 
-def _account(source: PageSource, streams: AccountStreams, options: JszOptions) -> str:
+def _account_json(source: PageSource, streams: AccountStreams, options: JszOptions) -> str:
     """Return an account's details. In a cluster, its usage and API counts cover all servers (EVT-MON-016)."""
     used, remote = dict.fromkeys(StorageKind, 0), streams.account.remote
     for name, assignment in streams.assignments.items():
@@ -134,29 +134,32 @@ def _account(source: PageSource, streams: AccountStreams, options: JszOptions) -
     members = Members()
     members.text("name", streams.account.tag)
     members.text("id", streams.account.name)
-    reserved = {StorageKind.MEMORY: _allowed(limits.max_memory), StorageKind.FILE: _allowed(limits.max_storage)}
+    reserved = {
+        StorageKind.MEMORY: _displayed_limit(limits.max_memory),
+        StorageKind.FILE: _displayed_limit(limits.max_storage),
+    }
     add_usage(members, used, reserved)
     members.number("accounts", 0)
     members.number("ha_assets", 0)
     total, errors = streams.api_total + remote.api_total, streams.api_errors + remote.api_errors
     members.raw("api", f'{{"level":0,"total":{total},"errors":{errors}}}')
     if options.streams:
-        shown = [host for host in streams.hosts.values() if host.leading or not _leaders_only(options)]
+        shown = [host for host in streams.hosts.values() if host.leading or not _is_leader_only(options)]
         if shown:
-            members.raw("stream_detail", array([_stream(LocalStream(source, host), options) for host in shown]))
+            members.raw("stream_detail", array([_stream_json(LocalStream(source, host), options) for host in shown]))
     return members.done()
 
 
-def _leaders_only(options: JszOptions) -> bool:
+def _is_leader_only(options: JszOptions) -> bool:
     return options.leader_only or options.stream_leader_only
 
 
-def _allowed(limit: int) -> int:
+def _displayed_limit(limit: int) -> int:
     """Return a limit as nats-server displays it, using the largest 64-bit unsigned integer for "unlimited"."""
     return _UNLIMITED if limit <= NO_LIMIT else limit
 
 
-def _stream(stream: LocalStream, options: JszOptions) -> str:
+def _stream_json(stream: LocalStream, options: JszOptions) -> str:
     info = stream.host.info()
     info.state.consumer_count = stream.listed_consumers()
     members = Members()
@@ -179,11 +182,11 @@ def _stream(stream: LocalStream, options: JszOptions) -> str:
         members.raw("sources", array([source_info_json(each) for each in info.sources]))
     if options.raft and stream.group_name:
         members.text("stream_raft_group", stream.group_name)
-        members.some_raw("consumer_raft_groups", _consumer_groups(stream) if options.consumers else "")
+        members.some_raw("consumer_raft_groups", _consumer_groups_json(stream) if options.consumers else "")
     return members.done()
 
 
-def _consumer_groups(stream: LocalStream) -> str:
+def _consumer_groups_json(stream: LocalStream) -> str:
     groups = [
         f'{{"name":{quote(each.name)},"raft_group":{quote(stream.group_name_of(each))}}}'
         for each in stream.consumers

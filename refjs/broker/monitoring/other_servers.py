@@ -41,11 +41,11 @@ def leafz(source: PageSource, options: LeafzOptions) -> str:
     leaves = [link for link in source.leaves() if options.account in ("", link.connection.account.name)]
     members = source.head()
     members.number("leafnodes", len(leaves))
-    members.raw("leafs", array([_leaf(leaf, subs=options.subs) for leaf in leaves]))
+    members.raw("leafs", array([_leaf_json(leaf, subs=options.subs) for leaf in leaves]))
     return members.done()
 
 
-def _leaf(link: LeafLink, *, subs: bool) -> str:
+def _leaf_json(link: LeafLink, *, subs: bool) -> str:
     leaf = link.connection
     members = Members()
     members.number("id", leaf.id)
@@ -78,11 +78,11 @@ def routez(source: PageSource, given: PageOptions) -> str:
     members.text("server_name", source.engine.options.server_name)
     members.time("now", source.engine.now)
     members.number("num_routes", len(routes))
-    members.raw("routes", array([_route(source, route, subs=shows_subjects, details=details) for route in routes]))
+    members.raw("routes", array([_route_json(source, route, subs=shows_subjects, details=details) for route in routes]))
     return members.done()
 
 
-def _route(source: PageSource, route: RouteView, *, subs: bool, details: bool) -> str:
+def _route_json(source: PageSource, route: RouteView, *, subs: bool, details: bool) -> str:
     now = source.engine.now
     members = Members()
     members.number("rid", route.number)
@@ -105,14 +105,16 @@ def _route(source: PageSource, route: RouteView, *, subs: bool, details: bool) -
     theirs = [(one.name, each) for one in source.accounts() for each in one.subscriptions() if each.peer == route.name]
     members.number("subscriptions", len(theirs))
     if details and theirs:
-        members.raw("subscriptions_list_detail", array([_route_detail(name, each, route) for name, each in theirs]))
+        members.raw(
+            "subscriptions_list_detail", array([_route_subscription_json(name, each, route) for name, each in theirs])
+        )
     elif subs and theirs:
         members.raw("subscriptions_list", string_array([each.subject.decode(errors="replace") for _, each in theirs]))
     members.text("compression", "off")
     return members.done()
 
 
-def _route_detail(account: str, subscription: Subscription, route: RouteView) -> str:
+def _route_subscription_json(account: str, subscription: Subscription, route: RouteView) -> str:
     subject, queue = subscription.subject.decode(errors="replace"), subscription.queue.decode(errors="replace")
     members = Members()
     members.text("subject", subject)

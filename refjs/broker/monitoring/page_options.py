@@ -93,14 +93,14 @@ class UrlOptions(PageOptions):
         if name == "subs" and value.lower() == "detail":
             return True
         if value not in _TRUE:
-            raise _bad("boolean", name, f"ParseBool: parsing {go_quote(value)}: invalid syntax")
+            raise _bad_option_error("boolean", name, f"ParseBool: parsing {go_quote(value)}: invalid syntax")
         return True
 
     def integer(self, name: str) -> int:
-        return self._number(name, "int", "Atoi", -(1 << 63), (1 << 63) - 1)
+        return self._parse_number(name, "int", "Atoi", -(1 << 63), (1 << 63) - 1)
 
     def unsigned(self, name: str) -> int:
-        return self._number(name, "uint64", "ParseUint", 0, (1 << 64) - 1)
+        return self._parse_number(name, "uint64", "ParseUint", 0, (1 << 64) - 1)
 
     def body_text(self, name: str) -> str:
         return ""
@@ -117,17 +117,17 @@ class UrlOptions(PageOptions):
             raise BadOptionError(f"Error decoding state for {value}", unreadable=True)
         return _STATES[value.lower()]
 
-    def _number(self, name: str, kind: str, function: str, low: int, high: int) -> int:
+    def _parse_number(self, name: str, kind: str, function: str, low: int, high: int) -> int:
         value = self.text(name)
         if not value:
             return 0
         if (_UNSIGNED if low == 0 else _INTEGER).fullmatch(value) is None:
-            raise _bad(kind, name, f"{function}: parsing {go_quote(value)}: invalid syntax")
+            raise _bad_option_error(kind, name, f"{function}: parsing {go_quote(value)}: invalid syntax")
         digits = value.lstrip("+-").lstrip("0") or "0"
         number = int(digits) if len(digits) <= _DIGITS_MAX else high + 1
         number = -number if value.startswith("-") else number
         if not low <= number <= high:
-            raise _bad(kind, name, f"{function}: parsing {go_quote(value)}: value out of range")
+            raise _bad_option_error(kind, name, f"{function}: parsing {go_quote(value)}: value out of range")
         return number
 
 
@@ -168,5 +168,5 @@ class BodyOptions(PageOptions):
         return self._record.integer("state")
 
 
-def _bad(kind: str, name: str, fault: str) -> BadOptionError:
+def _bad_option_error(kind: str, name: str, fault: str) -> BadOptionError:
     return BadOptionError(f"Error decoding {kind} for '{name}': strconv.{fault}", unreadable=True)

@@ -37,7 +37,7 @@ class Answer(NamedTuple):
     unreadable: bool = False
 
 
-def _jsz(source: PageSource, given: PageOptions) -> str:
+def _render_jsz(source: PageSource, given: PageOptions) -> str:
     from refjs.broker.monitoring import jsz as jetstream  # noqa: PLC0415 - imports the stream modules
 
     return jetstream.jsz(source, jetstream.read_options(given))
@@ -54,7 +54,7 @@ PAGES: Final[dict[str, Write]] = {
     "accstatz": lambda source, given: accstatz(
         source, given.body_texts("accounts"), unused=given.flag("unused", "include_unused")
     ),
-    "jsz": _jsz,
+    "jsz": _render_jsz,
     "ipqueuesz": ipqueuesz,
     "raftz": raftz,
 }

@@ -26,7 +26,7 @@ def raftz(source: PageSource, given: PageOptions) -> str:
     """
     account, wanted = given.text("acc", "account") or source.engine.accounts.system.name, given.text("group")
     named = _groups_of(source, account)
-    groups = [f"{quote(name)}:{_group(source, named[name])}" for name in sorted(named) if wanted in ("", name)]
+    groups = [f"{quote(name)}:{_group_json(source, named[name])}" for name in sorted(named) if wanted in ("", name)]
     return f"{{{quote(account)}:{{{','.join(groups)}}}}}" if groups else "{}"
 
 
@@ -50,7 +50,7 @@ def _groups_of(source: PageSource, account: str) -> dict[str, GroupView]:
     return named
 
 
-def _group(source: PageSource, group: GroupView) -> str:
+def _group_json(source: PageSource, group: GroupView) -> str:
     members = Members()
     members.text("id", peer_id(source.engine.options.server_name))
     members.text("state", group.state)
@@ -58,12 +58,12 @@ def _group(source: PageSource, group: GroupView) -> str:
     members.number("quorum_needed", group.quorum)
     members.number("committed", group.committed)
     members.number("applied", group.applied)
-    members.some_text("leader", _id(group.leader))
+    members.some_text("leader", _peer_id_or_empty(group.leader))
     if group.leader_since:
         members.time("leader_since", group.leader_since)
     members.some_flag("ever_had_leader", value=group.last_index > 0)
     members.number("term", group.term)
-    members.some_text("voted_for", _id(group.vote))
+    members.some_text("voted_for", _peer_id_or_empty(group.vote))
     members.number("pterm", group.last_term)
     members.number("pindex", group.last_index)
     members.flag("system_account", value=True)
@@ -78,15 +78,15 @@ def _group(source: PageSource, group: GroupView) -> str:
     log.number("last_seq", group.last_index)
     members.raw("wal", log.done())
     peers = sorted([(peer_id(member.name), member) for member in group.members], key=lambda pair: pair[0])
-    members.raw("peers", "{" + ",".join([f"{quote(name)}:{_peer(source, peer)}" for name, peer in peers]) + "}")
+    members.raw("peers", "{" + ",".join([f"{quote(name)}:{_peer_json(source, peer)}" for name, peer in peers]) + "}")
     return members.done()
 
 
-def _id(server: str) -> str:
+def _peer_id_or_empty(server: str) -> str:
     return peer_id(server) if server else ""
 
 
-def _peer(source: PageSource, peer: MemberView) -> str:
+def _peer_json(source: PageSource, peer: MemberView) -> str:
     members = Members()
     members.text("name", peer.name)
     members.flag("known", value=True)
@@ -113,9 +113,9 @@ def meta_json(source: PageSource, *, brief: bool = False) -> str:
     members = Members()
     members.text("name", META if brief else source.engine.options.cluster_name)
     members.some_text("leader", meta.leader)
-    members.some_text("peer", _id(meta.leader))
+    members.some_text("peer", _peer_id_or_empty(meta.leader))
     if not brief:
-        members.some_raw("replicas", _replicas(source, meta))
+        members.some_raw("replicas", _replicas_json(source, meta))
     members.number("cluster_size", meta.size)
     members.number("quorum_needed", meta.quorum)
     if meta.rescued:
@@ -131,7 +131,7 @@ def meta_json(source: PageSource, *, brief: bool = False) -> str:
     return members.done()
 
 
-def _replicas(source: PageSource, group: GroupView) -> str:
+def _replicas_json(source: PageSource, group: GroupView) -> str:
     """Return the other members of a Raft group as a JSON array (EVT-MON-014).
 
     If the Raft group has no leader, the array also includes this server.

@@ -77,27 +77,29 @@ _GATEWAYZ: Final[dict[str, Kind]] = {
 }
 
 
-def _request(name: str, fields: dict[str, Kind] | None = None) -> Struct:
+def _request_struct(name: str, fields: dict[str, Kind] | None = None) -> Struct:
     return Struct(f"server.{name}EventOptions", {**(fields or {}), **_FILTER})
 
 
 REQUESTS: Final = {
-    "STATSZ": _request("Statsz"),
-    "VARZ": _request("Varz"),
-    "SUBSZ": _request("Subsz", {"offset": INT, "limit": INT, "subscriptions": FLAG, "account": TEXT, "test": TEXT}),
-    "CONNZ": _request("Connz", _CONNZ),
-    "ROUTEZ": _request("Routez", {"subscriptions": FLAG, "subscriptions_detail": FLAG}),
-    "GATEWAYZ": _request("Gatewayz", _GATEWAYZ),
-    "LEAFZ": _request("Leafz", {"subscriptions": FLAG, "account": TEXT}),
-    "ACCOUNTZ": _request("Accountz", {"account": TEXT}),
-    "ACCSTATZ": _request("AccountStatz", {"accounts": TEXTS, "include_unused": FLAG}),
-    "INFO": _request("AccInfo"),
-    "JSZ": _request("Jsz", _JSZ),
-    "HEALTHZ": _request("Healthz", _HEALTHZ),
-    "PROFILEZ": _request("Profilez", {"name": TEXT, "debug": INT, "duration": DURATION}),
-    "EXPVARZ": _request("Expvarz"),
-    "IPQUEUESZ": _request("Ipqueuesz", {"all": FLAG, "filter": TEXT}),
-    "RAFTZ": _request("Raftz", {"account": TEXT, "group": TEXT}),
+    "STATSZ": _request_struct("Statsz"),
+    "VARZ": _request_struct("Varz"),
+    "SUBSZ": _request_struct(
+        "Subsz", {"offset": INT, "limit": INT, "subscriptions": FLAG, "account": TEXT, "test": TEXT}
+    ),
+    "CONNZ": _request_struct("Connz", _CONNZ),
+    "ROUTEZ": _request_struct("Routez", {"subscriptions": FLAG, "subscriptions_detail": FLAG}),
+    "GATEWAYZ": _request_struct("Gatewayz", _GATEWAYZ),
+    "LEAFZ": _request_struct("Leafz", {"subscriptions": FLAG, "account": TEXT}),
+    "ACCOUNTZ": _request_struct("Accountz", {"account": TEXT}),
+    "ACCSTATZ": _request_struct("AccountStatz", {"accounts": TEXTS, "include_unused": FLAG}),
+    "INFO": _request_struct("AccInfo"),
+    "JSZ": _request_struct("Jsz", _JSZ),
+    "HEALTHZ": _request_struct("Healthz", _HEALTHZ),
+    "PROFILEZ": _request_struct("Profilez", {"name": TEXT, "debug": INT, "duration": DURATION}),
+    "EXPVARZ": _request_struct("Expvarz"),
+    "IPQUEUESZ": _request_struct("Ipqueuesz", {"all": FLAG, "filter": TEXT}),
+    "RAFTZ": _request_struct("Raftz", {"account": TEXT, "group": TEXT}),
 }
 CLIENT: Final = Struct("server.KickClientReq", {"cid": UINT64})
 """The body of a KICK or LDM request, which identifies the target client (EVT-REQ-004)."""

@@ -56,9 +56,11 @@ class SystemRequests(AccountWatcher):
         every, this = f"$SYS.REQ.SERVER.{_PING}", f"$SYS.REQ.SERVER.{source.server_id}"
         of_server = [f"{whom}.{kind}" for kind in _OF_SERVERS for whom in (every, this)]
         of_server += [f"{this}.{kind}" for kind in _OF_ONE_SERVER]
-        self._serve(self._system, of_server, self._of_server)
-        self._serve(self._system, [f"$SYS.REQ.ACCOUNT.*.{kind}" for kind in _OF_ACCOUNTS], self._of_account)
-        self._serve(self._system, [every], self._ping)
+        self._register_handler(self._system, of_server, self._handle_server_request)
+        self._register_handler(
+            self._system, [f"$SYS.REQ.ACCOUNT.*.{kind}" for kind in _OF_ACCOUNTS], self._handle_account_request
+        )
+        self._register_handler(self._system, [every], self._handle_ping)
         SubscriberCount(source.engine)
         self._purges = False
         if source.jetstream is not None:
@@ -70,17 +72,19 @@ class SystemRequests(AccountWatcher):
         if not self._purges:
             self._purges = True
             is_local = self._engine.cluster_view.is_standalone
-            self._system.subscribe_all([Subscription(b"$JS.API.ACCOUNT.PURGE.*", sink=self._purge, local=is_local)])
+            self._system.subscribe_all(
+                [Subscription(b"$JS.API.ACCOUNT.PURGE.*", sink=self._handle_account_purge, local=is_local)]
+            )
 
     # -- subscriptions ------------------------------------------------------------------------------------------
 
     def account_added(self, account: Account) -> None:
         """Subscribe to the system requests through which an account queries its own data (EVT-REQ-003, EVT-REQ-005)."""
-        self._serve(account, ["$SYS.REQ.USER.INFO"], self._user_info)
+        self._register_handler(account, ["$SYS.REQ.USER.INFO"], self._handle_user_info)
         if account is not self._system:
             own = _OwnRequests(self, account)
-            self._serve(account, ["$SYS.REQ.ACCOUNT.PING.CONNZ", "$SYS.REQ.SERVER.PING.CONNZ"], own.connz)
-            self._serve(account, ["$SYS.REQ.ACCOUNT.PING.STATZ"], own.statz)
+            self._register_handler(account, ["$SYS.REQ.ACCOUNT.PING.CONNZ", "$SYS.REQ.SERVER.PING.CONNZ"], own.connz)
+            self._register_handler(account, ["$SYS.REQ.ACCOUNT.PING.STATZ"], own.statz)
 
     def account_changed(self, account: Account) -> None:
         """Do nothing, because the available system requests do not depend on the account's configuration."""
@@ -88,7 +92,7 @@ class SystemRequests(AccountWatcher):
     def account_removed(self, account: Account) -> None:
         """Do nothing, because an account's subscriptions are removed together with the account."""
 
-    def _serve(
+    def _register_handler(
         self, account: Account, subjects: list[str], handler: Callable[[Account, list[str], Subject, bytes], None]
     ) -> None:
         """Subscribe ``handler`` to ``subjects`` in ``account``."""
@@ -103,18 +107,18 @@ class SystemRequests(AccountWatcher):
 
     # -- request handlers ---------------------------------------------------------------------------------------
 
-    def _ping(self, account: Account, _tokens: list[str], reply: Subject, body: bytes) -> None:
+    def _handle_ping(self, account: Account, _tokens: list[str], reply: Subject, body: bytes) -> None:
         self._answer_statsz(account, reply, body)
 
-    def _of_server(self, account: Account, tokens: list[str], reply: Subject, body: bytes) -> None:
+    def _handle_server_request(self, account: Account, tokens: list[str], reply: Subject, body: bytes) -> None:
         kind = tokens[-1]
         match kind:
             case "IDZ":
-                self._send(account, reply, self._info.brief())
+                self._post_reply(account, reply, self._info.brief())
             case "STATSZ":
                 self._answer_statsz(account, reply, body)
             case "KICK" | "LDM":
-                self._to_client(account, reply, body, kick=kind == "KICK")
+                self._handle_kick_or_ldm(account, reply, body, kick=kind == "KICK")
             case "RELOAD":
                 self.reloads.append(Reload(len(self._asked)))
                 self._asked.append((account, reply))
@@ -128,14 +132,14 @@ class SystemRequests(AccountWatcher):
         if isinstance(record, str):
             self._refuse(account, reply, _BAD_REQUEST, record)
         elif RequestOptions(record).matches(self._source):
-            self._send(account, reply, self._events.statsz())
+            self._post_reply(account, reply, self._events.statsz())
 
-    def _of_account(self, account: Account, tokens: list[str], reply: Subject, body: bytes) -> None:
+    def _handle_account_request(self, account: Account, tokens: list[str], reply: Subject, body: bytes) -> None:
         name, kind = tokens[_ACCOUNT_TOKEN], tokens[-1]
         asked = self._engine.accounts.get(name)
         if kind == "CONNS":
             if asked is not None and asked.connections:
-                self._send(account, reply, self._events.connections_of(asked))
+                self._post_reply(account, reply, self._events.connections_of(asked))
         elif kind == "STATZ":
             self.statz(account, reply, body, "" if name == _PING else name)
         else:
@@ -168,7 +172,7 @@ class SystemRequests(AccountWatcher):
             return
         if not RequestOptions(record).matches(self._source):
             return
-        if kind == "JSZ" and record.flag("leader_only") and not self._leads():
+        if kind == "JSZ" and record.flag("leader_only") and not self._is_meta_leader():
             return
         try:
             text = page(record)
@@ -176,7 +180,7 @@ class SystemRequests(AccountWatcher):
             self._refuse(account, reply, _FAILED, str(error), data="null")
             return
         if kind != "ACCSTATZ" or not text.endswith('"account_statz":[]}'):
-            self._send(account, reply, f'{{"server":{self._info.next()},"data":{text}}}')
+            self._post_reply(account, reply, f'{{"server":{self._info.next()},"data":{text}}}')
 
     def pages(self) -> Pages:
         """Return the renderer of monitoring pages for system requests."""
@@ -184,7 +188,7 @@ class SystemRequests(AccountWatcher):
 
         return Pages(self._source)
 
-    def _leads(self) -> bool:
+    def _is_meta_leader(self) -> bool:
         """Return whether this server is the meta leader. A standalone JetStream server is its own meta leader."""
         jetstream = self._source.jetstream
         return jetstream is not None and jetstream.leads()
@@ -194,9 +198,9 @@ class SystemRequests(AccountWatcher):
         members.raw("server", self._info.next())
         members.some_raw("data", data)
         members.raw("error", f'{{"code":{code},"description":{quote(text)}}}')
-        self._send(account, reply, members.done())
+        self._post_reply(account, reply, members.done())
 
-    def _send(self, account: Account, reply: Subject, text: str) -> None:
+    def _post_reply(self, account: Account, reply: Subject, text: str) -> None:
         if reply:
             self._engine.router.post(account, reply, b"", 0, text.encode())
 
@@ -206,11 +210,11 @@ class SystemRequests(AccountWatcher):
         if error:
             self._refuse(account, reply, _FAILED, error)
         else:
-            self._send(account, reply, f'{{"server":{self._info.next()}}}')
+            self._post_reply(account, reply, f'{{"server":{self._info.next()}}}')
 
     # -- clients ------------------------------------------------------------------------------------------------
 
-    def _to_client(self, account: Account, reply: Subject, body: bytes, *, kick: bool) -> None:
+    def _handle_kick_or_ldm(self, account: Account, reply: Subject, body: bytes, *, kick: bool) -> None:
         """Disconnect a client or send it a lame duck notice (EVT-REQ-004)."""
         from refjs.broker.monitoring.request_options import CLIENT, read_body
 
@@ -227,18 +231,18 @@ class SystemRequests(AccountWatcher):
             self._engine.router.dirty.append(found[0])
         else:
             self._source.clients.ask_to_leave(found[0])
-        self._send(account, reply, f'{{"server":{self._info.next()}}}')
+        self._post_reply(account, reply, f'{{"server":{self._info.next()}}}')
 
-    def _user_info(self, account: Account, _tokens: list[str], reply: Subject, _body: bytes) -> None:
+    def _handle_user_info(self, account: Account, _tokens: list[str], reply: Subject, _body: bytes) -> None:
         """Send a client the details of its own user (EVT-REQ-005)."""
         speaker = self._engine.router.speaker
         if speaker is not None:
             from refjs.broker.monitoring.user_info import user_info
 
             data = user_info(speaker, self._engine.now)
-            self._send(account, reply, f'{{"server":{self._info.next()},"data":{data}}}')
+            self._post_reply(account, reply, f'{{"server":{self._info.next()},"data":{data}}}')
 
-    def _purge(self, message: Message) -> bool:
+    def _handle_account_purge(self, message: Message) -> bool:
         """Delete all streams of an account (EVT-REQ-007)."""
         jetstream, name = self._source.jetstream, message.subject.decode("utf-8", "replace").rpartition(".")[2]
         if jetstream is None or not jetstream.leads():
@@ -254,7 +258,7 @@ class SystemRequests(AccountWatcher):
         elif (streams := jetstream.streams.get(name)) is not None:
             for stream in list(streams.assignments):
                 jetstream.propose(RemoveStream(name, stream))
-        self._send(self._system, message.reply, text)
+        self._post_reply(self._system, message.reply, text)
         return True
 
 

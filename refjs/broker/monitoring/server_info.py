@@ -35,7 +35,7 @@ class ServerDescription:
     def brief(self) -> str:
         """Return the server's name, host and ID, which form the response to an IDZ request."""
         members = Members()
-        self._names(members)
+        self._add_identity_fields(members)
         return members.done()
 
     def next(self) -> str:
@@ -43,7 +43,7 @@ class ServerDescription:
         self._seq += 1
         options, facts = self._source.engine.options, self._source.process.facts()
         members = Members()
-        self._names(members)
+        self._add_identity_fields(members)
         members.some_text("cluster", options.cluster_name)
         members.some_text("domain", options.domain)
         members.text("ver", options.profile.release)
@@ -57,7 +57,7 @@ class ServerDescription:
         members.time("time", self._source.engine.now)
         return members.done()
 
-    def _names(self, members: Members) -> None:
+    def _add_identity_fields(self, members: Members) -> None:
         options = self._source.engine.options
         members.text("name", options.server_name)
         members.text("host", options.host)

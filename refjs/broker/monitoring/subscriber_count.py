@@ -25,20 +25,20 @@ class SubscriberCount:
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self._system = engine.accounts.system
-        self._system.subscribe(Subscription(_TOTAL, sink=self._total, local=True))
+        self._system.subscribe(Subscription(_TOTAL, sink=self._count_in_cluster, local=True))
         if not engine.cluster_view.is_standalone:
-            self._system.subscribe(Subscription(_OF_ONE_SERVER, sink=self._of_this_server))
+            self._system.subscribe(Subscription(_OF_ONE_SERVER, sink=self._count_on_this_server))
 
-    def _total(self, request: Message) -> bool:
+    def _count_in_cluster(self, request: Message) -> bool:
         if request.reply:
             servers = len([each for each in self._system.route(_OF_ONE_SERVER).plain if each.peer])
             if servers:
                 _Sum(self._engine, request.reply, servers + 1).ask(request.payload())
             else:
-                self._of_this_server(request)
+                self._count_on_this_server(request)
         return True
 
-    def _of_this_server(self, request: Message) -> bool:
+    def _count_on_this_server(self, request: Message) -> bool:
         words = request.payload().split()
         count = 0
         if words and is_valid_literal(words[0]):
@@ -59,8 +59,8 @@ class _Sum:
         self._reply = reply
         self._missing = servers
         self._count = 0
-        self._inbox = Subscription(b"$SYS._INBOX." + engine.secrets.token(_INBOX_SIZE), sink=self._add)
-        self._timer = Timer(self._respond)
+        self._inbox = Subscription(b"$SYS._INBOX." + engine.secrets.token(_INBOX_SIZE), sink=self._add_response)
+        self._timer = Timer(self._send_total)
 
     def ask(self, body: bytes) -> None:
         system = self._engine.accounts.system
@@ -68,15 +68,15 @@ class _Sum:
         self._engine.timers.set(self._timer, self._engine.now + _TIMEOUT)
         self._engine.router.post(system, _OF_ONE_SERVER, self._inbox.subject, 0, body)
 
-    def _add(self, response: Message) -> bool:
+    def _add_response(self, response: Message) -> bool:
         digits = response.payload()[:20]
         self._count += int(digits) if digits.isdigit() else 0
         self._missing -= 1
         if not self._missing:
-            self._respond(self._engine.now)
+            self._send_total(self._engine.now)
         return True
 
-    def _respond(self, _now: Nanos) -> None:
+    def _send_total(self, _now: Nanos) -> None:
         system = self._engine.accounts.system
         self._engine.timers.drop(self._timer)
         system.unsubscribe(self._inbox)

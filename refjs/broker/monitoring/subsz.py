@@ -51,17 +51,17 @@ def subsz(source: PageSource, options: SubszOptions) -> str:
     add_matching(members, accounts)
     found: list[tuple[Account, Subscription]] = []
     if options.subs:
-        found = [(a, s) for a in accounts for s in a.subscriptions() if _would_get(s, options.test)]
+        found = [(a, s) for a in accounts for s in a.subscriptions() if _matches_test_subject(s, options.test)]
     members.number("total", len(found))
     members.number("offset", offset)
     members.number("limit", limit)
     shown = found[offset : offset + limit]
     if shown:
-        members.raw("subscriptions_list", array([_detail(s, a) for a, s in shown]))
+        members.raw("subscriptions_list", array([_subscription_json(s, a) for a, s in shown]))
     return members.done()
 
 
-def _would_get(subscription: Subscription, test: str) -> bool:
+def _matches_test_subject(subscription: Subscription, test: str) -> bool:
     return not test or matches(subscription.subject, test.encode())
 
 
@@ -80,7 +80,7 @@ def add_matching(members: Members, accounts: list[Account]) -> None:
     members.raw("avg_fanout", ratio(sum(fanouts), len(fanouts)))
 
 
-def _detail(subscription: Subscription, account: Account) -> str:
+def _subscription_json(subscription: Subscription, account: Account) -> str:
     client = subscription.client
     conn = client.id if isinstance(client, Connection) else 0
     return subscription_detail(subscription, conn, (account.name, account.tag))

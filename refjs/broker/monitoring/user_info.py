@@ -21,22 +21,22 @@ def user_info(connection: Connection, now: Nanos) -> str:
     elif admitted is not None and admitted.claims is not None:
         members.some_text("user_name", admitted.claims.claims.name)
     if admitted is not None and admitted.permissions not in (None, Permissions()):
-        members.raw("permissions", _permissions(admitted.permissions))
+        members.raw("permissions", _permissions_json(admitted.permissions))
     if admitted is not None and admitted.expires is not None:
         members.number("expires", max(admitted.expires - now, 0) // SECOND * SECOND)
     return members.done()
 
 
-def _permissions(permissions: Permissions) -> str:
+def _permissions_json(permissions: Permissions) -> str:
     members = Members()
-    members.raw("publish", _rule(permissions.publish))
-    members.raw("subscribe", _rule(permissions.subscribe))
+    members.raw("publish", _subject_rule_json(permissions.publish))
+    members.raw("subscribe", _subject_rule_json(permissions.subscribe))
     if permissions.responses is not None:
         members.raw("responses", f'{{"max":{permissions.responses.max_msgs},"ttl":{permissions.responses.expires}}}')
     return members.done()
 
 
-def _rule(rule: SubjectRule) -> str:
+def _subject_rule_json(rule: SubjectRule) -> str:
     members = Members()
     members.some_texts("allow", list(rule.allow or ()))
     members.some_texts("deny", list(rule.deny))

@@ -60,16 +60,16 @@ def varz(source: PageSource) -> str:
     members.time("start", facts.started)
     members.time("now", source.engine.now)
     members.text("uptime", span(source.engine.now - facts.started))
-    _add_figures(members, source)
+    _add_statistics(members, source)
     _add_configuration(members, source, facts)
     return members.done()
 
 
-def _add_figures(members: Members, source: PageSource) -> None:
+def _add_statistics(members: Members, source: PageSource) -> None:
     """Add the process's resource usage and the connection statistics to ``members``."""
     process, facts = source.process.figures(), source.process.facts()
-    sums = _sums(source)
-    everybody = _with_other_servers(source, sums)
+    sums = _client_traffic(source)
+    everybody = _total_traffic(source, sums)
     routes = source.process.routes()
     members.number("mem", process.memory)
     members.number("cores", facts.cores)
@@ -94,7 +94,7 @@ def _add_figures(members: Members, source: PageSource) -> None:
 
 
 def _add_configuration(members: Members, source: PageSource, facts: ServerFacts) -> None:
-    sums = _sums(source)
+    sums = _client_traffic(source)
     members.time("config_load_time", facts.loaded)
     members.text("config_digest", facts.digest)
     members.some_texts("tags", list(facts.tags))
@@ -116,11 +116,11 @@ def _add_configuration(members: Members, source: PageSource, facts: ServerFacts)
         members.time("tls_cert_not_after", facts.certificate_ends)
 
 
-def _sums(source: PageSource) -> Tally:
+def _client_traffic(source: PageSource) -> Tally:
     return total(source.clients.closed.tally, source.connections())
 
 
-def _with_other_servers(source: PageSource, clients: Tally) -> Tally:
+def _total_traffic(source: PageSource, clients: Tally) -> Tally:
     """Return the sum of the traffic of ``clients``, leaf node connections and routes."""
     everybody = plus(clients, total(source.clients.closed.leaf_tally, [link.connection for link in source.leaves()]))
     for routed in source.engine.router.route_traffic.values():
@@ -183,12 +183,12 @@ def add_jetstream_stats(members: Members, source: PageSource) -> None:
                 reserved[stream.store.storage] += max(stream.config.max_bytes, 0)
     add_usage(members, used, reserved)
     members.number("accounts", num_accounts)
-    members.number("ha_assets", _ha_assets(source))
+    members.number("ha_assets", _count_ha_assets(source))
     level = source.engine.profile.api_level if source.jetstream is not None else 0
     members.raw("api", f'{{"level":{level},"total":{asked},"errors":{failed}}}')
 
 
-def _ha_assets(source: PageSource) -> int:
+def _count_ha_assets(source: PageSource) -> int:
     if source.jetstream is None or source.engine.cluster_view.is_standalone:
         return 0
     from refjs.broker.monitoring.assets import ha_assets  # noqa: PLC0415 - imports the stream modules
@@ -210,7 +210,7 @@ def add_usage(members: Members, used: dict[StorageKind, int], reserved: dict[Sto
 def statsz(source: PageSource) -> str:
     """Return the statistics that a server publishes periodically in its STATSZ event (EVT-SYS-005)."""
     process, facts = source.process.figures(), source.process.facts()
-    sums = _sums(source)
+    sums = _client_traffic(source)
     members = Members()
     members.time("start", facts.started)
     members.number("mem", process.memory)
@@ -222,14 +222,14 @@ def statsz(source: PageSource) -> str:
     active = [each for each in source.accounts() if each.connections or each.leafnodes or each is system]
     members.number("active_accounts", len(active))
     members.number("subscriptions", sum([len(account) for account in source.accounts()]))
-    everybody = _with_other_servers(source, sums)
+    everybody = _total_traffic(source, sums)
     for name, tally in (("sent", everybody), ("sent_to_clients", sums)):
         members.raw(name, f'{{"msgs":{tally.out_msgs},"bytes":{tally.out_bytes}}}')
     for name, tally in (("received", everybody), ("received_from_clients", sums)):
         members.raw(name, f'{{"msgs":{tally.in_msgs},"bytes":{tally.in_bytes}}}')
     members.number("slow_consumers", sums.slow_consumers)
     routes = source.process.routes()
-    members.some_raw("routes", array([_route(route) for route in routes]) if routes else "")
+    members.some_raw("routes", array([_route_json(route) for route in routes]) if routes else "")
     members.number("active_servers", 1 + len({route.server_id for route in routes}))
     if source.jetstream is not None:
         members.raw("jetstream", jetstream_block(source, ""))
@@ -237,7 +237,7 @@ def statsz(source: PageSource) -> str:
     return members.done()
 
 
-def _route(route: RouteView) -> str:
+def _route_json(route: RouteView) -> str:
     members = Members()
     members.number("rid", route.number)
     members.text("name", route.name)

@@ -38,8 +38,8 @@ class ConsumerLists(NoteReceiver):
         sent, self._sent = self._sent, {}
         for streams in () if jetstream is None else jetstream.streams.values():
             for host in streams.hosts.values():
-                if _is_reported(host, peers):
-                    self._report(host, sent.get(host.assignment.group), peers)
+                if _needs_report(host, peers):
+                    self._report_changes(host, sent.get(host.assignment.group), peers)
 
     def send_noted(self, noted: list[tuple[str, str, str]]) -> None:
         """Report the consumers in ``noted``, each given by account, stream and name, and empty the list."""
@@ -47,11 +47,11 @@ class ConsumerLists(NoteReceiver):
         for account, stream, name in noted:
             streams = None if jetstream is None else jetstream.streams.get(account)
             host = None if streams is None else streams.hosts.get(stream)
-            if host is not None and _is_reported(host, peers):
-                self._report(host, self._sent.get(host.assignment.group), peers, [name])
+            if host is not None and _needs_report(host, peers):
+                self._report_changes(host, self._sent.get(host.assignment.group), peers, [name])
         noted.clear()
 
-    def _report(
+    def _report_changes(
         self,
         host: StreamHost,
         sent: dict[str, ConsumerConfig] | None,
@@ -123,5 +123,5 @@ class ConsumerLists(NoteReceiver):
                 del self._lists[group]
 
 
-def _is_reported(host: StreamHost, peers: list[ServerId]) -> bool:
+def _needs_report(host: StreamHost, peers: list[ServerId]) -> bool:
     return host.leading and any(peer not in host.assignment.peers for peer in peers)

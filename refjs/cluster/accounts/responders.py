@@ -36,7 +36,9 @@ class RemoteResponders(NoteReceiver):
         exports = account.config.service_exports
         if account.name not in self._watched and any(each.latency is not None for each in exports):
             self._watched.add(account.name)
-            watch = Subscription(_TRACKED_REPLIES, sink=lambda reply: self._replied(account, reply), local=True)
+            watch = Subscription(
+                _TRACKED_REPLIES, sink=lambda reply: self._on_service_reply(account, reply), local=True
+            )
             account.subscribe(watch)
 
     def account_changed(self, account: Account) -> None:
@@ -46,7 +48,7 @@ class RemoteResponders(NoteReceiver):
     def account_removed(self, account: Account) -> None:
         """Do nothing, because a removed account keeps its subscriptions in case it is added again."""
 
-    def _replied(self, account: Account, reply: Message) -> bool:
+    def _on_service_reply(self, account: Account, reply: Message) -> bool:
         origin = reply.origin
         if isinstance(origin, Connection):
             responder = responder_of(self._engine, origin)

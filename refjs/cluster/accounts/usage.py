@@ -76,12 +76,12 @@ class ClusterUsage(NoteReceiver):
 
     def account_added(self, account: Account) -> None:
         """Apply the reports that arrived before the account was loaded."""
-        self._sum_up(account.name)
+        self._sum_remote_usage(account.name)
 
     def account_changed(self, account: Account) -> None:
         """Report and enforce the account's limits, which may have changed."""
         self.connections_changed(account)
-        self._enforce(account.name)
+        self._enforce_limits(account.name)
 
     def account_removed(self, account: Account) -> None:
         """Report that the account no longer uses anything on this server."""
@@ -97,13 +97,13 @@ class ClusterUsage(NoteReceiver):
         changed, self.changed = self.changed, {}
         news: dict[str, _Report] = {}
         for name, account in changed.items():
-            report = self._measure(account)
+            report = self._measure_usage(account)
             if report != self._sent.get(name, _EMPTY):
                 news[name] = self._sent[name] = report
         if news:
             self._send(list(self._notes.peers), news, is_complete=False, wants_reply=False)
 
-    def _measure(self, account: Account) -> _Report:
+    def _measure_usage(self, account: Account) -> _Report:
         limits, jetstream = account.config.limits, self._broker.jetstream
         clients = leafnodes = _NONE
         if limits.max_connections > NO_LIMIT and account.connections:
@@ -165,7 +165,7 @@ class ClusterUsage(NoteReceiver):
             known = reports.get(peer)
             if known is not None:
                 reports[peer] = _Report(_NONE, _NONE, known.api_total, known.api_errors, known.stream_bytes)
-                self._sum_up(name)
+                self._sum_remote_usage(name)
 
     def receive(self, sender: ServerId, topic: int, body: Reader) -> None:
         if topic != USAGE:
@@ -179,12 +179,12 @@ class ClusterUsage(NoteReceiver):
             news = {name: _EMPTY for name, reports in self._reports.items() if sender in reports} | news
         for name, report in news.items():
             self._reports.setdefault(name, {})[sender] = report
-            self._sum_up(name)
-            self._enforce(name)
+            self._sum_remote_usage(name)
+            self._enforce_limits(name)
         if wants_reply:
             self._send([sender], self._sent, is_complete=True, wants_reply=False)
 
-    def _sum_up(self, name: str) -> None:
+    def _sum_remote_usage(self, name: str) -> None:
         account, reports = self._engine.accounts.get(name), self._reports.get(name)
         if account is None or reports is None:
             return
@@ -203,7 +203,7 @@ class ClusterUsage(NoteReceiver):
 
     # -- limits -------------------------------------------------------------------------------------------------
 
-    def _enforce(self, name: str) -> None:
+    def _enforce_limits(self, name: str) -> None:
         """Close this server's share of the connections that exceed an account's limits in the whole cluster.
 
         The limit can be exceeded after it was lowered, after a partition, or if two servers admit clients at the same

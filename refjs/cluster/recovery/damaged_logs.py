@@ -67,7 +67,7 @@ def members_after(group: Group, entries: dict[int, Entry], last: int) -> Members
     return decode_members(changes[-1].data) if changes else group.raft.members
 
 
-def _report(group: Group, found: Survivors, facts: dict[int, Applied]) -> LogReport:
+def _build_log_report(group: Group, found: Survivors, facts: dict[int, Applied]) -> LogReport:
     raft = group.raft
     readable = max([raft.state.memory_log.end, *[(each.term, each.index) for each in found.entries.values()]])
     end = max([readable, *[(fact.term, index) for index, fact in facts.items()]]) if found.damaged_bytes else readable
@@ -75,7 +75,7 @@ def _report(group: Group, found: Survivors, facts: dict[int, Applied]) -> LogRep
     return LogReport(end, not raft.fenced, group.snapshot_index(), raft.me, not raft.fenced or is_covered)
 
 
-def _members(group: Group, host: StreamHost) -> set[ServerId]:
+def _possible_members(group: Group, host: StreamHost) -> set[ServerId]:
     """Return all servers that may be members. The membership in a damaged log can be out of date."""
     return {*group.raft.members.everybody(), *[ServerId(each) for each in host.assignment.holders()]}
 
@@ -85,12 +85,12 @@ def ask_for_logs(logs: ClusterLogs, group: Group, host: StreamHost) -> None:
     work, raft, found, writer = group.work, group.raft, survivors_of(group), Writer()
     if group.wanted or raft.state.hard_state.fence >= UNTIL_CAUGHT_UP:
         return
-    mine = _report(group, found, group.bodies.read_journal())
+    mine = _build_log_report(group, found, group.bodies.read_journal())
     holes = [index for index in range(raft.last_index + 1, mine.end[1] + 1) if index not in found.entries]
     work.asked_entries = [index for index in holes if index not in work.found_entries][:_ASKED_MAX]
     work.round, work.reports, work.new_entries = logs.now, {raft.me: mine}, []
     writer.u64s([work.round, *work.asked_entries])
-    for peer in sorted(_members(group, host) - {raft.me}):
+    for peer in sorted(_possible_members(group, host) - {raft.me}):
         logs.send(peer, group, Topic.LOG_REQUEST, writer.done())
 
 
@@ -100,7 +100,7 @@ def send_log(logs: ClusterLogs, group: Group, note: ReplicaNote) -> None:
     number, *asked = Reader(note.body).u64s()
     if raft.leader:
         return
-    mine = _report(group, found, group.bodies.read_journal())
+    mine = _build_log_report(group, found, group.bodies.read_journal())
     entries = [each for index in asked for each in raft.state.store.read(index, 0)]
     entries += [found.entries[index] for index in asked if index in found.entries]
     writer.u64s([number, *mine.end, mine.is_intact, mine.base, mine.is_end_known])
@@ -116,7 +116,7 @@ def take_log(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNot
         return
     work.reports[note.sender] = LogReport((term, index), is_intact == 1, base, note.sender, is_end_known == 1)
     work.new_entries += [decode_entry(each) for each in reader.blobs()]
-    if not _members(group, host) <= work.reports.keys():
+    if not _possible_members(group, host) <= work.reports.keys():
         return
     work.round, best = 0, max(work.reports.values())
     if 2 * sum([each.is_end_known for each in work.reports.values()]) <= len(work.reports):
@@ -144,7 +144,7 @@ def _restore_log(logs: ClusterLogs, group: Group, host: StreamHost, end: tuple[i
         after = next((entries[each].term for each in range(index + 1, end[1] + 1) if each in entries), 0)
         terms = {facts[index].term} if index in facts else {before} if before == after else set()
         copies = work.found_entries.get(index, [])
-        copies = [each for each in copies if each.term in terms or (not terms and _is_end_shared(group, end))]
+        copies = [each for each in copies if each.term in terms or (not terms and _has_common_last_entry(group, end))]
         if copies:
             entries[index] = copies[0]
         elif index in facts and all(each.base < index for each in work.reports.values()):
@@ -166,6 +166,6 @@ def _restore_log(logs: ClusterLogs, group: Group, host: StreamHost, end: tuple[i
         group.bodies.compacted()
 
 
-def _is_end_shared(group: Group, end: tuple[int, int]) -> bool:
+def _has_common_last_entry(group: Group, end: tuple[int, int]) -> bool:
     """Return whether all logs end with the same entry, in which case they are equal (Log Matching)."""
     return all(each.end == end for each in group.work.reports.values())

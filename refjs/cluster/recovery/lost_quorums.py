@@ -49,10 +49,10 @@ class LostQuorums:
         Every remaining replica publishes its own lost-quorum advisory, because the stream has no leader to do so.
         """
         reported, self._reported_at = self._reported_at, {}
-        is_left_out = _is_silent(self._logs.groups[META], now) and self._roster.is_led(now)
+        is_left_out = _is_leaderless(self._logs.groups[META], now) and self._roster.is_led(now)
         self._logs.left_out = self._roster.leaderless(now) if is_left_out else set()
         for group in self._logs.groups.values():
-            is_lost = _is_lost(group, now)
+            is_lost = _is_quorum_lost(group, now)
             # A server that is cut off from a working cluster does not answer clients, because the other servers will.
             group.lacks_quorum = is_lost and not is_left_out
             if is_lost:
@@ -87,20 +87,20 @@ def _apply_known_commits(group: Group) -> None:
         group.touch()
 
 
-def _is_lost(group: Group, now: Nanos) -> bool:
+def _is_quorum_lost(group: Group, now: Nanos) -> bool:
     """Return whether the group has had no quorum for too long, or has not yet recovered from losing its quorum."""
     if group.lacks_quorum and not group.raft.leader:
         return True
-    heard_at = _followers_heard_at(group.raft, now) if group.raft.role is Role.LEADER else group.silent_since()
+    heard_at = _last_quorum_contact(group.raft, now) if group.raft.role is Role.LEADER else group.silent_since()
     return now - heard_at >= TIMEOUT
 
 
-def _is_silent(group: Group, now: Nanos) -> bool:
+def _is_leaderless(group: Group, now: Nanos) -> bool:
     """Return whether the group has had no known leader for at least two heartbeat intervals."""
     return not group.raft.leader and now - group.silent_since() >= 2 * group.raft.state.config.heartbeat
 
 
-def _followers_heard_at(raft: Raft, now: Nanos) -> Nanos:
+def _last_quorum_contact(raft: Raft, now: Nanos) -> Nanos:
     """Return the last time at which the leader had contact with a quorum, counting the leader itself."""
     heard = [now if peer == raft.me else raft.state.progress[peer].heard_at for peer in raft.peers]
     return sorted(heard, reverse=True)[raft.state.members.quorum - 1]
@@ -126,11 +126,11 @@ class LeaderlessStreams:
         for group, host in hosts.items():
             if group not in self._hosts and host.replica.stream.config.allow_direct:
                 self._hosts[group] = host
-                self._subscriptions[group] = read_directly(host.name, _reader(host))
+                self._subscriptions[group] = read_directly(host.name, _direct_get_receiver(host))
                 host.account.subscribe_all(self._subscriptions[group])
 
 
-def _reader(host: StreamHost) -> Receiver:
+def _direct_get_receiver(host: StreamHost) -> Receiver:
     def receive(message: Message) -> bool:
         """Serve a direct get. Look up the replica on each call, because installing a snapshot replaces it."""
         direct = DirectGet(host.engine, host.account, host.replica.stream, host.lose)

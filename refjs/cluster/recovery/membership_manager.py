@@ -40,8 +40,8 @@ class MembershipManager:
     def look_after(self, jetstream: JetStream, now: Nanos) -> None:
         """Add new servers, move streams off removed servers, and add replicas to under-replicated streams."""
         meta = self._logs.groups[META]
-        self._note_removed(meta, now)
-        self._forget_short(jetstream)
+        self._record_removed_servers(meta, now)
+        self._prune_under_replicated(jetstream)
         if not meta.raft.leads():
             return
         voters, learners = meta.raft.peers, meta.raft.members.learners
@@ -65,11 +65,11 @@ class MembershipManager:
         away = [str(server) for server in self._members if not self._roster.online(server, now)]
         for known in jetstream.assignments() if short or asleep else []:
             if known.move is None and (known.group in short or known.account in asleep):
-                chosen = self._one_more(known, [*away, *short.get(known.group, [])])
+                chosen = self._peers_with_new_server(known, [*away, *short.get(known.group, [])])
                 if chosen:
                     jetstream.propose(moved(known, known.config, chosen, now))
 
-    def _one_more(self, known: AssignStream, unfit: list[str]) -> list[str]:
+    def _peers_with_new_server(self, known: AssignStream, unfit: list[str]) -> list[str]:
         """Return the stream's servers plus one new server, or an empty list if none is needed or available."""
         without = [server for server in unfit if server not in known.peers]
         if all(server in known.peers or server in without for server in self._members):
@@ -80,7 +80,7 @@ class MembershipManager:
         chosen = self._logs.choose(replace(config, num_replicas=len(known.peers) + 1), known.peers, without)
         return [] if isinstance(chosen, ApiError) or any(peer not in chosen for peer in known.peers) else chosen
 
-    def _forget_short(self, jetstream: JetStream) -> None:
+    def _prune_under_replicated(self, jetstream: JetStream) -> None:
         """Drop deleted streams and former cluster members from the record of under-replicated streams."""
         short = self._logs.short
         if short:
@@ -96,7 +96,7 @@ class MembershipManager:
         if members.last_change <= meta.raft.commit:
             self._members.update(dict.fromkeys(members.now.everybody()))
 
-    def _note_removed(self, meta: Group, now: Nanos) -> None:
+    def _record_removed_servers(self, meta: Group, now: Nanos) -> None:
         members = dict.fromkeys(meta.raft.members.everybody())
         for gone in [server for server in self._members if server not in members]:
             self._removed[gone] = now
@@ -109,10 +109,10 @@ class MembershipManager:
 
     def _joining_servers(self, now: Nanos) -> list[ServerId]:
         """Return the online servers that are eligible to be members of the cluster."""
-        there = [server for server in self._roster.others if self._keeps_streams(server, now)]
+        there = [server for server in self._roster.others if self._can_host_streams(server, now)]
         return [server for server in there if now - self._removed.get(server, -ABSENCE) >= ABSENCE]
 
-    def _keeps_streams(self, server: ServerId, now: Nanos) -> bool:
+    def _can_host_streams(self, server: ServerId, now: Nanos) -> bool:
         """Return whether a server is online, is not leaving, and does not belong to another cluster.
 
         A server without JetStream always reports that it is leaving.
@@ -123,10 +123,10 @@ class MembershipManager:
         if server in self._members or not status.leader or status.leader in self._members:
             return True
         if status.leader not in self._removed:  # a removed leader does not indicate a different cluster
-            self._refuse(server, status.leader)
+            self._warn_foreign_server(server, status.leader)
         return False
 
-    def _refuse(self, server: ServerId, leader: str) -> None:
+    def _warn_foreign_server(self, server: ServerId, leader: str) -> None:
         """Log a warning, once, that ``server`` belongs to another cluster.
 
         Two clusters are never merged automatically, because only an operator can decide which cluster's metadata to
@@ -146,9 +146,11 @@ class MembershipManager:
         for assignment in jetstream.assignments():
             left = [peer for peer in assignment.peers if peer in members]
             if left and len(left) < len(assignment.peers):
-                jetstream.propose(moved(assignment, assignment.config, self._replaced(assignment, left), now))
+                jetstream.propose(
+                    moved(assignment, assignment.config, self._choose_replacements(assignment, left), now)
+                )
 
-    def _replaced(self, assignment: AssignStream, left: list[str]) -> list[str]:
+    def _choose_replacements(self, assignment: AssignStream, left: list[str]) -> list[str]:
         chosen = self._logs.choose(decode_stream_config(assignment.config), left)
         return left if isinstance(chosen, ApiError) else chosen
 

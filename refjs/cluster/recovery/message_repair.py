@@ -69,12 +69,12 @@ def continue_repair(logs: ClusterLogs, group: Group, host: StreamHost) -> None:
         work.is_due, work.has_more, work.ask_at = True, True, 0
     elif asked:
         work.is_due = True
-        _ask(logs, group, asked)
+        _request_bodies(logs, group, asked)
     else:
         _replace_segment(group, host, segment)
 
 
-def _ask(logs: ClusterLogs, group: Group, seqs: list[Seq]) -> None:
+def _request_bodies(logs: ClusterLogs, group: Group, seqs: list[Seq]) -> None:
     if logs.now >= group.work.ask_at:
         group.work.ask_at, writer = logs.now + _PATIENCE, Writer()
         writer.u64s(seqs)
@@ -122,7 +122,7 @@ def take_bodies(logs: ClusterLogs, group: Group, host: StreamHost, note: Replica
     reader, work, store = Reader(note.body), group.work, host.replica.stream.store
     term, is_broken, lacking = reader.u64(), reader.flag(), reader.u64s()
     if group.state_health is ReplicaHealth.BROKEN:
-        _count_broken(logs, group, host, note.sender, term=term, is_broken=is_broken)
+        _handle_broken_replicas(logs, group, host, note.sender, term=term, is_broken=is_broken)
     if group.state_health is not ReplicaHealth.INCOMPLETE or work.download is not None:
         return
     for seq, body in zip(reader.u64s(), reader.blobs(), strict=True):
@@ -152,11 +152,11 @@ def ask_whether_broken(logs: ClusterLogs, group: Group) -> bool:
     if group.work.broken_peers[0] == group.raft.term:
         return False
     group.work.broken_peers, group.work.ask_at = (group.raft.term, set()), 0
-    _ask(logs, group, [])
+    _request_bodies(logs, group, [])
     return True
 
 
-def _count_broken(
+def _handle_broken_replicas(
     logs: ClusterLogs, group: Group, host: StreamHost, peer: ServerId, *, term: int, is_broken: bool
 ) -> None:
     """Hand leadership to an intact replica. If there is none, continue from what this replica can read.

@@ -56,16 +56,16 @@ class QuorumOverride:
                 if group.wanted:
                     # A removed server is ignored, so there is no need to wait until the quorum counts as lost.
                     is_stuck = group.is_leaderless() or any(peer not in members for peer in group.raft.peers)
-                    group.is_alone = (group.is_alone or is_stuck) and _may_go_alone(group, jetstream)
+                    group.is_alone = (group.is_alone or is_stuck) and _can_continue_alone(group, jetstream)
                     known: set[str] = {*(() if group.is_alone else members), *group.wanted}
                     group.raft.give_up(tuple([peer for peer in group.raft.peers if peer not in known]))
                     if group.is_leaderless() or group.is_alone:
-                        self._go_on(group, known, now)
+                        self._lower_quorum(group, known, now)
                 else:
                     group.is_alone = False
                     group.raft.give_up(())
 
-    def _go_on(self, group: Group, known: set[str], now: Nanos) -> None:
+    def _lower_quorum(self, group: Group, known: set[str], now: Nanos) -> None:
         """Lower a group's quorum to a majority of its remaining voters, ignoring servers that were removed."""
         raft = group.raft
         left = [peer for peer in raft.peers if peer in known]
@@ -76,7 +76,7 @@ class QuorumOverride:
             group.touch()
 
 
-def _may_go_alone(group: Group, jetstream: JetStream) -> bool:
+def _can_continue_alone(group: Group, jetstream: JetStream) -> bool:
     raft, host = group.raft, jetstream.host_of(group.name)
     if host is None or group.health is not ReplicaHealth.WHOLE:
         return False

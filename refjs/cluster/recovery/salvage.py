@@ -78,10 +78,10 @@ def salvage(group: Group, host: StreamHost, entries: dict[int, Entry], last: int
         bodies.condemn(replica.erased)
         bodies.prepare_erasure(replica.stream.store)
     group.work.lost = replica.stream.lost
-    return Salvaged(bodies.save(replica), _describe(sorted(replica.stream.lost)))
+    return Salvaged(bodies.save(replica), _describe_lost_messages(sorted(replica.stream.lost)))
 
 
-def _describe(lost: list[Seq]) -> str:
+def _describe_lost_messages(lost: list[Seq]) -> str:
     return f"messages {format_ranges(lost)} are lost" if lost else "no message is lost"
 
 

@@ -51,12 +51,12 @@ class SingleReplicaRecovery:
             is_fenced = group.raft.fenced and not group.raft.halted
             if is_fenced and group.name != META and now - group.silent_since() >= TIMEOUT:
                 try:
-                    self._go_on(group, jetstream, now)
+                    self._recover_stream(group, jetstream, now)
                 except DiskError as error:
                     self._logs.fault = str(error)
                     group.touch()
 
-    def _go_on(self, group: Group, jetstream: JetStream, now: Nanos) -> None:
+    def _recover_stream(self, group: Group, jetstream: JetStream, now: Nanos) -> None:
         raft, host = group.raft, jetstream.host_of(group.name)
         if host is None or raft.state.restoring is not None:
             return
@@ -67,7 +67,7 @@ class SingleReplicaRecovery:
         if raft.last_index or found.is_first_file or (found.damaged_bytes and self._had_only_one_file(group)):
             self._skip_damage(group, host, found, label, now)
             return
-        rebuilt = self._rebuild(raft)
+        rebuilt = self._rebuild_replica(raft)
         if rebuilt is None:  # leave the decision to the operator, who may have a backup
             return
         (replica, salvaged, lost), last = rebuilt, raft.state.store.last_found()
@@ -106,7 +106,7 @@ class SingleReplicaRecovery:
             group.bodies.compacted()
         group.touch()
 
-    def _rebuild(self, raft: Raft) -> tuple[Replica, Snapshot, str] | None:
+    def _rebuild_replica(self, raft: Raft) -> tuple[Replica, Snapshot, str] | None:
         """Rebuild a replica from the readable part of a damaged snapshot and the entries after it.
 
         Return the replica, its snapshot and a description of the loss, or None if nothing can be recovered.

@@ -74,7 +74,7 @@ class _Reference:
 
     def play(self, turn: _Turn) -> Json:
         self.cores.prefer(turn.placements)
-        reply = _perform(self.operator, turn.action, turn.server)
+        reply = _perform_action(self.operator, turn.action, turn.server)
         self.operator.wait(_SETTLE)
         self.cores.cluster.check()
         self.overview.killed |= {turn.server} if turn.action.do is Verb.KILL else set()
@@ -86,7 +86,7 @@ class _Reference:
         self.overview.refresh()
 
 
-def _perform(operator: Operator, action: Action, server: str) -> Json:
+def _perform_action(operator: Operator, action: Action, server: str) -> Json:
     reply = operator.perform(action, server)
     # A removed server may return after five minutes, and the two clusters have different clocks.
     if action.name == _REMOVE and field(reply, "success") and server in operator.up:
@@ -131,16 +131,16 @@ class Comparison:
         server = self.overview.server_for(action)
         if server is None:
             return []
-        roles, self._current = self._roles(action, server), [action]
-        actual = _perform(self._target, action, server)
+        roles, self._current = self._leader_roles(action, server), [action]
+        actual = _perform_action(self._target, action, server)
         self._turns.append(_Turn(action, server, self._placements(action, _MOVE), {}))
         self._current = []
         expected = self._reference.play(self._turns[-1])
         viewer = Viewer(self._target, action, {})
-        found = self._differences(None, viewer.of_reply(expected), viewer.of_reply(actual))
+        found = self._find_differences(None, viewer.of_reply(expected), viewer.of_reply(actual))
         return [*found] or self._compare(self._turns[-1], roles)
 
-    def _roles(self, action: Action, server: str) -> dict[str, dict[str, str]]:
+    def _leader_roles(self, action: Action, server: str) -> dict[str, dict[str, str]]:
         """Return the names under which the leader is compared after a step-down, by stream."""
         stream = {"META.LEADER.STEPDOWN": "", "STREAM.LEADER.STEPDOWN": action.subject.rpartition(".")[2]}.get(
             action.name
@@ -174,12 +174,14 @@ class Comparison:
         while True:
             timeout = SECOND if all(each is UNAVAILABLE for each in expected.values()) else _LIST
             actual = viewer.look([*expected], timeout)
-            found = [each for probe in expected for each in self._differences(probe, expected[probe], actual[probe])]
+            found = [
+                each for probe in expected for each in self._find_differences(probe, expected[probe], actual[probe])
+            ]
             if not found or self._target.servers.now() >= end:
                 break
             expected = {each.probe: each.expected for each in found if each.probe is not None}
             if self._turns and (placements := self._placements(turn.action, 0)) != turn.placements:
-                turn = self._replay(turn._replace(placements=placements))
+                turn = self._replay_trace(turn._replace(placements=placements))
                 expected = self._expected(turn, roles)
             self._target.wait(_POLL)
         turn.leaders.update(viewer.leaders)
@@ -189,7 +191,7 @@ class Comparison:
     def _expected(self, turn: _Turn, roles: Mapping[str, Mapping[str, str]]) -> dict[Probe, Json]:
         return Viewer(self._reference.operator, turn.action, roles).look([*probes_of(self.overview)], _LIST)
 
-    def _replay(self, last: _Turn) -> _Turn:
+    def _replay_trace(self, last: _Turn) -> _Turn:
         """Play the trace on new cores, because the cluster under test has chosen servers later than expected."""
         leader, self._turns[-1] = self.overview.meta_leader, last
         self._reference = _Reference(self.overview.layout, self._profile)
@@ -199,13 +201,13 @@ class Comparison:
             self._reference.follow(turn)
         return last
 
-    def _differences(self, probe: Probe | None, expected: Json, actual: Json) -> Iterator[Difference]:
+    def _find_differences(self, probe: Probe | None, expected: Json, actual: Json) -> Iterator[Difference]:
         for each in of_message({"json": exactly(expected)}, {"json": actual}, {}):
-            difference = Difference(self.trace, probe, each, expected, actual, self._situation())
+            difference = Difference(self.trace, probe, each, expected, actual, self._describe_cluster_state())
             if (self._strict or each.imitation is None) and not self.is_ignored(difference):
                 yield difference
 
-    def _situation(self) -> str:
+    def _describe_cluster_state(self) -> str:
         overview = self.overview
         facts = [f"{len(overview.down)} down", f"{len(overview.killed)} killed"]
         for name, each in overview.streams.items():

@@ -47,7 +47,7 @@ class Operator:
         self.advisories: set[str] = set()
         """The subjects of the owner's advisories since the last action began."""
         for name in servers.tags:
-            self._attend(name)
+            self._watch_server(name)
 
     # -- actions --------------------------------------------------------------------------------------------------
 
@@ -59,24 +59,24 @@ class Operator:
             case Verb.REQUEST | Verb.PUBLISH | Verb.FETCH | Verb.RESTORE:
                 return self._act_as_client(action, server)
             case Verb.LAME_DUCK:
-                return self._retire(server)
+                return self._stop_with_lame_duck(server)
             case Verb.PAUSE:
                 self.servers.pause(server)
             case Verb.RELOAD:
                 self.servers.tags[server] = action.tags
                 self.servers.reload(server)
             case _:
-                self._switch(action, server)
+                self._start_or_stop_server(action, server)
         return {}
 
-    def _switch(self, action: Action, server: str) -> None:
+    def _start_or_stop_server(self, action: Action, server: str) -> None:
         if action.do is Verb.ADD:
             self.servers.tags[server] = action.tags
         if action.do in (Verb.STOP, Verb.KILL, Verb.RESTART):
             self.stop(server, kill=action.do is Verb.KILL)
         if action.do not in (Verb.STOP, Verb.KILL):
             self.servers.start(server, is_empty=action.do is Verb.START_EMPTY)
-            self._attend(server)
+            self._watch_server(server)
 
     def stop(self, server: str, *, kill: bool = False) -> None:
         """Close the connections to a server, and stop it."""
@@ -86,7 +86,7 @@ class Operator:
             self.servers.disconnect(conn)
         self.servers.stop(server, kill=kill)
 
-    def _retire(self, server: str) -> Json:
+    def _stop_with_lame_duck(self, server: str) -> Json:
         self.servers.enter_lame_duck(server)
         self.wait(_TIMEOUT, lambda: "ldm" in self.info(server))
         info = self.info(server)
@@ -95,23 +95,26 @@ class Operator:
 
     def _act_as_client(self, action: Action, server: str) -> Json:
         entry = LEAF if action.via is Via.LEAF else self.up[action.entry % len(self.up)]
-        conn, subject = self.connect(entry, _ACCOUNTS.get(action.via, OWNER)), self._subject(action.subject, action.via)
+        conn, subject = (
+            self.connect(entry, _ACCOUNTS.get(action.via, OWNER)),
+            self._resolve_subject(action.subject, action.via),
+        )
         if action.via in (Via.LEAF, Via.IMPORT):
             self._await_route(conn, action.via)
         if action.do is Verb.FETCH:
-            return self._fetch(conn, subject, action.count)
+            return self._fetch_and_ack(conn, subject, action.count)
         if action.do is Verb.PUBLISH:
             return self._publish(conn, action)
         if action.do is Verb.RESTORE:
-            return self._restore(conn, subject)
+            return self._back_up_and_restore(conn, subject)
         body = "" if action.json is None else json.dumps(action.json).replace(SERVER, server)
-        return self._await(self._ask(conn, subject, body.encode(), _block_of(action.headers)))
+        return self._await_response(self._send_request(conn, subject, body.encode(), _encode_headers(action.headers)))
 
-    def _await(self, inbox: bytes) -> Json:
+    def _await_response(self, inbox: bytes) -> Json:
         self.wait(_TIMEOUT, partial(self._responses.__contains__, inbox))
-        return _json_of(self._responses.pop(inbox, None))
+        return _response_json(self._responses.pop(inbox, None))
 
-    def _subject(self, subject: str, via: Via) -> str:
+    def _resolve_subject(self, subject: str, via: Via) -> str:
         domain = self.servers.layout.domain
         prefix = IMPORTED_API if via is Via.IMPORT else API
         if domain and via in (Via.DOMAIN, Via.LEAF):
@@ -124,7 +127,7 @@ class Operator:
         A leaf node loses its route if its hub server stops. The response to the first request through an import can be
         lost, because the other servers do not know the import's reply subscription yet.
         """
-        end, probe = self.servers.now() + _TIMEOUT, [(self._subject(f"{API}STREAM.NAMES", via), b"")]
+        end, probe = self.servers.now() + _TIMEOUT, [(self._resolve_subject(f"{API}STREAM.NAMES", via), b"")]
         while self.request(conn, probe, SECOND) == [{"error": {"code": NO_RESPONDERS}}] and self.servers.now() < end:
             self.wait(_POLL)
 
@@ -135,14 +138,16 @@ class Operator:
             if "Nats-Batch-Id" in headers:
                 headers["Nats-Batch-Sequence"] = str(number)
                 headers |= {"Nats-Batch-Commit": "1"} if number == action.count else {}
-            response = self._await(self._ask(conn, action.subject, b"message", _block_of(headers)))
+            response = self._await_response(
+                self._send_request(conn, action.subject, b"message", _encode_headers(headers))
+            )
             if response is None or number == action.count:
                 return response
         return None
 
-    def _restore(self, conn: str, stream: str) -> Json:
+    def _back_up_and_restore(self, conn: str, stream: str) -> Json:
         """Back up a stream, delete it and restore it. Return the first response that is not a success, or the last."""
-        target = f"{_inbox(conn).decode()}.backup"
+        target = f"{_inbox_prefix(conn).decode()}.backup"
         self._deliveries.clear()
         body = json.dumps({"deliver_subject": target}).encode()
         (backup,) = self.request(conn, [(f"{API}STREAM.SNAPSHOT.{stream}", body)], _TIMEOUT)
@@ -161,21 +166,21 @@ class Operator:
             (response,) = self.request(conn, [(str(subject), chunk)], _TIMEOUT)
         return response
 
-    def _fetch(self, conn: str, subject: str, batch: int) -> Json:
+    def _fetch_and_ack(self, conn: str, subject: str, batch: int) -> Json:
         """Pull messages and acknowledge them. Return their stream sequences, or the status if there are none."""
         self._deliveries.clear()
-        inbox = self._ask(conn, subject, json.dumps({"batch": batch, "expires": SECOND}).encode())
+        inbox = self._send_request(conn, subject, json.dumps({"batch": batch, "expires": SECOND}).encode())
         self.wait(3 * SECOND, lambda: inbox in self._responses or len(self._deliveries) >= batch)
         replies = [text_of(each.reply) for each in self._deliveries]
         if not replies:
-            return _json_of(self._responses.pop(inbox, None))
+            return _response_json(self._responses.pop(inbox, None))
         confirmed = self.request(conn, [(each, b"+ACK") for each in replies], _TIMEOUT)
         tokens = [each.split(".") for each in replies]
         return {"delivered": [each[-4:-3] for each in tokens], "confirmed": [each is not None for each in confirmed]}
 
     # -- connections ----------------------------------------------------------------------------------------------
 
-    def _attend(self, server: str) -> None:
+    def _watch_server(self, server: str) -> None:
         """Connect to a server that has started, in order to receive its INFO messages and advisories."""
         self.up = sorted([*self.up, server])
         self.servers.send(self.connect(server), wire.sub(b"$JS.EVENT.ADVISORY.>", _ADVISORIES))
@@ -192,7 +197,7 @@ class Operator:
             by_sid={each: Subscription(conn, each) for each in (_REPLIES, _ADVISORIES)}
         )
         options = json.dumps(_OPTIONS | dict(self.servers.login(account))).encode()
-        self.servers.send(conn, wire.connect(options) + wire.sub(_inbox(conn) + b".*", _REPLIES) + wire.PING)
+        self.servers.send(conn, wire.connect(options) + wire.sub(_inbox_prefix(conn) + b".*", _REPLIES) + wire.PING)
         if not self.wait(_TIMEOUT, lambda: session.pongs > 0 or session.closed) or session.closed:
             raise TargetError(f"The server {server} did not accept a client of the account {account}.")
         return conn
@@ -204,7 +209,7 @@ class Operator:
 
     def info(self, server: str) -> dict[str, Json]:
         """Return the parts of a server's latest INFO message that describe the cluster."""
-        info = _parsed(self._sessions[f"{server} {OWNER}"].info)
+        info = _parse_json_or_text(self._sessions[f"{server} {OWNER}"].info)
         fields = info if isinstance(info, dict) else {}
         urls = fields.get("connect_urls")
         names = sorted(self.servers.name_at(str(each)) for each in urls) if isinstance(urls, list) else []
@@ -212,12 +217,12 @@ class Operator:
 
     def request(self, conn: str, requests: Sequence[tuple[str, bytes]], timeout: Nanos) -> list[Json]:
         """Send requests together, and return the first response to each."""
-        inboxes = [self._ask(conn, subject, body) for subject, body in requests]
+        inboxes = [self._send_request(conn, subject, body) for subject, body in requests]
         self.wait(timeout, lambda: all(each in self._responses for each in inboxes))
-        return [_json_of(self._responses.pop(each, None)) for each in inboxes]
+        return [_response_json(self._responses.pop(each, None)) for each in inboxes]
 
-    def _ask(self, conn: str, subject: str, body: bytes, block: bytes = b"") -> bytes:
-        inbox = b"%b.%d" % (_inbox(conn), next(self._numbers))
+    def _send_request(self, conn: str, subject: str, body: bytes, block: bytes = b"") -> bytes:
+        inbox = b"%b.%d" % (_inbox_prefix(conn), next(self._numbers))
         target = bytes_of(subject)
         self.servers.send(conn, wire.hpub(target, block, body, inbox) if block else wire.pub(target, body, inbox))
         return inbox
@@ -227,12 +232,12 @@ class Operator:
         end = self.servers.now() + duration
         while not done():
             for conn, data in self.servers.arrivals(end):
-                self._receive(conn, data)
+                self._receive_data(conn, data)
             if self.servers.now() >= end:
                 return done()
         return True
 
-    def _receive(self, conn: str, data: bytes | None) -> None:
+    def _receive_data(self, conn: str, data: bytes | None) -> None:
         session = self._sessions.get(conn)
         if session is None or data is None:
             if session is not None:
@@ -257,22 +262,22 @@ class Operator:
                         self.servers.send(conn, wire.pub(message.reply, b""))
 
 
-def _inbox(conn: str) -> bytes:
+def _inbox_prefix(conn: str) -> bytes:
     return b"_INBOX." + conn.replace(" ", "_").encode()
 
 
-def _block_of(headers: dict[str, str]) -> bytes:
+def _encode_headers(headers: dict[str, str]) -> bytes:
     return header_block_of({name: [value] for name, value in headers.items()}) if headers else b""
 
 
-def _json_of(response: MsgReceived | None) -> Json:
+def _response_json(response: MsgReceived | None) -> Json:
     if response is None:
         return None
     status = status_of(response.headers)
-    return _parsed(text_of(response.payload)) if status is None else {"error": {"code": status[0]}}
+    return _parse_json_or_text(text_of(response.payload)) if status is None else {"error": {"code": status[0]}}
 
 
-def _parsed(text: str) -> Json:
+def _parse_json_or_text(text: str) -> Json:
     with suppress(ValueError, RecursionError):
         value = json.loads(text)
         if not is_too_deep(value):

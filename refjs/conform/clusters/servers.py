@@ -105,7 +105,7 @@ class Servers(ABC):
         return address
 
 
-def _with_system(setup: Setup) -> Setup:
+def _with_system_account(setup: Setup) -> Setup:
     return Setup(accounts=(*setup.accounts, Account(name=setups.SYSTEM, limits=None)))
 
 
@@ -138,7 +138,7 @@ class Cores(Servers):
 
     def _new_node(self, name: str) -> Node:
         layout, cluster = self.layout, self.cluster
-        security = replace(security_of(_with_system(layout.setup)), system_account=setups.SYSTEM)
+        security = replace(security_of(_with_system_account(layout.setup)), system_account=setups.SYSTEM)
         options = BrokerOptions(
             name, name, cluster_name=CLUSTER, domain=layout.domain, profile=self._profile, security=security
         )
@@ -159,7 +159,7 @@ class Cores(Servers):
         if is_empty or name not in self.cluster.disks:
             self.cluster.wipe(name)
         self.cluster.rejoin(name)
-        self._announce()
+        self._announce_connect_urls()
 
     def stop(self, name: str, *, kill: bool = False) -> None:
         if not kill:
@@ -167,9 +167,9 @@ class Cores(Servers):
             self.cluster.run(SECOND)
             self.cluster.step(name, Stopping())
         self.cluster.stop(name)
-        self._announce()
+        self._announce_connect_urls()
 
-    def _announce(self) -> None:
+    def _announce_connect_urls(self) -> None:
         for name in self.cluster.nodes:
             self.cluster.step(name, Announced(Announcement(connect_urls=tuple(self.cluster.nodes))))
 
@@ -231,7 +231,7 @@ class Processes(Servers):
     def launch(self) -> None:
         """Start all servers of the layout. Raise ``TargetError`` if one does not start."""
         for name in [*self.tags, *[LEAF] * self.layout.has_leaf]:
-            self._launch(name)
+            self._launch_server(name)
         for server in self._servers.values():
             server.await_greeting()
 
@@ -250,14 +250,14 @@ class Processes(Servers):
             self._ports[name, listener] = free_port()
         return f"{HOST}:{self._ports[name, listener]}"
 
-    def _launch(self, name: str) -> None:
+    def _launch_server(self, name: str) -> None:
         if name not in self._servers:
             self._servers[name] = OwnedServer(self._command, name=name)
-        self._servers[name].launch(self._leaf_settings() if name == LEAF else self._settings(name))
+        self._servers[name].launch(self._leaf_settings() if name == LEAF else self._server_settings(name))
 
-    def _settings(self, name: str) -> dict[str, Json]:
+    def _server_settings(self, name: str) -> dict[str, Json]:
         layout = self.layout
-        setup = layout.setup if layout.setup.has_tiers else _with_system(layout.setup)
+        setup = layout.setup if layout.setup.has_tiers else _with_system_account(layout.setup)
         routes = [f"nats://{self._address(each, 'routes')}" for each in layout.servers]
         jetstream = {"domain": layout.domain, "unique_tag": layout.unique_tag}
         return {
@@ -279,7 +279,7 @@ class Processes(Servers):
     def start(self, name: str, *, is_empty: bool = False) -> None:
         if is_empty:
             self._servers[name].forget()
-        self._launch(name)
+        self._launch_server(name)
         self._servers[name].await_greeting()
 
     def stop(self, name: str, *, kill: bool = False) -> None:
@@ -301,7 +301,7 @@ class Processes(Servers):
             self._servers[name].send_signal(signal.SIGCONT)
 
     def reload(self, name: str) -> None:
-        self._servers[name].reload(self._settings(name))
+        self._servers[name].reload(self._server_settings(name))
 
     def page(self, name: str, path: str) -> tuple[int, Json]:
         try:

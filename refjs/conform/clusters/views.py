@@ -90,7 +90,9 @@ def field(value: Json, *path: str) -> Json:
 def servers_of(group: Json, operator: Operator) -> list[str]:
     """Return the sorted names of the leader and the replicas in the cluster info of a stream or consumer."""
     by_id = {peer_id(name): name for name in operator.servers.tags}  # A restarted nats-server may know only the ID.
-    replicas = [by_id.get(str(field(each, "peer")), field(each, "name")) for each in _items(field(group, "replicas"))]
+    replicas = [
+        by_id.get(str(field(each, "peer")), field(each, "name")) for each in _list_or_empty(field(group, "replicas"))
+    ]
     return sorted({str(name) for name in (field(group, "leader"), *replicas) if name})
 
 
@@ -114,25 +116,25 @@ class Viewer:
         views = {probe: self.of_response(each) for probe, each in zip(requests, responses, strict=True)}
         for probe, view in views.items():
             if isinstance(view, dict) and probe.name == "CONSUMER.LIST" and view.get("missing"):
-                view["missing"] = sorted(map(str, _items(view["missing"])))
+                view["missing"] = sorted(map(str, _list_or_empty(view["missing"])))
                 view.pop("consumers", None)  # nats-server lists an offline consumer without its name.
             elif isinstance(view, dict) and probe.name == "INFO" and len(operator.up) < len(operator.servers.tags):
                 views[probe] = _without_usage(view)
-        return {probe: views[probe] if probe in views else self._of_server(probe) for probe in probes}
+        return {probe: views[probe] if probe in views else self._server_view(probe) for probe in probes}
 
-    def _of_server(self, probe: Probe) -> Json:
+    def _server_view(self, probe: Probe) -> Json:
         if probe.subject == ADVISORIES:
-            return {"subjects": self._advisories()}
+            return {"subjects": self._advisory_subjects()}
         if probe.subject == INFO_MESSAGE:
             return self._operator.info(probe.server)
         status, page = self._operator.servers.page(probe.server, probe.subject)
         if probe.subject == HEALTHZ or not isinstance(page, dict):
             return {"status": status}
-        leader = self._role_of("", field(page, "meta_cluster", "leader"))
+        leader = self._leader_role("", field(page, "meta_cluster", "leader"))
         meta = {"leader": leader, "cluster_size": field(page, "meta_cluster", "cluster_size")}
         return {name: page.get(name) for name in _JSZ_FIELDS if name != probe.ignored} | {"meta_cluster": meta}
 
-    def _advisories(self) -> list[str]:
+    def _advisory_subjects(self) -> list[str]:
         kinds = [*_CHANGES, *["LEADER_ELECTED"] * (self._action.name in _ELECTING)]
         kinds += ["PAUSE"] * (self._action.name == "CONSUMER.PAUSE")  # A new leader may or may not repeat it.
         topics = [each.removeprefix(_ADVISORY).split(".") for each in self._operator.advisories]
@@ -158,32 +160,32 @@ class Viewer:
         code = field(response, "error", "err_code")
         if response is None or code in _UNAVAILABLE_CODES or field(response, "error") == {"code": NO_RESPONDERS}:
             return UNAVAILABLE
-        return self._without_varying(response) if code is None else {"error": field(response, "error")}
+        return self._strip_varying_fields(response) if code is None else {"error": field(response, "error")}
 
-    def _without_varying(self, value: Json) -> Json:
+    def _strip_varying_fields(self, value: Json) -> Json:
         if isinstance(value, list):
-            return [self._without_varying(each) for each in value]
+            return [self._strip_varying_fields(each) for each in value]
         if not isinstance(value, dict):
             return value
-        view = {name: self._without_varying(each) for name, each in value.items() if name not in _VARYING}
+        view = {name: self._strip_varying_fields(each) for name, each in value.items() if name not in _VARYING}
         if isinstance(value.get("cluster"), dict):
-            view["cluster"] = self._of_group(value)
+            view["cluster"] = self._group_view(value)
         return view
 
-    def _of_group(self, info: Mapping[str, Json]) -> Json:
+    def _group_view(self, info: Mapping[str, Json]) -> Json:
         group, is_consumer = info["cluster"], "stream_name" in info
         servers, leader = servers_of(group, self._operator), field(group, "leader")
         if is_consumer:  # A consumer may have any of its stream's servers, and any of them may lead.
             return {"name": field(group, "name"), "servers": len(servers), "has_leader": bool(leader)}
-        view = {"name": field(group, "name"), "leader": self._role_of(str(field(info, "config", "name")), leader)}
+        view = {"name": field(group, "name"), "leader": self._leader_role(str(field(info, "config", "name")), leader)}
         if desired := field(group, "desired"):
             return view | {"desired": servers_of(desired, self._operator)}
-        replicas = _items(field(group, "replicas")) if leader else []
+        replicas = _list_or_empty(field(group, "replicas")) if leader else []
         up = [each for each in replicas if field(each, "name") in self._operator.up]
         behind = [field(each, "name") for each in up if field(each, "offline") or not field(each, "current")]
         return view | {"servers": servers, "not_current": behind}
 
-    def _role_of(self, stream: str, leader: Json) -> str:
+    def _leader_role(self, stream: str, leader: Json) -> str:
         if not leader:
             return "none"
         if leader not in self._operator.up:
@@ -198,5 +200,5 @@ def _without_usage(info: Mapping[str, Json]) -> Json:
     return {name: _without_usage(each) if isinstance(each, dict) else each for name, each in kept.items()}
 
 
-def _items(value: Json) -> list[Json]:
+def _list_or_empty(value: Json) -> list[Json]:
     return value if isinstance(value, list) else []

@@ -96,7 +96,7 @@ def _has_negative_limit(step: Step) -> bool:
     limits = _CONSUMER_LIMITS if step.subject.startswith("$JS.API.CONSUMER.") else frozenset[str]()
     return any(
         isinstance(value, int) and value < 0 and (name in limits or (name in _UNLIMITED_AT_MINUS_ONE and value != -1))
-        for name, value in _members(step.json)
+        for name, value in _nested_fields(step.json)
     )
 
 
@@ -108,23 +108,23 @@ def level_of_name(name: str) -> int:
 def needed_level(trace: Trace) -> int:
     """Return the lowest API level that supports every feature that ``trace`` uses."""
     requests = (step for step in trace.steps if isinstance(step, Request))
-    return max((level for step in requests for level in _levels(step)), default=0)
+    return max((level for step in requests for level in _required_levels(step)), default=0)
 
 
-def _levels(step: Request) -> Iterator[int]:
+def _required_levels(step: Request) -> Iterator[int]:
     yield from (_LEVELS.get(name, 0) for name in step.headers)
     yield from (_VALUES.get(pair, 0) for pair in step.headers.items())
     if not step.headers.get("Nats-Schedule", _ONCE).startswith(_ONCE):
         yield _REPEATED
     yield from (level for subject, level in _SUBJECTS.items() if step.subject.startswith(subject))
     reads = step.subject.startswith("$JS.API.DIRECT.GET.")
-    for name, value in _members(step.json):
+    for name, value in _nested_fields(step.json):
         yield 1 if name == "batch" and reads else _LEVELS.get(name, 0)
         if isinstance(value, str):
             yield _CUTTING if name == "dest" and _CUTS.search(value) else _VALUES.get((name, value), 0)
 
 
-def _members(body: Json) -> Iterator[tuple[str, Json]]:
+def _nested_fields(body: Json) -> Iterator[tuple[str, Json]]:
     pending = [body]
     while pending:
         value = pending.pop()

@@ -31,35 +31,38 @@ def anywhere(lanes: Observations, *, restarts: bool = False) -> Observations:
 
     The argument ``restarts`` is passed unchanged to the function ``said``.
     """
-    kept = {lane: [_alone(each) for each in heard if not _is_election(each)] for lane, heard in lanes.items()}
+    kept = {
+        lane: [_strip_cluster_fields(each) for each in heard if not _is_election_advisory(each)]
+        for lane, heard in lanes.items()
+    }
     return {
         lane: sorted(heard, key=without_times) if lane.startswith(UNORDERED) else heard
         for lane, heard in said(kept, restarts=restarts).items()
     }
 
 
-def _is_election(described: Json) -> bool:
+def _is_election_advisory(described: Json) -> bool:
     return isinstance(described, dict) and _ELECTED in str(described.get("subject"))
 
 
-def _alone(value: Json) -> Json:
+def _strip_cluster_fields(value: Json) -> Json:
     if isinstance(value, list):
-        return [_alone(each) for each in value]
+        return [_strip_cluster_fields(each) for each in value]
     if isinstance(value, dict):
         if value.get("type") == _CREATED:
-            value = {name: _before_copying(each) for name, each in value.items()}
-        return {name: _alone(each) for name, each in value.items() if name not in _OF_CLUSTERS}
+            value = {name: _strip_source_status(each) for name, each in value.items()}
+        return {name: _strip_cluster_fields(each) for name, each in value.items() if name not in _OF_CLUSTERS}
     return value
 
 
-def _before_copying(value: Json) -> Json:
+def _strip_source_status(value: Json) -> Json:
     """Reduce the status of a mirror or source to the name of its origin stream.
 
     A cluster may or may not contact the origin stream before it responds to a stream create request. In the create
     response, only the origin stream's name is therefore deterministic.
     """
     if isinstance(value, list):
-        return [_before_copying(each) for each in value]
+        return [_strip_source_status(each) for each in value]
     return value.get("name") if isinstance(value, dict) and "lag" in value else value
 
 

@@ -31,7 +31,7 @@ _BLOCKS: Final = (
 _MAX_PAYLOAD: Final = 1 << 20
 
 
-def _connect_options(draft: Draft) -> dict[str, Json]:
+def _draw_connect_options(draft: Draft) -> dict[str, Json]:
     options: dict[str, Json] = {name: draft.happens(0.5) for name in _OPTIONS if draft.has(f"CONNECT {name}", 0.4)}
     if not draft.has(Option.HEADERS):
         options["headers"] = False
@@ -44,7 +44,7 @@ def connect(draft: Draft) -> None:
     """Give a client a new connection. A client of JetStream keeps the usual options, because it needs its replies."""
     client, options = (
         draft.client or draft.pick(*CLIENTS),
-        {} if draft.has(Option.JETSTREAM) else _connect_options(draft),
+        {} if draft.has(Option.JETSTREAM) else _draw_connect_options(draft),
     )
     draft.add(Connect(at=draft.now, client=client, lane=draft.lane("connection"), options=options))
     _forget_subscriptions(draft, client)
@@ -62,7 +62,7 @@ def _forget_subscriptions(draft: Draft, client: str) -> None:
         draft.noted(f"{kind} {client}").clear()
 
 
-def _pattern(draft: Draft) -> str:
+def _draw_pattern(draft: Draft) -> str:
     return draft.pick(*_ODD_SUBJECTS) if draft.is_odd() else draft.pick(*PATTERNS)
 
 
@@ -100,10 +100,10 @@ def publish(draft: Draft) -> None:
 
 def write_operations(draft: Draft) -> None:
     """Write a few operations in any spelling that the protocol allows. With boundary values, one may be malformed."""
-    draft.add(Connect(at=draft.now, client=RAW, lane=draft.lane("connection"), options=_connect_options(draft)))
+    draft.add(Connect(at=draft.now, client=RAW, lane=draft.lane("connection"), options=_draw_connect_options(draft)))
     for _ in range(draft.pick(2, 4, 6)):
-        lane, text = f"{UNORDERED} {draft.lane('written')}", _operation(draft)
-        text += _operation(draft) if draft.has("operations in one write", 0.3) and draft.happens(0.5) else ""
+        lane, text = f"{UNORDERED} {draft.lane('written')}", _draw_raw_operation(draft)
+        text += _draw_raw_operation(draft) if draft.has("operations in one write", 0.3) and draft.happens(0.5) else ""
         draft.add(Send(at=draft.now, client=RAW, lane=lane, text=text))
     if draft.happens(0.5):  # Otherwise its subscriptions also get the messages of the other clients.
         draft.add(Disconnect(at=draft.now, client=RAW))
@@ -120,28 +120,28 @@ def publish_header_block(draft: Draft) -> None:
     draft.ask(f"STREAM.MSG.GET.{draft.stream_name}", {"seq": last_seq(draft)}, "get")
 
 
-def _repeated_options(draft: Draft) -> str:
+def _draw_repeated_connect(draft: Draft) -> str:
     """Return the options of a further CONNECT on an open connection, which may log in to another account."""
-    options: dict[str, Json] = {"verbose": False, "headers": draft.has(Option.HEADERS), **_connect_options(draft)}
+    options: dict[str, Json] = {"verbose": False, "headers": draft.has(Option.HEADERS), **_draw_connect_options(draft)}
     if draft.has(Option.ACCOUNTS):
         options |= {"user": MARK + draft.pick("A", OTHER_ACCOUNT), "pass": PASSWORD if draft.happens(0.9) else "x"}
     return json.dumps(options, separators=(",", ":"))
 
 
-def _operation(draft: Draft) -> str:
+def _draw_raw_operation(draft: Draft) -> str:
     sid, subject, payload = draft.pick("s", "s", "t", "é"), draft.pick(*_SUBJECTS), draft.pick("", "x", "a\r\nb", "%")
     size, block = len(payload.replace("%", PREFIX)), "NATS/1.0\r\nA: 1\r\n\r\n"
     reply = [draft.pick(*_RESERVED_REPLIES) if draft.is_odd(0.3) else "k%.b"] * draft.happens(0.3)
     with_headers = ["HPUB", subject, *reply, str(len(block)), str(len(block) + size)], f"{block}{payload}\r\n"
     words, body = draft.pick(
-        (["SUB", _pattern(draft), sid], ""),
-        (["SUB", _pattern(draft), f"q{len(draft.steps)}", sid], ""),
+        (["SUB", _draw_pattern(draft), sid], ""),
+        (["SUB", _draw_pattern(draft), f"q{len(draft.steps)}", sid], ""),
         (["UNSUB", sid, *[draft.pick("1", "2")] * draft.happens(0.5)], ""),
         (["PUB", subject, *reply, str(size)], f"{payload}\r\n"),
         (["PUB", subject, *reply, str(size)], f"{payload}\r\n"),
         *[with_headers] * draft.has(Option.HEADERS),
         ([draft.pick("PING", "PONG")], ""),
-        *[(["CONNECT", _repeated_options(draft)], "")] * draft.has("second CONNECT", 0.4),
+        *[(["CONNECT", _draw_repeated_connect(draft)], "")] * draft.has("second CONNECT", 0.4),
     )
     if draft.is_odd(0.25):
         return (

@@ -38,7 +38,7 @@ _STREAM_SEQ: Final = 5
 """The position of the stream sequence among the tokens of an ack subject."""
 
 
-def _consumers(draft: Draft) -> dict[str, ConsumerHost]:
+def _existing_consumers(draft: Draft) -> dict[str, ConsumerHost]:
     """Return the consumers that the trace has created on the current stream, by the names that steps use."""
     stream, assigned = (
         draft.stream,
@@ -50,18 +50,18 @@ def _consumers(draft: Draft) -> dict[str, ConsumerHost]:
     }
 
 
-def _choose(draft: Draft) -> str:
+def _choose_consumer(draft: Draft) -> str:
     """Return the name of a consumer, which nearly always exists."""
-    existing = _consumers(draft)
+    existing = _existing_consumers(draft)
     return draft.pick(*existing) if existing and draft.happens(0.98) else draft.pick(*_NAMES)
 
 
 def has_consumers(draft: Draft) -> bool:
     """Return whether the current stream has a consumer."""
-    return bool(_consumers(draft))
+    return bool(_existing_consumers(draft))
 
 
-def _unsuitable(draft: Draft, *, is_push: bool) -> tuple[str, ...]:
+def _excluded_fields(draft: Draft, *, is_push: bool) -> tuple[str, ...]:
     """Return the fields that the request should not draw."""
     if draft.is_odd():
         return _OWN
@@ -70,12 +70,12 @@ def _unsuitable(draft: Draft, *, is_push: bool) -> tuple[str, ...]:
     return (*_OWN, *_INTERNAL, *timed, *((*_OF_PULL, *_OF_PRIORITIES) if is_push else _OF_PUSH))
 
 
-def _new_config(draft: Draft, name: str) -> Object:
+def _draw_config(draft: Draft, name: str) -> Object:
     is_push, stream = draft.has("push", 0.3) and draft.happens(0.7), draft.stream
     config: Object = {"ack_policy": draft.pick("explicit", "explicit", "explicit", "explicit", "all", "all", "none")}
     for field, odds in (("deliver_policy", 0.35), ("filter_subject", 0.3), ("filter_subjects", 0.2), ("ack_wait", 0.4)):
         draft.has(f"{CONSUMER_CONFIG.go_type} {field}", odds)
-    config |= draw_fields(draft, CONSUMER_CONFIG, _ENABLED, without=_unsuitable(draft, is_push=is_push))
+    config |= draw_fields(draft, CONSUMER_CONFIG, _ENABLED, without=_excluded_fields(draft, is_push=is_push))
     if is_push:
         config["deliver_subject"] = values.destination(draft, f"p%.{draft.stream_name[1:]}.{name}")
     elif "pinned_client" in draft.settings and draft.happens(0.8):
@@ -88,10 +88,10 @@ def _new_config(draft: Draft, name: str) -> Object:
         config["name"] = name
     else:
         config["durable_name"] = name
-    return _completed(draft, config)
+    return _add_required_fields(draft, config)
 
 
-def _completed(draft: Draft, config: Object) -> Object:
+def _add_required_fields(draft: Draft, config: Object) -> Object:
     """Add the fields that other fields need. A trace that does not depend on time must also start no short timer."""
     needed: list[str] = []
     if draft.happens(0.95):
@@ -113,7 +113,7 @@ def _completed(draft: Draft, config: Object) -> Object:
     return config
 
 
-def _put(draft: Draft, name: str, config: Object, action: str) -> str:
+def _create_or_update(draft: Draft, name: str, config: Object, action: str) -> str:
     stream, subject = draft.stream_name, f"CONSUMER.CREATE.{draft.stream_name}.{name}"
     filtered = config.get("filter_subject")
     if "durable_name" in config and draft.happens(0.1):
@@ -131,46 +131,48 @@ def _put(draft: Draft, name: str, config: Object, action: str) -> str:
 
 def create_consumer(draft: Draft) -> None:
     """Create a consumer. If it is a push consumer, usually subscribe to it."""
-    existing = _consumers(draft)
+    existing = _existing_consumers(draft)
     free = [name for name in _NAMES if name not in existing]
     name = free[0] if free and draft.happens(0.9) else draft.pick(*_NAMES)
-    if draft.attempt(lambda: _put(draft, name, _new_config(draft, name), "create")) and draft.happens(0.85):
-        _subscribe(draft, name)
+    if draft.attempt(lambda: _create_or_update(draft, name, _draw_config(draft, name), "create")) and draft.happens(
+        0.85
+    ):
+        _subscribe_to_push(draft, name)
 
 
 def update_consumer(draft: Draft) -> None:
     """Change one or two settings of a consumer, or repeat its configuration."""
-    name = _choose(draft)
-    old = draft.configs.get((draft.account, f"{draft.stream_name}.{name}")) or _new_config(draft, name)
+    name = _choose_consumer(draft)
+    old = draft.configs.get((draft.account, f"{draft.stream_name}.{name}")) or _draw_config(draft, name)
 
     def send() -> str:
-        without = _unsuitable(draft, is_push="deliver_subject" in old)
+        without = _excluded_fields(draft, is_push="deliver_subject" in old)
         new = change_fields(draft, CONSUMER_CONFIG, old, _ENABLED, without) if draft.happens(0.9) else dict(old)
-        return _put(draft, name, _completed(draft, new), "update")
+        return _create_or_update(draft, name, _add_required_fields(draft, new), "update")
 
     draft.attempt(send)
 
 
-def _ask(draft: Draft, endpoint: str, table: fields.Struct | None, kind: str) -> None:
+def _send_consumer_request(draft: Draft, endpoint: str, table: fields.Struct | None, kind: str) -> None:
     if endpoint not in draft.profile.newer_requests:
         body = None if table is None else draw_fields(draft, table, 0.9) or None
-        draft.ask(f"{endpoint}.{draft.stream_name}.{_choose(draft)}", body, kind)
+        draft.ask(f"{endpoint}.{draft.stream_name}.{_choose_consumer(draft)}", body, kind)
 
 
 def delete_consumer(draft: Draft) -> None:
     """Delete a consumer."""
-    _ask(draft, "CONSUMER.DELETE", None, "drop")
+    _send_consumer_request(draft, "CONSUMER.DELETE", None, "drop")
 
 
 def get_consumer_info(draft: Draft) -> None:
     """Request the info of a consumer."""
-    _ask(draft, "CONSUMER.INFO", None, "info")
+    _send_consumer_request(draft, "CONSUMER.INFO", None, "info")
 
 
 def pause_consumer(draft: Draft) -> None:
     """Pause or resume a consumer. A client often pulls during the pause, which then ends."""
-    _ask(draft, "CONSUMER.PAUSE", consumer_requests.PAUSE, "pause")
-    for name, host in _consumers(draft).items():
+    _send_consumer_request(draft, "CONSUMER.PAUSE", consumer_requests.PAUSE, "pause")
+    for name, host in _existing_consumers(draft).items():
         if host.consumer.config.pause_until and draft.happens(0.5):
             pull(draft)
             draft.ask(f"CONSUMER.PAUSE.{draft.stream_name}.{name}", kind="pause")
@@ -178,12 +180,12 @@ def pause_consumer(draft: Draft) -> None:
 
 def unpin_client(draft: Draft) -> None:
     """Unpin the client of a priority group."""
-    _ask(draft, "CONSUMER.UNPIN", consumer_requests.UNPIN, "unpin")
+    _send_consumer_request(draft, "CONSUMER.UNPIN", consumer_requests.UNPIN, "unpin")
 
 
 def reset_consumer(draft: Draft) -> None:
     """Move a consumer to a sequence or to its ack floor."""
-    _ask(draft, "CONSUMER.RESET", consumer_requests.RESET, "reset")
+    _send_consumer_request(draft, "CONSUMER.RESET", consumer_requests.RESET, "reset")
 
 
 def list_consumers(draft: Draft) -> None:
@@ -196,16 +198,16 @@ def list_consumers(draft: Draft) -> None:
 
 def audit_consumers(draft: Draft) -> None:
     """Request the info of every consumer of the current stream."""
-    for name in _consumers(draft):
+    for name in _existing_consumers(draft):
         draft.ask(f"CONSUMER.INFO.{draft.stream_name}.{name}", kind="info")
 
 
 def pull(draft: Draft) -> None:
     """Send a pull request, with the fields that the consumer's priority policy uses."""
-    name, table = _choose(draft), delivery_requests.PULL
-    host = _consumers(draft).get(name)
+    name, table = _choose_consumer(draft), delivery_requests.PULL
+    host = _existing_consumers(draft).get(name)
     if host is not None and host.consumer.config.deliver_subject and draft.happens(0.9):
-        _subscribe(draft, name)
+        _subscribe_to_push(draft, name)
         return
     if host is not None and not host.consumer.num_pending and draft.happens(0.4):
         publish(draft)
@@ -227,7 +229,7 @@ def pull(draft: Draft) -> None:
         draft.noted(f"subscriptions {draft.client}").append(lane)
 
 
-def _ack_text(draft: Draft) -> str:
+def _draw_ack_text(draft: Draft) -> str:
     delay = values.duration(draft)
     delayed = draft.pick(f'-NAK {{"delay": {delay}}}', f"-NAK {delay // MILLISECOND}ms")
     kinds = {"-NAK": 0.6, delayed: 0.3, "+WPI": 0.3, "+TERM": 0.4, "+TERM why": 0.1, "": 0.1, "+NXT": 0.15}
@@ -240,8 +242,8 @@ def _ack_text(draft: Draft) -> str:
 
 def acknowledge(draft: Draft) -> None:
     """Reply to a delivery, which is usually still waiting for its ack. Cause a delivery if there is none."""
-    name = _choose(draft)
-    consumer, host = f"{draft.stream_name}.{name}", _consumers(draft).get(name)
+    name = _choose_consumer(draft)
+    consumer, host = f"{draft.stream_name}.{name}", _existing_consumers(draft).get(name)
     seqs = [int(each.split(b".")[_STREAM_SEQ]) for each in draft.rehearsal.player.deliveries(draft.account, consumer)]
     latest = {seq: nth for nth, seq in enumerate(seqs)}
     pending = [nth for seq, nth in latest.items() if host is not None and host.consumer.awaits(seq)]
@@ -250,15 +252,18 @@ def acknowledge(draft: Draft) -> None:
         pull(draft)
         return
     nth = draft.pick(*pending, max(pending)) if pending and draft.happens(0.9) else draft.chance.randrange(len(seqs))
-    text = _ack_text(draft)
+    text = _draw_ack_text(draft)
     draft.ack(consumer, nth, text, confirmed=text.startswith("+NXT") or draft.happens(0.8))
     if text == "-NAK" and draft.happens(0.6):
         pull(draft)
 
 
-def _subscribe(draft: Draft, name: str) -> None:
+def _subscribe_to_push(draft: Draft, name: str) -> None:
     """Subscribe to a push consumer. A queue group gets one member, because chance would choose between two."""
-    host, config = _consumers(draft).get(name), draft.configs.get((draft.account, f"{draft.stream_name}.{name}"), {})
+    host, config = (
+        _existing_consumers(draft).get(name),
+        draft.configs.get((draft.account, f"{draft.stream_name}.{name}"), {}),
+    )
     subject, group = config.get("deliver_subject"), host.consumer.config.deliver_group if host else ""
     if host is not None and str(subject).startswith("p%") and not host.service.active() and group in {"", "q"}:
         lane = draft.subscribe(str(subject), group)

@@ -110,17 +110,17 @@ def generate(seed: int, number: int, fixed: Mapping[str, bool] | None = None, pr
     count = draft.pick(*_LENGTHS) * (_LONGER if draft.has(Option.LONG) else 1)
     kills = [draft.has(Option.KILL), *[draft.has(Option.SECOND_KILL)] * draft.has(Option.SECOND_RESTART)]
     restarts = sorted(draft.chance.sample(range(2, count), len(kills))) if draft.has(Option.RESTARTS) else []
-    _begin(draft)
+    _add_setup_steps(draft)
     for position in range(count):
         if position in restarts:
             servers.restart(draft, kill=kills[restarts.index(position)])
             draft.wait(streams.CONNECTED_MS * (streams.COPY in draft.streams()))
-            _audit(draft)
+            _request_all_state(draft)
         if draft.now < (_TIMED_DURATION_MAX if draft.is_timed or restarts else _DURATION_MAX):
-            _perform(draft, operations)
+            _add_random_operation(draft, operations)
     if draft.is_timed:
         servers.pass_time(draft)
-    _audit(draft)
+    _request_all_state(draft)
     trace = draft.trace()
     draft.rehearsal.wait_until(trace.end)
     return Generated(trace, draft.options(), draft.rehearsal.player.recording)
@@ -141,7 +141,7 @@ def _enabled_operations(draft: Draft) -> list[Operation]:
     return enabled
 
 
-def _begin(draft: Draft) -> None:
+def _add_setup_steps(draft: Draft) -> None:
     if draft.has(Option.ACCOUNTS):
         servers.set_up_accounts(draft)
     if not draft.has(Option.JETSTREAM):
@@ -160,7 +160,7 @@ def _begin(draft: Draft) -> None:
         publishes.publish(draft)
 
 
-def _perform(draft: Draft, operations: list[Operation]) -> None:
+def _add_random_operation(draft: Draft, operations: list[Operation]) -> None:
     """Choose an account, a client, a stream and an operation that suits the state, and perform the operation."""
     has_jetstream = draft.has(Option.JETSTREAM)
     draft.account = clients.OTHER_ACCOUNT if draft.has(Option.ACCOUNTS) and draft.happens(0.25) else ""
@@ -180,7 +180,7 @@ def _perform(draft: Draft, operations: list[Operation]) -> None:
         streams.await_copies(draft)
 
 
-def _audit(draft: Draft) -> None:
+def _request_all_state(draft: Draft) -> None:
     """Request the state of every stream and consumer, so that a difference that no reply has shown comes to light."""
     draft.client = ""
     for account in ("", clients.OTHER_ACCOUNT) if draft.has(Option.ACCOUNTS) else ("",):

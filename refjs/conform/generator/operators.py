@@ -96,10 +96,10 @@ class ActionGenerator:
                 kind = ActionGenerator.start_server
             choices = [each for each in kind(self) if state.server_for(each) is not None]
             if choices:
-                return self._routed(self._pick(*choices))
-        return self._request("STREAM.NAMES")
+                return self._draw_route(self._pick(*choices))
+        return self._request_action("STREAM.NAMES")
 
-    def _routed(self, action: Action) -> Action:
+    def _draw_route(self, action: Action) -> Action:
         """Choose the server to which the client is connected, and the way that its request takes."""
         layout, ways = self.layout, [Via.OWNER]
         ways += [Via.DOMAIN] * bool(layout.domain) + [Via.LEAF] * layout.has_leaf
@@ -112,31 +112,31 @@ class ActionGenerator:
             action = replace(action, json=self._pick(7, *bodies * (action.name != "ACCOUNT.STREAM.MOVE")))
         return replace(action, via=via, entry=self._chance.randrange(_SERVERS_MAX))
 
-    def _request(self, endpoint: str, body: Json = None, server: str = "", via: Via = Via.OWNER) -> Action:
+    def _request_action(self, endpoint: str, body: Json = None, server: str = "", via: Via = Via.OWNER) -> Action:
         return Action(do=Verb.REQUEST, subject=API + endpoint, json=body, server=server, via=via)
 
     @property
-    def _stream(self) -> StreamFacts | None:
+    def _current_stream(self) -> StreamFacts | None:
         return self._state.streams.get(self._name)
 
-    def _role(self) -> str:
+    def _draw_role(self) -> str:
         of_stream = [role + self._name for role in (actions.LEADER, actions.FOLLOWER)]
         others = [actions.META_LEADER, actions.META_FOLLOWER, actions.OUTSIDER + self._name]
         return self._pick(*of_stream, *of_stream, *others, *[actions.ABSENTEE] * 2 * bool(self._state.down))
 
-    def _replicas(self) -> int:
+    def _draw_replica_count(self) -> int:
         return self._pick(3, 3, 4) if self._is_in_memory else self._pick(1, 1, 2, 2, 3, 3, 3, 3, 4, 5)
 
-    def _placement(self) -> _Object:
+    def _draw_placement(self) -> _Object:
         return {"placement": {"tags": self._pick(["a"], ["b"], ["a"], ["b"], ["a", "b"], ["!a"], ["c"])}}
 
     # -- streams --------------------------------------------------------------------------------------------------
 
     def create_stream(self) -> Iterator[Action]:
         """Create a stream, or repeat the creation of an existing one."""
-        config: _Object = {"name": self._name, "subjects": [self._name], "num_replicas": self._replicas()}
+        config: _Object = {"name": self._name, "subjects": [self._name], "num_replicas": self._draw_replica_count()}
         config |= {"storage": "memory"} if self._is_in_memory else {}
-        config |= self._placement() if self._happens(0.3) else {}
+        config |= self._draw_placement() if self._happens(0.3) else {}
         config |= {"retention": self._pick("interest", "workqueue")} if self._happens(0.3) else {}
         config |= {"max_bytes": self._pick(5_000, 15_000)} if self._happens(0.25) else {}
         config |= _FOR_HEADERS if self._has_headers else {}
@@ -144,35 +144,35 @@ class ActionGenerator:
             origin = {"name": _STREAMS[0]}
             config = {"name": self._name, "num_replicas": config["num_replicas"]}
             config |= self._pick({"mirror": origin}, {"sources": [origin]})
-        if self._stream is not None and self._happens(0.5):
-            config = _config_of(self._stream)
+        if self._current_stream is not None and self._happens(0.5):
+            config = _config_of(self._current_stream)
         # nats-server may place the stream on a server that it still considers online.
-        if not self._state.killed and (self._stream is None or self._happens(0.3)):
-            yield self._request(f"STREAM.CREATE.{self._name}", config)
+        if not self._state.killed and (self._current_stream is None or self._happens(0.3)):
+            yield self._request_action(f"STREAM.CREATE.{self._name}", config)
 
     def update_stream(self) -> Iterator[Action]:
         """Scale a stream, move it, or change a limit."""
-        if self._stream is None:
+        if self._current_stream is None:
             return
-        scale, move = {"num_replicas": self._replicas()}, self._placement()
+        scale, move = {"num_replicas": self._draw_replica_count()}, self._draw_placement()
         changes: list[_Object] = [{"max_msgs": self._pick(2, 5, -1)}, {"max_bytes": self._pick(5_000, 15_000)}]
-        if self._stream.config.retention is not Retention.WORK_QUEUE and not self._has_outages:
+        if self._current_stream.config.retention is not Retention.WORK_QUEUE and not self._has_outages:
             changes.append({"retention": self._pick("limits", "interest")})
         if not self._state.killed:
             changes += [{**scale}, {**scale}, move, move, scale | move, {"placement": None}]
         for change in changes:
-            yield self._request(f"STREAM.UPDATE.{self._name}", _config_of(self._stream) | change)
+            yield self._request_action(f"STREAM.UPDATE.{self._name}", _config_of(self._current_stream) | change)
 
     def delete_stream(self) -> Iterator[Action]:
         """Delete a stream, or all streams of the account."""
-        yield from [self._request(f"STREAM.DELETE.{self._name}")] * 3
-        yield self._request(f"ACCOUNT.PURGE.{ACCOUNT}", via=Via.SYSTEM)
+        yield from [self._request_action(f"STREAM.DELETE.{self._name}")] * 3
+        yield self._request_action(f"ACCOUNT.PURGE.{ACCOUNT}", via=Via.SYSTEM)
 
     def publish(self) -> Iterator[Action]:
         """Publish a few messages."""
         yield Action(do=Verb.PUBLISH, subject=self._name, count=self._pick(1, 3, 6))
-        if self._has_headers and self._stream is not None:
-            seq = str(self._stream.last_seq + self._pick(0, 0, 1))
+        if self._has_headers and self._current_stream is not None:
+            seq = str(self._current_stream.last_seq + self._pick(0, 0, 1))
             headers = {"Nats-Msg-Id": self._pick("1", "2"), "Nats-Rollup": "sub", "Nats-TTL": "1h"}
             headers |= {"Nats-Expected-Last-Sequence": seq, "Nats-Expected-Last-Subject-Sequence": seq}
             name = self._pick(*headers)
@@ -181,15 +181,15 @@ class ActionGenerator:
 
     def restore_stream(self) -> Iterator[Action]:
         """Back up a stream, delete it and restore it."""
-        if self._stream is not None and not self._state.down and not self._is_in_memory:
+        if self._current_stream is not None and not self._state.down and not self._is_in_memory:
             yield Action(do=Verb.RESTORE, subject=self._name)
 
     def use_messages(self) -> Iterator[Action]:
         """Get, delete or purge messages."""
-        seq = self._chance.randint(1, 1 + (self._stream.last_seq if self._stream else 0))
-        yield self._request(f"STREAM.MSG.GET.{self._name}", {"seq": seq})
-        yield self._request(f"STREAM.MSG.DELETE.{self._name}", {"seq": seq, "no_erase": self._happens(0.5)})
-        yield self._request(f"STREAM.PURGE.{self._name}", self._pick(None, {"keep": 1}, {"seq": seq}))
+        seq = self._chance.randint(1, 1 + (self._current_stream.last_seq if self._current_stream else 0))
+        yield self._request_action(f"STREAM.MSG.GET.{self._name}", {"seq": seq})
+        yield self._request_action(f"STREAM.MSG.DELETE.{self._name}", {"seq": seq, "no_erase": self._happens(0.5)})
+        yield self._request_action(f"STREAM.PURGE.{self._name}", self._pick(None, {"keep": 1}, {"seq": seq}))
 
     # -- consumers ------------------------------------------------------------------------------------------------
 
@@ -200,78 +200,88 @@ class ActionGenerator:
         config |= {"max_ack_pending": self._pick(100, 200)} if self._happens(0.3) else {}
         config |= {"num_replicas": self._pick(1, 2, 3)} if not self._has_outages and self._happens(0.4) else {}
         config |= {"filter_subject": self._name} if self._happens(0.15) else {}
-        yield self._request(f"CONSUMER.CREATE.{self._name}.{name}", {"stream_name": self._name, "config": config})
+        yield self._request_action(
+            f"CONSUMER.CREATE.{self._name}.{name}", {"stream_name": self._name, "config": config}
+        )
 
     def use_consumer(self) -> Iterator[Action]:
         """Fetch from a consumer, or pause, reset or delete it."""
-        for name in self._stream.consumers if self._stream else ():
+        for name in self._current_stream.consumers if self._current_stream else ():
             path = f"{self._name}.{name}"
             yield from [Action(do=Verb.FETCH, subject=f"{API}CONSUMER.MSG.NEXT.{path}", count=self._pick(1, 2))] * 4
-            yield self._request(f"CONSUMER.PAUSE.{path}", self._pick(None, {"pause_until": "2099-01-01T00:00:00Z"}))
-            yield self._request(f"CONSUMER.{self._pick('DELETE', 'RESET')}.{path}")
+            yield self._request_action(
+                f"CONSUMER.PAUSE.{path}", self._pick(None, {"pause_until": "2099-01-01T00:00:00Z"})
+            )
+            yield self._request_action(f"CONSUMER.{self._pick('DELETE', 'RESET')}.{path}")
 
     def send_faulty_request(self) -> Iterator[Action]:
         """Send any request of the API with a fault, or one that only reads."""
         template, has_importer = self._pick(*REQUESTS), len(self.layout.setup.accounts) > 1
-        if self._stream is not None and (self._stream.consumers or "{consumer}" not in template):
-            consumer = self._pick(*self._stream.consumers or _CONSUMERS)
+        if self._current_stream is not None and (self._current_stream.consumers or "{consumer}" not in template):
+            consumer = self._pick(*self._current_stream.consumers or _CONSUMERS)
             yield from faulty_requests(template, self._name, consumer, has_importer=has_importer)
 
     # -- leaders and peers ----------------------------------------------------------------------------------------
 
     def step_down(self) -> Iterator[Action]:
         """Ask the leader of a stream, of a consumer or of the meta group to step down."""
-        role = self._role() if self._happens(0.4) else ""
+        role = self._draw_role() if self._happens(0.4) else ""
         placements: list[_Object] = [{"tags": [self._pick("a", "b", "c")]}, {"cluster": CLUSTER}]
         body: Json = {"placement": {"preferred": SERVER}} if role else None
         body = {"placement": self._pick(*placements)} if not role and self._happens(0.3) else body
-        yield from [self._request(f"STREAM.LEADER.STEPDOWN.{self._name}", body, role)] * 2
-        yield self._request("META.LEADER.STEPDOWN", body, role, Via.SYSTEM)
-        for name in self._stream.consumers if self._stream else ():
-            yield self._request(f"CONSUMER.LEADER.STEPDOWN.{self._name}.{name}")
+        yield from [self._request_action(f"STREAM.LEADER.STEPDOWN.{self._name}", body, role)] * 2
+        yield self._request_action("META.LEADER.STEPDOWN", body, role, Via.SYSTEM)
+        for name in self._current_stream.consumers if self._current_stream else ():
+            yield self._request_action(f"CONSUMER.LEADER.STEPDOWN.{self._name}.{name}")
 
     def remove_peer(self) -> Iterator[Action]:
         """Take one replica of a stream off its server."""
-        for verb in ("REMOVE", "EVACUATE") if self._may_move() else ():
-            yield self._request(f"STREAM.PEER.{verb}.{self._name}", {"peer": SERVER}, self._role())
+        for verb in ("REMOVE", "EVACUATE") if self._can_move_safely() else ():
+            yield self._request_action(f"STREAM.PEER.{verb}.{self._name}", {"peer": SERVER}, self._draw_role())
 
     def remove_consumer_peer(self) -> Iterator[Action]:
         """Ask to take a consumer off one of its stream's servers, or off another server."""
-        for name in self._stream.consumers if self._stream and not self._stream.has_small_consumer else ():
-            yield self._request(f"CONSUMER.PEER.EVACUATE.{self._name}.{name}", {"peer": SERVER}, self._role())
+        for name in (
+            self._current_stream.consumers
+            if self._current_stream and not self._current_stream.has_small_consumer
+            else ()
+        ):
+            yield self._request_action(
+                f"CONSUMER.PEER.EVACUATE.{self._name}.{name}", {"peer": SERVER}, self._draw_role()
+            )
 
     def move_stream(self) -> Iterator[Action]:
         """Move one replica of a stream, or cancel a move."""
-        role, path = self._role(), f"{ACCOUNT}.{self._name}"
-        if self._may_move():
-            yield from [self._request(f"ACCOUNT.STREAM.MOVE.{path}", {"server": SERVER}, role, Via.SYSTEM)] * 4
-        is_moving = self._stream is not None and self._stream.is_moving
-        yield from [self._request(f"ACCOUNT.STREAM.CANCEL_MOVE.{path}", via=Via.SYSTEM)] * (1 + 4 * is_moving)
-        yield from [self._request(f"STREAM.CANCEL_MOVE.{self._name}")] * (1 + 4 * is_moving)
+        role, path = self._draw_role(), f"{ACCOUNT}.{self._name}"
+        if self._can_move_safely():
+            yield from [self._request_action(f"ACCOUNT.STREAM.MOVE.{path}", {"server": SERVER}, role, Via.SYSTEM)] * 4
+        is_moving = self._current_stream is not None and self._current_stream.is_moving
+        yield from [self._request_action(f"ACCOUNT.STREAM.CANCEL_MOVE.{path}", via=Via.SYSTEM)] * (1 + 4 * is_moving)
+        yield from [self._request_action(f"STREAM.CANCEL_MOVE.{self._name}")] * (1 + 4 * is_moving)
 
-    def _may_move(self) -> bool:
+    def _can_move_safely(self) -> bool:
         """Return whether nats-server cannot choose a dead server as the stream's new home."""
-        return self._stream is None or self._state.killed <= set(self._stream.holders)
+        return self._current_stream is None or self._state.killed <= set(self._current_stream.holders)
 
     # -- servers --------------------------------------------------------------------------------------------------
 
     def remove_server(self) -> Iterator[Action]:
         """Evacuate a server, or remove it from the cluster."""
-        role, state = self._role(), self._state
+        role, state = self._draw_role(), self._state
         if not state.killed - set(state.servers_in(role)[:1]):
-            yield self._request("SERVER.EVACUATE", {"peer": SERVER}, role, Via.SYSTEM)
+            yield self._request_action("SERVER.EVACUATE", {"peer": SERVER}, role, Via.SYSTEM)
             if len(state.members) > _SAFE_REPLICAS:
-                yield self._request("SERVER.REMOVE", {"peer": SERVER}, role, Via.SYSTEM)
+                yield self._request_action("SERVER.REMOVE", {"peer": SERVER}, role, Via.SYSTEM)
 
     def stop_server(self) -> Iterator[Action]:
         """Stop or kill a server, or put it into lame duck mode."""
         if not self._state.down or (not self._is_in_memory and self._happens(0.4)):
-            yield Action(do=self._pick(Verb.STOP, Verb.STOP, Verb.KILL, Verb.LAME_DUCK), server=self._role())
+            yield Action(do=self._pick(Verb.STOP, Verb.STOP, Verb.KILL, Verb.LAME_DUCK), server=self._draw_role())
 
     def interrupt_server(self) -> Iterator[Action]:
         """Restart or pause a server."""
         if not (self._is_in_memory and self._state.down):
-            yield Action(do=self._pick(Verb.RESTART, Verb.RESTART, Verb.PAUSE), server=self._role())
+            yield Action(do=self._pick(Verb.RESTART, Verb.RESTART, Verb.PAUSE), server=self._draw_role())
 
     def start_server(self) -> Iterator[Action]:
         """Start a server again. It has lost its disk only if the others have a quorum for everything that it held."""
@@ -283,7 +293,9 @@ class ActionGenerator:
 
     def reload_server(self) -> Iterator[Action]:
         """Change the tags of a server."""
-        yield Action(do=Verb.RELOAD, server=self._role(), tags=self._pick(*_TAGS, ("c", "az:4"), ("a", "!jetstream")))
+        yield Action(
+            do=Verb.RELOAD, server=self._draw_role(), tags=self._pick(*_TAGS, ("c", "az:4"), ("a", "!jetstream"))
+        )
 
     def add_server(self) -> Iterator[Action]:
         """Start a new server."""

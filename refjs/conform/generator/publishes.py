@@ -26,11 +26,11 @@ def _last_seq_on(draft: Draft, pattern: str) -> int:
     return max((each.seq for each in messages if matches(wanted, each.subject)), default=0)
 
 
-def _near(draft: Draft, seq: int) -> str:
+def _draw_nearby_seq(draft: Draft, seq: int) -> str:
     return str(seq if draft.happens(0.75) else draft.pick(0, max(seq - 1, 0), seq + 1))
 
 
-def _ttl(draft: Draft) -> str:
+def _draw_ttl(draft: Draft) -> str:
     return draft.pick("1s", "1", "2s", "never") if draft.is_timed else draft.pick("1h", "3600", "never", "0")
 
 
@@ -41,12 +41,12 @@ def _one_of(*choices: str) -> Callable[[Draft, str], str]:
 HEADERS: Final[Mapping[str, Callable[[Draft, str], str]]] = {
     "Nats-Msg-Id": _one_of("1", "2", "3", "4"),
     "Nats-Expected-Stream": lambda draft, _: draft.stream_name if draft.happens(0.8) else "%N",
-    "Nats-Expected-Last-Sequence": lambda draft, _: _near(draft, values.last_seq(draft)),
-    "Nats-Expected-Last-Subject-Sequence": lambda draft, subject: _near(draft, _last_seq_on(draft, subject)),
+    "Nats-Expected-Last-Sequence": lambda draft, _: _draw_nearby_seq(draft, values.last_seq(draft)),
+    "Nats-Expected-Last-Subject-Sequence": lambda draft, subject: _draw_nearby_seq(draft, _last_seq_on(draft, subject)),
     "Nats-Expected-Last-Subject-Sequence-Subject": lambda draft, _: values.pattern(draft),
     "Nats-Expected-Last-Msg-Id": _one_of("1", "2"),
     "Nats-Rollup": _one_of("sub", "sub", "sub", "all"),
-    "Nats-TTL": lambda draft, _: _ttl(draft),
+    "Nats-TTL": lambda draft, _: _draw_ttl(draft),
     "Nats-Incr": _one_of("1", "+2", "-3", "99999999999999999999"),
     "KV-Operation": _one_of("PURGE", "DEL"),
     "Nats-Marker-Reason": _one_of("MaxAge", "Purge"),
@@ -60,7 +60,7 @@ SCHEDULE_HEADERS: Final[Mapping[str, Callable[[Draft, str], str]]] = {
     "Nats-Schedule-Source": lambda draft, _: draft.pick(values.stored_subject, values.stored_subject, values.pattern)(
         draft
     ),
-    "Nats-Schedule-TTL": lambda draft, _: _ttl(draft),
+    "Nats-Schedule-TTL": lambda draft, _: _draw_ttl(draft),
     "Nats-Schedule-Rollup": _one_of("sub", "sub", "all"),
     "Nats-Schedule-Time-Zone": _one_of("UTC", "Nowhere"),
 }
@@ -93,11 +93,13 @@ def _draw_headers(draft: Draft, subject: str, table: Mapping[str, Callable[[Draf
             headers[spelling] = draft.pick(*_ODD_VALUES) if draft.is_odd(0.15) else draw(draft, subject)
     other = headers.get("Nats-Expected-Last-Subject-Sequence-Subject")
     if other is not None and draft.happens(0.85):
-        headers["Nats-Expected-Last-Subject-Sequence"] = _near(draft, _last_seq_on(draft, other))
+        headers["Nats-Expected-Last-Subject-Sequence"] = _draw_nearby_seq(draft, _last_seq_on(draft, other))
     return headers
 
 
-def _send(draft: Draft, lane: str, extra: Mapping[str, str], copies: int = 1, subject: str = "") -> dict[str, str]:
+def _publish_message(
+    draft: Draft, lane: str, extra: Mapping[str, str], copies: int = 1, subject: str = ""
+) -> dict[str, str]:
     """Publish to the current stream with random headers besides ``extra``, and return all headers."""
     subject = subject or values.literal(draft)
     is_batched = "Nats-Batch-Id" in extra or lane.endswith("$FI")
@@ -117,12 +119,12 @@ def _send(draft: Draft, lane: str, extra: Mapping[str, str], copies: int = 1, su
 
 def publish(draft: Draft) -> None:
     """Publish one message, which nearly always asks for an acknowledgement."""
-    _send(draft, draft.lane("ask" if draft.happens(0.95) else ""), {})
+    _publish_message(draft, draft.lane("ask" if draft.happens(0.95) else ""), {})
 
 
 def publish_burst(draft: Draft) -> None:
     """Publish the same message several times in one write."""
-    _send(draft, draft.lane("ask"), {}, draft.pick(2, 3, 5, 12, 30))
+    _publish_message(draft, draft.lane("ask"), {}, draft.pick(2, 3, 5, 12, 30))
 
 
 def publish_atomic_batch(draft: Draft) -> None:
@@ -133,7 +135,7 @@ def publish_atomic_batch(draft: Draft) -> None:
             headers["Nats-Batch-Commit"] = draft.pick("1", "1", "1", "eob")
         if draft.is_odd():
             headers[draft.pick(*headers)] = draft.pick(*_ODD_VALUES, "b" * 65)
-        _send(draft, draft.lane("batch" if is_last or draft.happens(0.7) else ""), headers)
+        _publish_message(draft, draft.lane("batch" if is_last or draft.happens(0.7) else ""), headers)
 
 
 def publish_fast_batch(draft: Draft) -> None:
@@ -146,7 +148,7 @@ def publish_fast_batch(draft: Draft) -> None:
         tokens = [name, str(flow), gaps, str(sequence), str(operation)]
         if draft.is_odd():
             tokens[draft.chance.randrange(len(tokens))] = draft.pick("0", "-1", "x", "65536", "b" * 65)
-        _send(draft, f"{draft.lane('fast')}.{'.'.join(tokens)}.$FI", {})
+        _publish_message(draft, f"{draft.lane('fast')}.{'.'.join(tokens)}.$FI", {})
 
 
 def _continue_batch(draft: Draft, kind: str) -> list[tuple[str, int, bool]]:
@@ -168,7 +170,7 @@ def publish_schedule(draft: Draft) -> None:
     subject = values.literal(draft)
     soon = ("@every 1s", f"@at {{@{draft.now + 400}}}") if draft.is_timed else ()
     headers = _schedule_headers(draft, subject, (_PAST, _PAST, *_DISTANT, *soon, *soon))
-    _send(draft, draft.lane("ask"), headers, subject=subject)
+    _publish_message(draft, draft.lane("ask"), headers, subject=subject)
     if headers.get("Nats-Schedule") == _PAST:
         draft.rest(draft.stream_name, _FIRED_MS)
 

@@ -43,7 +43,7 @@ class Rehearsal:
             restart_server(self._link, self._players, [_NAME], self._server.restart, password_login)
         else:
             transmit(self._link, _NAME, self.player, self.player.act(self._link.now()))
-        self._listen(self._link.now())
+        self._receive_until(self._link.now())
 
     def retract(self) -> None:
         """Remove the latest step, which must have had no effect."""
@@ -52,9 +52,9 @@ class Rehearsal:
 
     def wait_until(self, at: int) -> None:
         """Let the server's timers fire until the time ``at``."""
-        self._listen(self._start + at * MILLISECOND)
+        self._receive_until(self._start + at * MILLISECOND)
 
-    def _listen(self, until: Nanos) -> None:
+    def _receive_until(self, until: Nanos) -> None:
         while hear(self._link, self._players, until) or self._link.now() < until:
             pass
 

@@ -33,7 +33,7 @@ _COMPANIONS: Final[dict[str, Object]] = {
 _PEER: Final[Json] = {"peer": "nobody"}
 
 
-def _subjects(draft: Draft) -> Json:
+def _draw_subjects(draft: Draft) -> Json:
     first = "o%" if draft.stream_name == COPY else values.root(draft)
     if draft.is_odd():
         return [values.pattern(draft), values.pattern(draft)]
@@ -41,11 +41,11 @@ def _subjects(draft: Draft) -> Json:
     return [f"{first}.{tail}" for tail in tails]
 
 
-def _new_config(draft: Draft) -> Object:
+def _draw_config(draft: Draft) -> Object:
     is_file = draft.has(Option.FILE) != draft.happens(0.05)
     config: Object = {
         "name": draft.stream_name,
-        "subjects": _subjects(draft),
+        "subjects": _draw_subjects(draft),
         "storage": "file" if is_file else "memory",
     }
     config |= draw_fields(draft, STREAM_CONFIG, _ENABLED, without=_OWN if draft.is_odd() else _NOT_AT_FIRST)
@@ -64,18 +64,18 @@ def _new_config(draft: Draft) -> Object:
         config |= {"discard_new_per_subject": True} if limit.endswith("subject") and config["discard"] == "new" else {}
     config |= {name: True for name in draft.settings if name in STREAM_CONFIG.fields and draft.happens(0.9)}
     if draft.stream_name == COPY:
-        _add_origins(draft, config)
-    return _completed(draft, config)
+        _add_mirror_or_sources(draft, config)
+    return _add_required_fields(draft, config)
 
 
-def _completed(draft: Draft, config: Object) -> Object:
+def _add_required_fields(draft: Draft, config: Object) -> Object:
     for name, companions in _COMPANIONS.items():
         if config.get(name) and draft.happens(0.9):
             config = {**companions, **config}
     return config
 
 
-def _origin(draft: Draft, name: str) -> Json:
+def _draw_source(draft: Draft, name: str) -> Json:
     table, own = STREAM_CONFIG.fields["mirror"], draft.stream_name
     assert isinstance(table, fields.Struct)
     draft.stream_name = name
@@ -86,17 +86,17 @@ def _origin(draft: Draft, name: str) -> Json:
     return origin
 
 
-def _add_origins(draft: Draft, config: Object) -> None:
+def _add_mirror_or_sources(draft: Draft, config: Object) -> None:
     if draft.has("mirror"):
-        config["mirror"] = _origin(draft, "%S")
+        config["mirror"] = _draw_source(draft, "%S")
     else:
         # Two sources that both have messages would be interleaved by chance, so an update adds the second one.
-        config["sources"] = [_origin(draft, "%S")]
+        config["sources"] = [_draw_source(draft, "%S")]
     if "mirror" in config or draft.happens(0.5):
         del config["subjects"]
 
 
-def _spoilt(draft: Draft, config: Object) -> Object:
+def _with_boundary_value(draft: Draft, config: Object) -> Object:
     """Return ``config``, in which one of the fields that the operations set themselves may have a boundary value."""
     if not draft.is_odd(0.2):
         return config
@@ -104,8 +104,8 @@ def _spoilt(draft: Draft, config: Object) -> Object:
     return {**config, name: "%N" if name == "name" else values.draw_boundary(draft, name, STREAM_CONFIG.fields[name])}
 
 
-def _configure(draft: Draft, endpoint: str, config: Object) -> str:
-    config = _spoilt(draft, config)
+def _send_config(draft: Draft, endpoint: str, config: Object) -> str:
+    config = _with_boundary_value(draft, config)
     lane = draft.ask(f"{endpoint}.{draft.stream_name}", config, UNSETTLED, headers=api_headers(draft))
     if "config" in draft.reply(lane):
         draft.configs[draft.account, draft.stream_name] = config
@@ -125,28 +125,28 @@ def create_stream(draft: Draft) -> None:
     missing = [name for name in names if name not in draft.streams()]
     draft.stream_name = missing[0] if missing else draft.stream_name
     is_repeated = not missing and bool(draft.config) and draft.happens(0.6)
-    draft.attempt(lambda: _configure(draft, "STREAM.CREATE", draft.config if is_repeated else _new_config(draft)))
+    draft.attempt(lambda: _send_config(draft, "STREAM.CREATE", draft.config if is_repeated else _draw_config(draft)))
 
 
 def update_stream(draft: Draft) -> None:
     """Change one or two settings of a stream."""
-    draft.attempt(lambda: _configure(draft, "STREAM.UPDATE", _changed_config(draft)))
+    draft.attempt(lambda: _send_config(draft, "STREAM.UPDATE", _draw_config_update(draft)))
 
 
-def _changed_config(draft: Draft) -> Object:
-    config = dict(draft.config) or _new_config(draft)
+def _draw_config_update(draft: Draft) -> Object:
+    config = dict(draft.config) or _draw_config(draft)
     if draft.stream_name == COPY and draft.happens(0.5):
         sources = config.pop("sources", None)
         if isinstance(sources, list) and sources:
-            other = _origin(draft, draft.pick("%S", "%T"))
+            other = _draw_source(draft, draft.pick("%S", "%T"))
             config["sources"] = draft.pick([*sources, other], [*sources[1:], other], sources[1:])
         elif config.pop("mirror", None) is None:
-            config["sources"] = [_origin(draft, "%S")]
+            config["sources"] = [_draw_source(draft, "%S")]
         return config
     if draft.happens(0.1):
-        return {**config, "subjects": _subjects(draft)}
+        return {**config, "subjects": _draw_subjects(draft)}
     without = ("name", "subjects", "mirror", "sources")
-    return _completed(draft, change_fields(draft, STREAM_CONFIG, config, _ENABLED, without))
+    return _add_required_fields(draft, change_fields(draft, STREAM_CONFIG, config, _ENABLED, without))
 
 
 def delete_stream(draft: Draft) -> None:
@@ -155,14 +155,14 @@ def delete_stream(draft: Draft) -> None:
     draft.noted("deleted copies").extend([COPY] * (draft.stream_name == COPY))
 
 
-def _ask(draft: Draft, endpoint: str, table: fields.Struct, probability: float, kind: str) -> str:
+def _send_stream_request(draft: Draft, endpoint: str, table: fields.Struct, probability: float, kind: str) -> str:
     subject = f"{endpoint}.{draft.stream_name}"
     return draft.attempt(lambda: draft.ask(subject, draw_fields(draft, table, probability) or None, kind))
 
 
 def get_stream_info(draft: Draft) -> None:
     """Request the info of a stream."""
-    _ask(draft, "STREAM.INFO", stream_requests.STREAM_INFO, 0.6, "info")
+    _send_stream_request(draft, "STREAM.INFO", stream_requests.STREAM_INFO, 0.6, "info")
 
 
 def list_streams(draft: Draft) -> None:
@@ -180,7 +180,7 @@ def get_account_info(draft: Draft) -> None:
 
 def purge_stream(draft: Draft) -> None:
     """Purge all or part of a stream."""
-    _ask(draft, "STREAM.PURGE", stream_requests.PURGE, 0.7, "purge")
+    _send_stream_request(draft, "STREAM.PURGE", stream_requests.PURGE, 0.7, "purge")
 
 
 def delete_message(draft: Draft) -> None:
@@ -193,7 +193,7 @@ def delete_message(draft: Draft) -> None:
         draft.ask(f"STREAM.MSG.GET.{draft.stream_name}", {draft.pick("last_by_subj", "next_by_subj"): subject}, "get")
 
 
-def _selection(draft: Draft, *selectors: tuple[str, ...]) -> Object:
+def _draw_message_selectors(draft: Draft, *selectors: tuple[str, ...]) -> Object:
     """Return the body of a request for messages, which has one valid combination of selectors and rarely others."""
     table = stream_requests.MESSAGE_GET
     body = {name: draw_value(draft, name, table.fields[name]) for name in draft.pick(*selectors)}
@@ -212,7 +212,7 @@ _MANY_MESSAGES: Final = (
 
 def get_message(draft: Draft) -> None:
     """Request a stored message with STREAM.MSG.GET."""
-    lane = draft.ask(f"STREAM.MSG.GET.{draft.stream_name}", _selection(draft, *_ONE_MESSAGE), "get")
+    lane = draft.ask(f"STREAM.MSG.GET.{draft.stream_name}", _draw_message_selectors(draft, *_ONE_MESSAGE), "get")
     message, stream = draft.reply(lane).get("message"), draft.stream
     if not isinstance(message, dict) or stream is None:
         return
@@ -231,7 +231,12 @@ def get_directly(draft: Draft) -> None:
         body = draw_fields(draft, stream_requests.MESSAGE_GET, 0.3) if draft.happens(0.3) else None
         draft.ask(f"{subject}.{values.stored_subject(draft)}", body, "direct", headers=api_headers(draft))
     else:
-        draft.ask(subject, _selection(draft, *_ONE_MESSAGE, *_MANY_MESSAGES), "direct", headers=api_headers(draft))
+        draft.ask(
+            subject,
+            _draw_message_selectors(draft, *_ONE_MESSAGE, *_MANY_MESSAGES),
+            "direct",
+            headers=api_headers(draft),
+        )
 
 
 def ask_cluster(draft: Draft) -> None:
@@ -259,7 +264,7 @@ def back_up_and_restore(draft: Draft) -> None:
     draft.rest(name)
     if draft.happens(0.9):
         delete_stream(draft)
-    config = _spoilt(draft, _changed_config(draft) if draft.happens(0.2) else draft.config)
+    config = _with_boundary_value(draft, _draw_config_update(draft) if draft.happens(0.2) else draft.config)
     restore = draft.ask(f"STREAM.RESTORE.{name}", {"config": config, "state": {}}, "restore")
     if "deliver_subject" in draft.reply(restore):
         draft.add(Upload(at=draft.now, lane=draft.lane("upload"), archive=archive, restore=restore))

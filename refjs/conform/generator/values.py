@@ -43,7 +43,7 @@ def root(draft: Draft) -> str:
     return "t%" if draft.stream_name == "%T" else "%"
 
 
-def _usual_tails(draft: Draft) -> tuple[str, ...]:
+def _usual_subject_suffixes(draft: Draft) -> tuple[str, ...]:
     return ("a", "b") if draft.has("two subjects", 0.4) else _TAILS
 
 
@@ -56,7 +56,7 @@ def literal(draft: Draft) -> str:
     """Return a subject that the current stream most likely listens to."""
     listened = draft.config.get("subjects")
     patterns = [str(each).encode() for each in listened] if isinstance(listened, list) else []
-    tails = _ODD_TAILS if _has_odd_subjects(draft) and draft.happens(0.6) else _usual_tails(draft)
+    tails = _ODD_TAILS if _has_odd_subjects(draft) and draft.happens(0.6) else _usual_subject_suffixes(draft)
     candidates = [f"{first}.{tail}" for first in ("%", "t%", "o%") for tail in tails]
     found = [each for each in candidates if any(matches(pattern, each.encode()) for pattern in patterns)]
     return draft.pick(*found) if found and draft.happens(0.98) else f"{root(draft)}.{draft.pick(*_TAILS)}"
@@ -131,7 +131,7 @@ def size(draft: Draft) -> int:
     return used + draft.pick(-1, 0, 1) if used and draft.happens(0.3) else draft.pick(60, 100, 160, 250, 400, 1000)
 
 
-def _roominess(draft: Draft) -> int:
+def _limit_factor(draft: Draft) -> int:
     """Return the factor for a limit. A long trace can fill a stream that holds many messages."""
     return 10 if draft.has(Option.LONG) and draft.has("high limits", 0.7) else 1
 
@@ -151,7 +151,7 @@ def moment(draft: Draft) -> str:
     return draft.pick(LONG_AGO, FAR_AHEAD)
 
 
-def _deadline(draft: Draft) -> str:
+def _draw_deadline(draft: Draft) -> str:
     if draft.is_timed and draft.happens(0.7):
         return f"{{@{draft.now + draft.pick(*_SHORT_MS)}}}"
     return draft.pick(LONG_AGO, *[f"{{@{HOUR // MILLISECOND}}}"] * 2)
@@ -186,9 +186,9 @@ _MEANINGS: Final[Mapping[str, Callable[[Draft], Json]]] = {
         ("filter", "filter_subject", "subject", "subjects_filter", "next_by_subj", "last_by_subj"), pattern
     ),
     **dict.fromkeys(("filter_subjects", "multi_last"), patterns),
-    "max_msgs": lambda draft: count(draft) * _roominess(draft),
-    "max_bytes": lambda draft: size(draft) * _roominess(draft),
-    "max_msgs_per_subject": lambda draft: draft.pick(1, 1, 2, 2, 3) * _roominess(draft),
+    "max_msgs": lambda draft: count(draft) * _limit_factor(draft),
+    "max_bytes": lambda draft: size(draft) * _limit_factor(draft),
+    "max_msgs_per_subject": lambda draft: draft.pick(1, 1, 2, 2, 3) * _limit_factor(draft),
     "max_msg_size": _one_of(4, 30, 90),
     "first_seq": _one_of(1, 2, 10, 1000),
     "offset": _one_of(0, 1, 2, 9, -1),
@@ -199,7 +199,7 @@ _MEANINGS: Final[Mapping[str, Callable[[Draft], Json]]] = {
     "subject_delete_marker_ttl": lambda draft: SECOND if draft.is_timed and draft.happens(0.7) else HOUR,
     "compression": _one_of("s2", "s2", "none"),
     "metadata": _one_of({"k": "v"}, {"k": "w", "l": ""}, {"_nats.ver": "x"}),
-    "pause_until": _deadline,
+    "pause_until": _draw_deadline,
     "sample_freq": _one_of("100", "100{percent}", "0"),
     "rate_limit_bps": _one_of(1 << 33),
     "priority_groups": _one_of(["g"], ["g"], ["g", "h"]),

@@ -107,7 +107,7 @@ class Campaign:
         self.findings: list[Finding] = []
         self._source = source
         self._path = path
-        self._save()
+        self._save_progress()
 
     def run(self, target: Target, count: int, progress: Progress, *, jobs: int = 1) -> None:
         """Check the first ``count`` traces in ``jobs`` processes, and skip traces that already have a verdict."""
@@ -119,7 +119,7 @@ class Campaign:
                 self.findings.append(finding)
             progress.update(description=f"Playing traces ({state})", completed=state.played - len(state.doubtful))
             if time.monotonic() > self._saved + _SAVE_SECONDS:
-                self._save()
+                self._save_progress()
 
         numbers, size = [*state.doubtful, *range(state.played, count)], _BATCH if jobs == 1 else _BATCH_OF_A_JOB
         batches = [numbers[start : start + size] for start in range(0, len(numbers), size)]
@@ -138,9 +138,9 @@ class Campaign:
                     for number in batch:
                         report(number, findings.get(number))
         finally:
-            self._save()
+            self._save_progress()
 
-    def _save(self) -> None:
+    def _save_progress(self) -> None:
         self._saved = time.monotonic()
         if self._path is not None:
             save(self._path, self.state)

@@ -100,7 +100,7 @@ def beyond(finding: Finding, cause: Cause) -> Trace | None:
     if not isinstance(shown, Request) or is_creation_time(finding.mismatch):
         return None
     if endpoint_of(shown.subject).startswith(_CREATES):
-        steps = [_spared(step, cause) for step in trace.steps]
+        steps = [_strip_known_bug_fields(step, cause) for step in trace.steps]
         if steps == list(trace.steps):
             return None
     else:
@@ -108,20 +108,20 @@ def beyond(finding: Finding, cause: Cause) -> Trace | None:
     return msgspec.structs.replace(trace, steps=steps)
 
 
-def _spared(step: Step, cause: Cause) -> Step:
+def _strip_known_bug_fields(step: Step, cause: Cause) -> Step:
     """Remove from a create or update request the fields that the reproduction of a known bug uses."""
     if not isinstance(step, Request) or not endpoint_of(step.subject).startswith(_CREATES):
         return step
-    return msgspec.structs.replace(step, json=_without(step.json, cause.parts, name_of(step)))
+    return msgspec.structs.replace(step, json=_strip_blamed_fields(step.json, cause.parts, name_of(step)))
 
 
-def _without(body: Json, parts: frozenset[str], name: str, path: str = "") -> Json:
+def _strip_blamed_fields(body: Json, parts: frozenset[str], name: str, path: str = "") -> Json:
     if not isinstance(body, dict):
         return body
     left: dict[str, Json] = {}
     for member, value in body.items():
         if isinstance(value, dict) and value:
-            left[member] = _without(value, parts, name, f"{path}{member}.")
+            left[member] = _strip_blamed_fields(value, parts, name, f"{path}{member}.")
         elif not _is_blamed(parts, f"{name} {path}{member}") or member in _NEEDED:
             left[member] = value
     return left

@@ -52,7 +52,7 @@ def check(
             findings[key] = finding
         report(key, finding)
 
-    _run(target, ((trace, task(key)) for key, trace in traces.items()))
+    _run_tasks(target, ((trace, task(key)) for key, trace in traces.items()))
     return findings
 
 
@@ -63,11 +63,11 @@ def shrink_all(target: Target, findings: Sequence[Finding]) -> list[Finding]:
     def task(index: int) -> Task[None]:
         results[index] = (yield from shrink(findings[index])) or findings[index]
 
-    _run(target, ((finding.trace, task(index)) for index, finding in enumerate(findings)))
+    _run_tasks(target, ((finding.trace, task(index)) for index, finding in enumerate(findings)))
     return results
 
 
-def _run(target: Target, tasks: Iterable[tuple[Trace, Task[None]]]) -> None:
+def _run_tasks(target: Target, tasks: Iterable[tuple[Trace, Task[None]]]) -> None:
     groups: dict[Need, list[Task[None]]] = {}
     for trace, task in tasks:
         groups.setdefault(need_of(trace), []).append(task)

@@ -91,7 +91,9 @@ class ClusterPlayer:
         with closing(Processes(layout, self._command, self.is_over)) as servers:
             servers.launch()
             comparison = Comparison(servers, self._profile, strict=self._strict)
-            comparison.is_ignored = lambda each: comparison.is_nats_server and self._is_known(each, harmless=True)
+            comparison.is_ignored = lambda each: (
+                comparison.is_nats_server and self._record_if_known_bug(each, harmless=True)
+            )
             try:
                 found = comparison.begin() or next(filter(None, map(comparison.play, actions(comparison))), [])
             except TargetError:
@@ -100,10 +102,12 @@ class ClusterPlayer:
                 return failures.of_cluster_crash(comparison.trace, log)
             if found and (log := servers.crash_log()) is not None:
                 return failures.of_cluster_crash(comparison.trace, log)
-        is_known = comparison.is_nats_server and any(self._is_known(each, harmless=False) for each in found[:1])
+        is_known = comparison.is_nats_server and any(
+            self._record_if_known_bug(each, harmless=False) for each in found[:1]
+        )
         return failures.of_cluster(found[0]) if found and not is_known else None
 
-    def _is_known(self, difference: Difference, *, harmless: bool) -> bool:
+    def _record_if_known_bug(self, difference: Difference, *, harmless: bool) -> bool:
         bug = known_bugs.match_in_cluster(difference)
         if bug is None or (harmless and not bug.harmless):
             return False
@@ -128,7 +132,7 @@ class ClusterSearcher:
         self._send_unlocked = send
         self._lock = threading.Lock()
         self._player = ClusterPlayer(task.command, profile(task.release), strict=task.strict)
-        self._player.note_known = self._send_known
+        self._player.note_known = self._send_known_bug
         self._numbers = count()
         self._traces = self._actions = 0
         self._abandoned = Counter[str]()
@@ -142,7 +146,7 @@ class ClusterSearcher:
             with ThreadPoolExecutor(self._task.clusters) as pool:
                 try:
                     for _ in range(self._task.clusters):
-                        pool.submit(self._work)
+                        pool.submit(self._run_search_loop)
                     while time.monotonic() < end and os.getppid() == parent and not is_over.wait(_POLL_SECONDS):
                         pass
                 finally:  # This also runs if the parent terminates the search.
@@ -154,17 +158,19 @@ class ClusterSearcher:
         with self._lock:
             self._send_unlocked(message)
 
-    def _send_known(self, failure: Deviation) -> None:
+    def _send_known_bug(self, failure: Deviation) -> None:
         length = 0 if failure.operations is None else len(failure.operations.actions)
         if length < self._shortest.get(failure.id, length + 1):
             self._shortest[failure.id] = length
             self._send(ClusterCaught(failure))
 
-    def _work(self) -> None:
+    def _run_search_loop(self) -> None:
         is_over = self._player.is_over
         while not is_over.is_set():
             try:
-                self._try_one(ActionGenerator(self._task.seed, next(self._numbers), has_tiers=bool(find_spec("nacl"))))
+                self._play_random_trace(
+                    ActionGenerator(self._task.seed, next(self._numbers), has_tiers=bool(find_spec("nacl")))
+                )
             except TargetError as error:
                 self._abandoned[str(error)] += not is_over.is_set()
             except Exception as error:  # noqa: BLE001 (only this trace is lost)
@@ -173,7 +179,7 @@ class ClusterSearcher:
             if self._abandoned.total() >= _FAILED_STARTS_MAX and not self._actions:
                 is_over.set()
 
-    def _try_one(self, generator: ActionGenerator) -> None:
+    def _play_random_trace(self, generator: ActionGenerator) -> None:
         def actions(comparison: Comparison) -> Iterator[Action]:
             self._traces += 1
             for _ in range(generator.length):
@@ -185,16 +191,16 @@ class ClusterSearcher:
             return
         is_new, self._shortest[failure.id] = failure.id not in self._shortest, 0
         try:
-            for shorter in self._shrink(failure) if is_new else ():
+            for shorter in self._shrink_failure(failure) if is_new else ():
                 failure = shorter
         finally:
             self._send(ClusterCaught(failure))
 
-    def _shrink(self, failure: Deviation) -> Iterator[Deviation]:
+    def _shrink_failure(self, failure: Deviation) -> Iterator[Deviation]:
         """Yield failures with the same symptom and ever shorter traces."""
         assert failure.operations is not None, "the failure must come from a cluster"
         trace, symptom, tries = failure.operations, symptom_of(failure), _SHRINK_TRIES
-        for omit in _omissions(trace.actions):
+        for omit in _omission_filters(trace.actions):
             kept = [each for each in trace.actions[:-1] if not omit(each)] + [*trace.actions[-1:]]
             if tries and len(kept) < len(trace.actions):
                 tries -= 1
@@ -204,14 +210,14 @@ class ClusterSearcher:
                     yield found
 
 
-def _omissions(actions: Sequence[Action]) -> Iterator[Callable[[Action], bool]]:
+def _omission_filters(actions: Sequence[Action]) -> Iterator[Callable[[Action], bool]]:
     """Yield tests for the actions to leave out: all but the essential kinds, and then one kind at a time."""
     essential = {"STREAM.CREATE", "CONSUMER.CREATE", "publish", *(each.name for each in actions[-1:])}
     yield lambda action: action.name not in essential
     yield lambda action: action.name not in essential and bool(action.subject)
     for name, _ in Counter(each.name for each in actions if each.name != "STREAM.CREATE").most_common():
-        yield partial(_is_named, name)
+        yield partial(_has_name, name)
 
 
-def _is_named(name: str, action: Action) -> bool:
+def _has_name(name: str, action: Action) -> bool:
     return action.name == name

@@ -68,7 +68,7 @@ def add_parser(subparsers: SubParsers) -> None:
         help="start the server with COMMAND, so that restarts are tested too (see refjs conform run --help)",
     )
     budget = f"how long to search, such as 90s, 10m or 1h (default: 10m, at most {MAX_HOURS}h)"
-    parser.add_argument("--budget", type=_budget, default=600.0, metavar="TIME", help=budget)
+    parser.add_argument("--budget", type=_parse_budget, default=600.0, metavar="TIME", help=budget)
     parser.add_argument(
         "--as", dest="release", metavar="RELEASE", help="check against this release's intended behaviour"
     )
@@ -87,7 +87,7 @@ def duration(text: str) -> float:
     return float(sum(int(part or 0) * seconds for part, seconds in zip(match.groups(), _SECONDS, strict=True)))
 
 
-def _budget(text: str) -> float:
+def _parse_budget(text: str) -> float:
     with suppress(ValueError):
         if (seconds := duration(text)) <= MAX_HOURS * _SECONDS[0]:
             return seconds

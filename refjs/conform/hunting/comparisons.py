@@ -195,7 +195,7 @@ class _Concurrent(Comparison):
         self._begun = 0
 
     @abstractmethod
-    def _prepare(self, trace: Trace, speed: int) -> tuple[Performer, Evaluate]:
+    def _prepare_run(self, trace: Trace, speed: int) -> tuple[Performer, Evaluate]:
         """Return the object that plays ``trace`` and the function that compares the recorded replies with refjs."""
 
     @abstractmethod
@@ -209,7 +209,7 @@ class _Concurrent(Comparison):
     def has_room(self, speed: int = FAST) -> bool:
         return self._begun < _AT_A_TURN and len(self._stage) < self._room
 
-    def _adapt(self, recording: Recording) -> None:
+    def _adjust_concurrency(self, recording: Recording) -> None:
         """Adjust the number of concurrent traces to the load on the machine.
 
         The concurrency rises quickly until the first trace runs slowly. After the first slow trace, the concurrency
@@ -226,7 +226,7 @@ class _Concurrent(Comparison):
 
     def _try(self, first: str, trace: Trace, speed: int, number: int) -> str:
         self._begun += 1
-        performer, evaluate = self._prepare(trace, speed)
+        performer, evaluate = self._prepare_run(trace, speed)
         name = self._stage.begin(performer)
         self._tries[name] = _Try(first or name, trace, speed, evaluate, number)
         return name
@@ -239,7 +239,7 @@ class _Concurrent(Comparison):
             check_alive(self._target.url)
         findings: dict[str, Finding | None] = {}
         for name, recording in ended.items():
-            self._adapt(recording)
+            self._adjust_concurrency(recording)
             tried = self._tries.pop(name)
             finding = tried.evaluate(recording)
             if finding is not None and finding.inconclusive and tried.number < _TRIES:
@@ -257,11 +257,11 @@ class _Concurrent(Comparison):
 def is_outlived(trace: Trace, recording: Recording, lane: str) -> bool:
     """Return whether the reply to the request ``lane`` came so late that a server timer may have fired first."""
     heard = recording.lanes.get(lane, [])
-    lasts = min((_life_of(step) for step in trace.steps if isinstance(step, Request)), default=_ACK_WAIT)
+    lasts = min((_min_timer_delay(step) for step in trace.steps if isinstance(step, Request)), default=_ACK_WAIT)
     return bool(heard) and heard[0].at > lasts
 
 
-def _life_of(step: Request) -> Nanos:
+def _min_timer_delay(step: Request) -> Nanos:
     """Return how long it takes at least until a timer fires that ``step`` has started."""
     config = step.json.get("config") if isinstance(step.json, dict) and ".CONSUMER." in step.subject else None
     if any(not _DISTANT.search(step.headers[name]) for name in _TIMERS & step.headers.keys()):
@@ -280,7 +280,7 @@ class InSteps(_Concurrent):
     def _was_slow(self, recording: Recording) -> bool:
         return bool(recording.times) and recording.times[-1] * MILLISECOND > _SLOW
 
-    def _prepare(self, trace: Trace, speed: int) -> tuple[Performer, Evaluate]:
+    def _prepare_run(self, trace: Trace, speed: int) -> tuple[Performer, Evaluate]:
         target = self._target
         ours = target.expect(trace, target.profile)
 
@@ -308,7 +308,9 @@ class _OnSchedule(Performer):
         return self.player.act(now) if now >= self.player.due() else b""
 
 
-def _find_timed(target: Target, trace: Trace, speed: int, recording: Recording, *, jitter: bool) -> Finding | None:
+def _find_timed_difference(
+    target: Target, trace: Trace, speed: int, recording: Recording, *, jitter: bool
+) -> Finding | None:
     """Compare the recording of a slowed-down trace with refjs. The returned finding holds the original trace."""
     factor = target.factors[speed]
     jitter = jitter and speed != FAST
@@ -333,14 +335,14 @@ class InTime(_Concurrent):
     def _was_slow(self, recording: Recording) -> bool:
         return recording.late > self._target.factors[FAST] * _LATENESS
 
-    def _prepare(self, trace: Trace, speed: int) -> tuple[Performer, Evaluate]:
+    def _prepare_run(self, trace: Trace, speed: int) -> tuple[Performer, Evaluate]:
         factor = self._target.factors[speed]
 
         def evaluate(recording: Recording) -> Finding | None:
             late = recording.late > factor * _LATENESS
             # If the steps were sent late, do not replay the trace on refjs with small timing variations. Small
             # variations cannot explain a late run, and the extra replays would delay the other running traces.
-            finding = _find_timed(self._target, trace, speed, recording, jitter=not late)
+            finding = _find_timed_difference(self._target, trace, speed, recording, jitter=not late)
             return finding and finding._replace(inconclusive=late)
 
         return _OnSchedule(stretched(trace, factor)), evaluate
@@ -387,13 +389,15 @@ class Interrupted(Comparison):
 
     def turn(self) -> Mapping[str, Finding | None]:
         target = self._target
-        chosen = {prefix: self._next.pop(prefix) for prefix in self._choose()}
+        chosen = {prefix: self._next.pop(prefix) for prefix in self._choose_next_batch()}
         batch = {prefix: (trace, max(speed, FAST)) for prefix, (trace, speed) in chosen.items()}
         slower = [stretched(trace, target.factors[speed]) for trace, speed in batch.values()]
         recordings = play_on_schedule(target, slower, list(batch))
-        return {each.prefix: _find_timed(target, *batch[each.prefix], each, jitter=True) for each in recordings}
+        return {
+            each.prefix: _find_timed_difference(target, *batch[each.prefix], each, jitter=True) for each in recordings
+        }
 
-    def _choose(self) -> list[str]:
+    def _choose_next_batch(self) -> list[str]:
         """Return the prefixes of the traces in the next batch. Their restart sequences must begin in the same way.
 
         Shrinking goes first, and then confirming. Among equals the quickest trace leads, and others of a similar

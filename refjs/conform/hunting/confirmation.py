@@ -41,13 +41,15 @@ def confirmed(findings: Sequence[Deviation], results: Results) -> list[Deviation
         url = results.url
         if shared and results.start:
             url = stack.enter_context(ServerPool(results.start, results.url)).url
-        [tried] = side_by_side(lambda index: _tried(done[index], results, url, None), [(shared, results.jobs)])
+        [tried] = side_by_side(
+            lambda index: _try_reproduction(done[index], results, url, None), [(shared, results.jobs)]
+        )
         for index, finding in zip(shared, tried, strict=True):
             done[index] = finding
     is_apart = results.start is not None and OwnedServer(results.start, results.url).takes_address
     url = at_any_port(results.url or "") if is_apart else results.url
     at_a_time = min(_OWN_SERVERS, results.jobs) if is_apart else 1
-    return side_by_side(lambda finding: _retried(finding, results, url or None), [(done, at_a_time)])[0]
+    return side_by_side(lambda finding: _retry_reproduction(finding, results, url or None), [(done, at_a_time)])[0]
 
 
 def _must_run_alone(finding: Deviation) -> bool:
@@ -58,20 +60,20 @@ def _must_run_alone(finding: Deviation) -> bool:
     return finding.trace is not None and has_restarts(finding.trace)
 
 
-def _retried(finding: Deviation, results: Results, url: str | None) -> Deviation:
+def _retry_reproduction(finding: Deviation, results: Results, url: str | None) -> Deviation:
     """Try a finding that has not been reproduced yet, first with its own test and then with its other tests."""
     others = {id(each.test or each.trace): each for each in finding.failures[:0:-1] if each.excused is None}
     others.pop(id(finding.test or finding.trace), None)
-    candidates = [finding, *(_shown_by(finding, each) for each in reversed(others.values())), finding][:_TRIES]
+    candidates = [finding, *(_with_main_failure(finding, each) for each in reversed(others.values())), finding][:_TRIES]
     for candidate in candidates if not finding.reproduced else ():
-        tried = _tried(candidate, results, url, results.start)
+        tried = _try_reproduction(candidate, results, url, results.start)
         if tried.reproduced:
             return tried
         finding = replace(finding, reproduced=tried.reproduced if candidate is candidates[0] else finding.reproduced)
     return finding
 
 
-def _shown_by(finding: Deviation, failure: Deviation) -> Deviation:
+def _with_main_failure(finding: Deviation, failure: Deviation) -> Deviation:
     """Return ``finding`` with ``failure`` as its main failure."""
     others = (each for each in finding.failures if each is not failure)
     return replace(
@@ -79,7 +81,7 @@ def _shown_by(finding: Deviation, failure: Deviation) -> Deviation:
     )
 
 
-def _tried(finding: Deviation, results: Results, url: str | None, start: str | None) -> Deviation:
+def _try_reproduction(finding: Deviation, results: Results, url: str | None, start: str | None) -> Deviation:
     with recorded(results.errors, f"reproducing {finding.id}"), suppress(TargetError):
         test = test_of(finding, results.release)
         if test is not None:

@@ -40,7 +40,7 @@ class Culprit(NamedTuple):
 
     def shrink(self, server: OwnedServer, is_over: Callable[[], bool]) -> Trace:
         """Return the smallest form of the trace that is found before ``is_over``."""
-        return shrink_while(self.trace, lambda trace: not is_over() and _crashes(server, self.play, [trace]))
+        return shrink_while(self.trace, lambda trace: not is_over() and _crashes_server(server, self.play, [trace]))
 
 
 def find_culprit(server: OwnedServer, suspects: Sequence[Trace], is_over: Callable[[], bool]) -> Culprit | None:
@@ -51,15 +51,15 @@ def find_culprit(server: OwnedServer, suspects: Sequence[Trace], is_over: Callab
     """
 
     def crashes(play: _Play, traces: Sequence[Trace]) -> bool:
-        return not is_over() and _crashes(server, play, traces)
+        return not is_over() and _crashes_server(server, play, traces)
 
-    hurried, play = [_hurried(each) for each in suspects], partial(play_on_schedule, timeouts=0)
+    hurried, play = [_speed_up_trace(each) for each in suspects], partial(play_on_schedule, timeouts=0)
     for _ in range(_HURRIED_TRIES):
         server.reset()
-        if hurried and crashes(play, hurried) and (found := _bisect(hurried, partial(crashes, play))):
+        if hurried and crashes(play, hurried) and (found := _bisect_suspects(hurried, partial(crashes, play))):
             return Culprit(found, play, suspects[hurried.index(found)])
     server.reset()
-    found = _bisect(suspects, partial(crashes, play_together))
+    found = _bisect_suspects(suspects, partial(crashes, play_together))
     return found and Culprit(found, play_together, found)
 
 
@@ -83,13 +83,13 @@ class CulpritShrinker:
 
     def add(self, culprit: Culprit, report: Callable[[Trace], None]) -> None:
         """Shrink ``culprit``. A later call of ``report_finished`` passes the result to ``report``."""
-        self._jobs.append((self._pool.submit(self._shrink, culprit), report))
+        self._jobs.append((self._pool.submit(self._shrink_culprit, culprit), report))
 
     def learn(self, fatal: Trace) -> None:
         """Do not shrink or report the culprits that have all features of the shrunk trace ``fatal``."""
         self._known.append(features(fatal.steps))
 
-    def _shrink(self, culprit: Culprit) -> Trace | None:
+    def _shrink_culprit(self, culprit: Culprit) -> Trace | None:
         if any(map(features(culprit.trace.steps).issuperset, self._known)):
             return None
         with suppress(TargetError), self._start() as server:
@@ -112,13 +112,13 @@ class CulpritShrinker:
         self.report_finished()
 
 
-def _hurried(trace: Trace) -> Trace:
+def _speed_up_trace(trace: Trace) -> Trace:
     kept = [step for step in trace.steps if configures(step) or not isinstance(step, Restart)]
     steps = [replace(step, at=_PACE * position) for position, step in enumerate(kept)]
     return Trace(steps=steps, end=_PACE * len(steps) + _SETTLE)
 
 
-def _bisect(suspects: Sequence[Trace], crashes: Callable[[Sequence[Trace]], bool]) -> Trace | None:
+def _bisect_suspects(suspects: Sequence[Trace], crashes: Callable[[Sequence[Trace]], bool]) -> Trace | None:
     """Return a suspect that crashes the server on its own."""
     while len(suspects) > 1:
         half = len(suspects) // 2
@@ -137,7 +137,7 @@ def play_together(target: Target, traces: Sequence[Trace]) -> None:
         scheduler.run(iter([play_once()]))
 
 
-def _crashes(server: OwnedServer, play: _Play, traces: Sequence[Trace]) -> bool:
+def _crashes_server(server: OwnedServer, play: _Play, traces: Sequence[Trace]) -> bool:
     """Play ``traces`` and return whether the server crashed or hung. A failed server starts again empty."""
     try:
         play(Target(server.target).owning(server), traces)

@@ -134,7 +134,7 @@ class Hunt:
 
     def run(self, seconds: float) -> None:
         """Search for bugs for the given number of seconds. Raise ``TargetError`` if the server is unreachable."""
-        entries = self._survey()
+        entries = self._survey_server()
         if self.random_only:
             entries = []
         else:
@@ -147,12 +147,12 @@ class Hunt:
         searches: dict[Connection, BaseProcess] = {}
         try:
             if operated.apart:
-                self._search_at_once(searches, operated, end)
+                self._search_in_parallel(searches, operated, end)
             else:
-                self._search_in_turn(searches, operated, end)
+                self._search_sequentially(searches, operated, end)
         finally:
-            self._stop(searches)
-            self._note_outcomes(operated.close())
+            self._stop_searches(searches)
+            self._record_outcomes(operated.close())
             self.results.untried += [
                 f"The search {kind} was stopped before it finished." for kind in self._running.values()
             ]
@@ -164,52 +164,52 @@ class Hunt:
             if not self.command and self._selection.has_streams:
                 self.results.untried.append("No trace restarted or configured the server, because that needs --start.")
 
-    def _stop(self, searches: dict[Connection, BaseProcess]) -> None:
+    def _stop_searches(self, searches: dict[Connection, BaseProcess]) -> None:
         """Terminate the searches that are still running, and collect the results that they send as they exit."""
         for process in searches.values():
             process.terminate()
         self._is_stopping = True
         try:
-            self._listen(searches, time.monotonic() + _GRACE)
+            self._receive_messages(searches, time.monotonic() + _GRACE)
         finally:
             for connection, process in searches.items():
                 connection.close()
                 process.join()
 
-    def _survey(self) -> list[Entry]:
+    def _survey_server(self) -> list[Entry]:
         """Detect the server's levels, and return the vectors that remain to be run."""
         survey = survey_server(self.url or None, self.command or None, self.release or None, self.levels)
         entries, decided = survey.split(corpus.read())
         self._selection, self.release = survey.selection, survey.profile.checked_as
         self.results.verdicts = survey.completed(Report(public_target(self.url, self.command), survey.profile, []), ())
-        self._note_outcomes(decided, whole=False)
+        self._record_outcomes(decided, whole=False)
         return entries
 
-    def _search_at_once(self, searches: dict[Connection, BaseProcess], operated: Operated, end: float) -> None:
+    def _search_in_parallel(self, searches: dict[Connection, BaseProcess], operated: Operated, end: float) -> None:
         """Run all search processes in parallel, each on its own server if there is a start command."""
-        self._begin(searches, Need.NOTHING, end)
-        self._begin(searches, Need.TIME, end, share=_TIMED_SHARE)
-        self._begin_clusters(searches, end)
+        self._start_search(searches, Need.NOTHING, end)
+        self._start_search(searches, Need.TIME, end, share=_TIMED_SHARE)
+        self._start_cluster_search(searches, end)
         if self.command:
             for part in (Part.STOPS, Part.KILLS, Part.SETUPS):
-                self._begin(searches, Need.RESTARTS, end, part, _RESTART_SHARE)
+                self._start_search(searches, Need.RESTARTS, end, part, _RESTART_SHARE)
             while len(operated) and time.monotonic() < end:
                 began = time.monotonic()
-                self._check_operated(operated)
+                self._check_restart_vectors(operated)
                 # Give the searches as much time as the last batch of restart vectors took.
-                self._listen(searches, 2 * time.monotonic() - began)
-        self._listen(searches, end + _GRACE)
+                self._receive_messages(searches, 2 * time.monotonic() - began)
+        self._receive_messages(searches, end + _GRACE)
 
-    def _search_in_turn(self, searches: dict[Connection, BaseProcess], operated: Operated, end: float) -> None:
+    def _search_sequentially(self, searches: dict[Connection, BaseProcess], operated: Operated, end: float) -> None:
         """Run the searches one after another, because the start command can run only one server at a time."""
         while len(operated) and time.monotonic() < end:
-            self._check_operated(operated)
-        self._note_outcomes(operated.close())
+            self._check_restart_vectors(operated)
+        self._record_outcomes(operated.close())
         for left, need in zip((3, 2, 1), Need, strict=True):
             now = time.monotonic()
             share = now + max((end - now) / left, _LEAST)
-            self._begin(searches, need, share)
-            self._listen(searches, share + _GRACE)
+            self._start_search(searches, need, share)
+            self._receive_messages(searches, share + _GRACE)
 
     def _check_vectors(self, entries: Sequence[Entry], *, whole: bool) -> None:
         """Run test vectors that do not restart or reconfigure the server. ``whole`` is True for the last batch."""
@@ -223,31 +223,31 @@ class Hunt:
         verdicts.captured |= report.captured
         if report.captured and not self.command:
             self._selection = Selection(frozenset(Level))
-        self._note_outcomes(report.outcomes, whole=whole)
+        self._record_outcomes(report.outcomes, whole=whole)
 
-    def _check_operated(self, operated: Operated) -> None:
+    def _check_restart_vectors(self, operated: Operated) -> None:
         """Run the next batch of the vectors that restart or reconfigure a server."""
         try:
             report = operated.check_some()
         except TargetError as error:
             self.results.untried.append(f"Some vectors that restart the server did not run. {error}")
-            self._note_outcomes(operated.close())
+            self._record_outcomes(operated.close())
         else:
             self.results.errors += report.errors
-            self._note_outcomes(report.outcomes)
+            self._record_outcomes(report.outcomes)
 
-    def _note_outcomes(self, outcomes: Sequence[Outcome], *, whole: bool = True) -> None:
+    def _record_outcomes(self, outcomes: Sequence[Outcome], *, whole: bool = True) -> None:
         """Record verdicts. Unless ``whole`` is set, too few vectors have run to show that a feature is missing."""
         verdicts = self.results.verdicts
         if verdicts is not None and outcomes:
             verdicts.outcomes += outcomes
             self._passes = Passes(verdicts)
             self._of_vectors = [each for each in failures.of_vectors(verdicts, {}) if whole or not each.missing]
-            self._regroup()
+            self._regroup_findings()
 
-    def _regroup(self) -> None:
+    def _regroup_findings(self) -> None:
         """Update the results after a change to the failures, and report the findings that are new."""
-        known, now = set(self._first_seen), self._now()
+        known, now = set(self._first_seen), self._elapsed_seconds()
         self.results.failures = [
             replace(each, seconds=self._first_seen.setdefault(each.id, now))
             for each in (*self._of_vectors, *self._of_traces)
@@ -260,11 +260,11 @@ class Hunt:
             if known.isdisjoint(each.id for each in finding.failures):
                 self.report(finding)
 
-    def _now(self) -> float:
+    def _elapsed_seconds(self) -> float:
         """Return the number of seconds since the hunt started."""
         return round(time.monotonic() - self._began, 1)
 
-    def _begin(
+    def _start_search(
         self, searches: dict[Connection, BaseProcess], need: Need, end: float, part: Part = Part.ALL, share: float = 1
     ) -> None:
         """Start a search in a child process, which sends its findings through a pipe until the time ``end``."""
@@ -277,9 +277,9 @@ class Hunt:
             need, self._location, self.command, self.release, self.seed, seconds, self._selection, self.strict, part
         )
         task = task._replace(random_only=self.random_only, cores=share * (os.cpu_count() or 1))
-        self._spawn(searches, partial(search, task), need.description)
+        self._spawn_process(searches, partial(search, task), need.description)
 
-    def _begin_clusters(self, searches: dict[Connection, BaseProcess], end: float) -> None:
+    def _start_cluster_search(self, searches: dict[Connection, BaseProcess], end: float) -> None:
         """Start the search that operates clusters, or say why it does not run."""
         seconds, is_alone = end - time.monotonic(), self._selection.wanted == {Level.CLUSTERING}
         if not self.command or not self._selection.has_clusters:
@@ -295,9 +295,9 @@ class Hunt:
             task = ClusterSearch(
                 self.command, self.release, self.seed, seconds, min(clusters, _CLUSTERS_MAX), self.strict
             )
-            self._cluster_search = self._spawn(searches, partial(search_clusters, task), "with clusters")
+            self._cluster_search = self._spawn_process(searches, partial(search_clusters, task), "with clusters")
 
-    def _spawn(
+    def _spawn_process(
         self, searches: dict[Connection, BaseProcess], run: Callable[[Connection], None], kind: str
     ) -> Connection:
         ours, theirs = _SPAWN.Pipe()
@@ -307,7 +307,7 @@ class Hunt:
         searches[ours], self._running[ours] = process, kind
         return ours
 
-    def _listen(self, searches: dict[Connection, BaseProcess], until: float) -> None:
+    def _receive_messages(self, searches: dict[Connection, BaseProcess], until: float) -> None:
         """Process the searches' messages, until all searches have exited or no message arrives by ``until``."""
         while searches:
             described = wait(list(searches), max(until - time.monotonic(), 0))
@@ -318,19 +318,21 @@ class Hunt:
                 try:
                     message = connection.recv()
                 except (EOFError, OSError):
-                    self._note_exit(connection, searches.pop(connection))
+                    self._handle_process_exit(connection, searches.pop(connection))
                 else:
-                    self._take(connection, message)
-                    _share(message, [each for each in self._running if each not in (connection, self._cluster_search)])
+                    self._handle_message(connection, message)
+                    _share_finding(
+                        message, [each for each in self._running if each not in (connection, self._cluster_search)]
+                    )
 
-    def _note_exit(self, connection: Connection, process: BaseProcess) -> None:
+    def _handle_process_exit(self, connection: Connection, process: BaseProcess) -> None:
         process.join()
         if connection in self._running and not self._is_stopping:
             kind = self._running.pop(connection)
             error = f"its process exited with code {process.exitcode}"
             self.results.errors.append(InternalError(f"searching {kind}", error, kind))
 
-    def _take(self, connection: Connection, message: Message | ClusterMessage) -> None:
+    def _handle_message(self, connection: Connection, message: Message | ClusterMessage) -> None:
         match message:
             case InternalError():
                 self.results.errors.append(message)
@@ -342,17 +344,19 @@ class Hunt:
                 self.differences.append(finding)
                 self._caught.setdefault(connection, []).append(finding.trace)
                 with recorded(self.results.errors, "describing a difference"):
-                    self._note_difference(finding, failures.of_trace(finding, case, needs=need.value, minimal=minimal))
+                    self._record_difference(
+                        finding, failures.of_trace(finding, case, needs=need.value, minimal=minimal)
+                    )
             case Fatal(need, reason, trace, log, suspects):
                 self._of_traces.append(failures.of_crash(trace, reason, log, needs=need.value, suspects=suspects))
-                self._regroup()
+                self._regroup_findings()
             case Done():
                 del self._running[connection]
-                self._note_done(message, self._caught.pop(connection, []))
+                self._record_search_totals(message, self._caught.pop(connection, []))
             case ClusterCaught() | ClustersDone():
-                self._take_of_clusters(connection, message)
+                self._handle_cluster_message(connection, message)
 
-    def _take_of_clusters(self, connection: Connection, message: ClusterCaught | ClustersDone) -> None:
+    def _handle_cluster_message(self, connection: Connection, message: ClusterCaught | ClustersDone) -> None:
         if isinstance(message, ClustersDone):
             del self._running[connection]
             self.clusters = message
@@ -362,25 +366,25 @@ class Hunt:
                     self.results.untried.append(f"The hunt abandoned {counted(count, 'cluster trace')}. {reason}")
         elif message.failure.known:  # A later report of the same bug has a shorter trace.
             others = [each for each in self.results.known if each.id != message.failure.id]
-            self.results.known = [*others, replace(message.failure, seconds=self._now())]
+            self.results.known = [*others, replace(message.failure, seconds=self._elapsed_seconds())]
         else:
             self._of_traces.append(message.failure)
-            self._regroup()
+            self._regroup_findings()
 
-    def _note_difference(self, finding: Finding, found: Sequence[Deviation]) -> None:
+    def _record_difference(self, finding: Finding, found: Sequence[Deviation]) -> None:
         bug = known_bugs.match(finding, is_shrunk=found[0].minimal)
         if bug is None:
             self._of_traces += found
-            self._regroup()
+            self._regroup_findings()
             return
         if not found[0].minimal:  # A long trace matches many bugs by chance.
             self._dropped[Dropped.UNSHRUNK] += 1
             return
-        new = replace(found[0], id=f"known-{bug.id}", known=bug.describe(), seconds=self._now())
+        new = replace(found[0], id=f"known-{bug.id}", known=bug.describe(), seconds=self._elapsed_seconds())
         candidates = sorted([*self.results.known, new], key=lambda each: -len(each.earlier))
         self.results.known = [*{each.known: each for each in candidates}.values()]
 
-    def _note_done(self, done: Done, caught: Sequence[Trace]) -> None:
+    def _record_search_totals(self, done: Done, caught: Sequence[Trace]) -> None:
         self.played, self.random = self.played + done.played, self.random + done.random
         self.cpu_seconds += done.cpu_seconds
         self._dropped.update(done.dropped)
@@ -390,7 +394,7 @@ class Hunt:
         self._of_traces = [
             replace(each, explains=explains.get(id(each.trace), each.explains)) for each in self._of_traces
         ]
-        self._regroup()
+        self._regroup_findings()
         kind = done.need.description + done.part.value
         if not done.played and not done.cases_left:
             self.results.untried.append(f"The hunt ended before it had finished any trace {kind}.")
@@ -404,7 +408,7 @@ class Hunt:
             self.results.untried.append(f"The hunt did not look for the cause of {traces} that had a reported symptom.")
 
 
-def _share(message: Message, others: Sequence[Connection]) -> None:
+def _share_finding(message: Message, others: Sequence[Connection]) -> None:
     """Tell the other searches about a shrunk difference or a crash, so that they do not examine it again."""
     news: Finding | Trace | None = message.trace if isinstance(message, Fatal) else None
     if isinstance(message, Caught) and message.minimal:

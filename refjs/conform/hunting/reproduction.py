@@ -91,11 +91,11 @@ def reproduce(test: Mapping[str, Any], arguments: Sequence[str] | None = None) -
 def attempt(test: Mapping[str, Any], url: str | None, start: str | None) -> Attempt:
     """Run a reproduction once. Raise ``TargetError`` if the server is unreachable at the start."""
     if "cluster" in test:
-        return _of_cluster(test, url, start)
-    return _of_vector(test, url, start) if "vector" in test else _of_trace(test, url, start)
+        return _reproduce_in_cluster(test, url, start)
+    return _reproduce_vector(test, url, start) if "vector" in test else _reproduce_trace(test, url, start)
 
 
-def _judged(test: Mapping[str, Any], found: Sequence[Deviation], *, is_complete: bool) -> Attempt:
+def _judge_attempt(test: Mapping[str, Any], found: Sequence[Deviation], *, is_complete: bool) -> Attempt:
     for failure in found:
         if list(symptom_of(failure)) == test["symptom"]:
             return Attempt(Result.SHOWN, sentence(failure))
@@ -105,7 +105,7 @@ def _judged(test: Mapping[str, Any], found: Sequence[Deviation], *, is_complete:
     return Attempt(Result.UNDECIDED, f"The server differs in another way. {sentence(harmful[-1])}")
 
 
-def _of_vector(test: Mapping[str, Any], url: str | None, start: str | None) -> Attempt:
+def _reproduce_vector(test: Mapping[str, Any], url: str | None, start: str | None) -> Attempt:
     script = vector.build(dict(test["vector"]))
     with reached(url, start) as (connect, pool):
         if reason := reason_to_skip(script, probe(connect, test.get("release"))):
@@ -127,11 +127,11 @@ def _of_vector(test: Mapping[str, Any], url: str | None, start: str | None) -> A
     outcome = Outcome(Entry("", "", script), Verdict.FAILED, failures=played.failures, names=played.scope)
     found = failures.of_outcome(outcome, is_served=lambda _: test["symptom"][1] != "missing")
     last = played.failures[-1] if played.failures else None
-    judged = _judged(test, found, is_complete=last is None or last.lets_go_on)
+    judged = _judge_attempt(test, found, is_complete=last is None or last.lets_go_on)
     return judged if log is None else Attempt(Result.SHOWN, "The server crashed.", log)
 
 
-def _of_cluster(test: Mapping[str, Any], url: str | None, start: str | None) -> Attempt:
+def _reproduce_in_cluster(test: Mapping[str, Any], url: str | None, start: str | None) -> Attempt:
     if start is None or not OwnedServer(start, url).configurable:
         return Attempt(Result.UNDECIDED, "This reproduction starts a cluster. Pass a command with {config} to --start.")
     with OwnedServer(start, url) as server:
@@ -140,10 +140,10 @@ def _of_cluster(test: Mapping[str, Any], url: str | None, start: str | None) -> 
     found = player.replay(actions.from_json(test["cluster"]))
     if found is not None and found.fatal:
         return Attempt(Result.SHOWN, sentence(found), found.log)
-    return _judged(test, [] if found is None else [found], is_complete=False)
+    return _judge_attempt(test, [] if found is None else [found], is_complete=False)
 
 
-def _of_trace(test: Mapping[str, Any], url: str | None, start: str | None) -> Attempt:
+def _reproduce_trace(test: Mapping[str, Any], url: str | None, start: str | None) -> Attempt:
     traces = [trace.decode(json.dumps(each)) for each in test.get("traces") or [test["trace"]]]
     played, need = traces[0], Need(test.get("needs", ""))
     if any(map(trace.has_restarts, traces)) and start is None:
@@ -165,7 +165,7 @@ def _of_trace(test: Mapping[str, Any], url: str | None, start: str | None) -> At
             if test["symptom"][1] == "crash":
                 play_together(target, traces)
             else:
-                finding = _play_past_others(target, played, need, test)
+                finding = _play_past_differences(target, played, need, test)
         except TargetError as failed:
             error = str(failed)
         if not is_alive(address):
@@ -177,21 +177,21 @@ def _of_trace(test: Mapping[str, Any], url: str | None, start: str | None) -> At
         return _CORRECT
     if finding.inconclusive:
         return Attempt(Result.UNDECIDED, "The two runs disagreed, or the machine was too busy. Try again.")
-    return _judged(test, failures.of_trace(finding, Case("", "", (), played)), is_complete=False)
+    return _judge_attempt(test, failures.of_trace(finding, Case("", "", (), played)), is_complete=False)
 
 
-def _play_past_others(target: Target, played: trace.Trace, need: Need, test: Mapping[str, Any]) -> Finding | None:
+def _play_past_differences(target: Target, played: trace.Trace, need: Need, test: Mapping[str, Any]) -> Finding | None:
     """Play a trace, and play it again without each field that differs before the reproduction's own difference."""
-    while (finding := next(_play(target, played, need), None)) is not None:
+    while (finding := next(_play_at_two_speeds(target, played, need), None)) is not None:
         field = passable_field(finding.mismatch)
         found = failures.of_trace(finding, Case("", "", (), played))
-        if not field or field in target.passed or _judged(test, found, is_complete=False).result is Result.SHOWN:
+        if not field or field in target.passed or _judge_attempt(test, found, is_complete=False).result is Result.SHOWN:
             break
         target = target._replace(passed=(*target.passed, field))
     return finding
 
 
-def _play(target: Target, played: trace.Trace, need: Need) -> Iterator[Finding]:
+def _play_at_two_speeds(target: Target, played: trace.Trace, need: Need) -> Iterator[Finding]:
     """Play a trace at two speeds, and yield its difference from refjs if both runs have one."""
     results: list[Finding | None] = []
 

@@ -109,7 +109,7 @@ class Scheduler:
         while not is_over():
             while self._comparison.has_room(self._waiting[0][0].batch.speed if self._waiting else FAST):
                 if self._waiting:
-                    self._begin(*self._waiting.popleft())
+                    self._start_trace(*self._waiting.popleft())
                 elif must_wait():
                     break
                 elif (task := next(tasks, None)) is not None:
@@ -124,7 +124,7 @@ class Scheduler:
                 continue
             for name, finding in self._comparison.turn().items():
                 self.played += 1
-                self._record(*self._playing.pop(name), finding)
+                self._record_finding(*self._playing.pop(name), finding)
 
     def resume(self, task: Task[None], findings: Sequence[Finding | None] | None = None) -> None:
         """Start or resume ``task``, and queue the next batch of traces that the task yields.
@@ -154,7 +154,7 @@ class Scheduler:
         playing, self._playing = list(self._playing.values()), {}
         if fatal is None:
             for job, index in playing:
-                self._record(job, index, None)
+                self._record_finding(job, index, None)
         else:
             self.avoid(fatal)
             self._waiting += playing
@@ -167,14 +167,14 @@ class Scheduler:
         """Abort the running traces and delete their streams."""
         self._comparison.close()
 
-    def _begin(self, job: _Job, index: int) -> None:
+    def _start_trace(self, job: _Job, index: int) -> None:
         trace = job.batch.traces[index]
         if self._fatal and any(map(features(trace.steps).issuperset, self._fatal)):
-            self._record(job, index, None)
+            self._record_finding(job, index, None)
         else:
             self._playing[self._comparison.begin(trace, job.batch.speed)] = (job, index)
 
-    def _record(self, job: _Job, index: int, finding: Finding | None) -> None:
+    def _record_finding(self, job: _Job, index: int, finding: Finding | None) -> None:
         job.findings[index] = finding
         if len(job.findings) == len(job.batch.traces):
             self.resume(job.task, [job.findings[each] for each in sorted(job.findings)])

@@ -78,12 +78,14 @@ def generated(need: Need, profile: Profile, seed: int, part: Part = Part.ALL) ->
         needed = (case for family in families for case in family() if need_of(case.trace) is need)
         cases = [case for case in needed if part.includes(case.trace) and applies_to(case.trace, profile)]
         Random(seed).shuffle(cases)  # noqa: S311 - not a secret
-        orders.append(_in_turns(_in_turns(cases, lambda case: case.title), lambda case: case.rules[0]))
+        orders.append(
+            _interleave_by_kind(_interleave_by_kind(cases, lambda case: case.title), lambda case: case.rules[0])
+        )
     chosen = [case for pair in zip_longest(*orders) for case in pair if case is not None]
-    yield from _in_batches(chosen) if need is Need.RESTARTS else chosen
+    yield from _order_in_batches(chosen) if need is Need.RESTARTS else chosen
 
 
-def _in_batches(chosen: Iterable[Case]) -> list[Case]:
+def _order_in_batches(chosen: Iterable[Case]) -> list[Case]:
     """Reorder cases into runs with the same restarts and a similar duration. Each kind gets a run in turn."""
     groups: dict[tuple[tuple[Restart, ...], int], list[Case]] = {}
     for case in chosen:
@@ -92,7 +94,7 @@ def _in_batches(chosen: Iterable[Case]) -> list[Case]:
     return [case for start in starts for group in groups.values() for case in group[start : start + BATCH]]
 
 
-def _in_turns(chosen: Iterable[Case], kind: Callable[[Case], str]) -> list[Case]:
+def _interleave_by_kind(chosen: Iterable[Case], kind: Callable[[Case], str]) -> list[Case]:
     """Interleave the cases so that the first case of every kind comes before the second case of any kind."""
     known = Counter[str]()
     turns: list[tuple[int, Case]] = []
@@ -120,11 +122,13 @@ class RandomCases:
         for number in count():
             # Each search has its own numbers, so that no two of them begin their traces in the same way.
             own = number * len(Need) * len(Part) + [*Need].index(self._need) * len(Part) + [*Part].index(self._part)
-            self._latest = generate(self._seed, own, {**self._options(number // BATCH), **self._lacking}, self._profile)
+            self._latest = generate(
+                self._seed, own, {**self._batch_options(number // BATCH), **self._lacking}, self._profile
+            )
             if has_restarts(self._latest.trace) == (self._need is Need.RESTARTS):
                 yield Case("", "", (), self._latest.trace)
 
-    def _options(self, batch: int) -> Mapping[str, bool]:
+    def _batch_options(self, batch: int) -> Mapping[str, bool]:
         """Return the options that this kind of search decides. The traces of a batch share their restarts."""
         if self._need is not Need.RESTARTS:
             return {**ANY_SERVER, Option.TIME: self._need is Need.TIME}

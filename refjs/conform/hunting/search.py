@@ -169,7 +169,7 @@ class Searcher:
         task = self._task
         try:
             with OwnedServer(task.command, task.url or None) if task.command else nullcontext() as server:
-                self._search(server)
+                self._run_search(server)
         except TargetError as error:
             self._send(Stopped(task.need, str(error)))
         except Exception as error:  # noqa: BLE001 (the parent reports it)
@@ -184,18 +184,18 @@ class Searcher:
     def _is_over(self, reserve: float = 0.0) -> bool:
         return time.monotonic() > self._began + self._task.seconds - reserve or os.getppid() != self._parent
 
-    def _has_used_its_share(self) -> bool:
+    def _has_used_cpu_share(self) -> bool:
         allowed = self._task.cores * (time.monotonic() - self._began) + _HEAD_START
         return self._task.cores < 1 and time.process_time() > allowed
 
-    def _search(self, server: OwnedServer | None) -> None:
+    def _run_search(self, server: OwnedServer | None) -> None:
         task = self._task
         target = Target(server.target if server else task.url, profile(task.release), strict=task.strict)
         if server is not None and task.need is Need.RESTARTS:
             target = target.owning(server)._replace(factors=RESTARTING)
         if not task.random_only:
             chosen = generated(task.need, target.profile, task.seed, task.part)
-            self._generated += self._possible(server, task.selection.of_generated(chosen))
+            self._generated += self._supported_cases(server, task.selection.of_generated(chosen))
         drawn = RandomCases(task.need, task.seed, target.profile, task.part, task.selection.lacking_options())
         target = target._replace(expect=drawn.expect, at_first=_TIMED_AT_FIRST, passed=self._causes.passed)
         scheduler = Scheduler(target.comparison(task.need))
@@ -217,7 +217,7 @@ class Searcher:
         try:
             while not self._is_over() and self._errors < _ERRORS:
                 try:
-                    scheduler.run(map(triage.investigate, cases), listen, self._has_used_its_share)
+                    scheduler.run(map(triage.investigate, cases), listen, self._has_used_cpu_share)
                     break
                 except TargetError as error:
                     fatal = None if is_alive(target.url) else self._examine_crash(server, scheduler, error)
@@ -231,7 +231,7 @@ class Searcher:
             triage.finish()
             self._shrinker.close()
 
-    def _possible(self, server: OwnedServer | None, cases: Iterator[Case]) -> Iterator[Case]:
+    def _supported_cases(self, server: OwnedServer | None, cases: Iterator[Case]) -> Iterator[Case]:
         """Yield the cases whose set-ups the server supports, and report the others as not tried."""
         obstacle = cache(partial(setups.obstacle, server)) if server else lambda _: "They need --start."
         left_out = Counter[tuple[str, str]]()

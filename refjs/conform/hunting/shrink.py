@@ -59,18 +59,18 @@ def shrink(finding: Finding) -> Task[Finding | None]:
     steps = [step for step in trace.steps if not isinstance(step, Restart) and not step.account]
     if steps and need_of(trace) is not Need.NOTHING:
         (plain,) = yield Batch([Trace(steps=steps, end=trace.end)], UNTIMED)
-        if shows(plain, symptom) and (small := (yield from _shrunk(plain, UNTIMED))):
+        if shows(plain, symptom) and (small := (yield from _shrink_at_speed(plain, UNTIMED))):
             return small
-    small = yield from _shrunk(finding, URGENT)
-    return small or (yield from _confirmed(trace, symptom))
+    small = yield from _shrink_at_speed(finding, URGENT)
+    return small or (yield from _confirm_symptom(trace, symptom))
 
 
-def _confirmed(trace: Trace, symptom: Symptom) -> Task[Finding | None]:
+def _confirm_symptom(trace: Trace, symptom: Symptom) -> Task[Finding | None]:
     found = yield from confirm(trace, (SLOWER, SLOWEST))
     return found if shows(found, symptom) else None
 
 
-def _shrunk(finding: Finding, speed: int) -> Task[Finding | None]:
+def _shrink_at_speed(finding: Finding, speed: int) -> Task[Finding | None]:
     """Shrink a trace at ``speed``, and return the result if it is confirmed."""
     small, symptom = finding, symptom_of(finding)
     idle = [
@@ -79,14 +79,14 @@ def _shrunk(finding: Finding, speed: int) -> Task[Finding | None]:
         if has_no_effect(step, finding) and getattr(step, "lane", "") != finding.mismatch.lane
     ]
     if len(idle) > 1:  # One attempt usually removes a third of a random trace.
-        (found,) = yield Batch([_apply(finding.trace, idle)], speed)
+        (found,) = yield Batch([_apply_edits(finding.trace, idle)], speed)
         small = found if shows(found, symptom) else small
-    for choose in (_whole_steps, _parts):
+    for choose in (_step_removal_edits, _simplifying_edits):
         size = None
-        while size != _size(small.trace):
-            size = _size(small.trace)
-            small = yield from _reduced(small, symptom, list(choose(small.trace)), speed)
-    return (yield from _confirmed(small.trace, symptom))
+        while size != _trace_size(small.trace):
+            size = _trace_size(small.trace)
+            small = yield from _try_edits(small, symptom, list(choose(small.trace)), speed)
+    return (yield from _confirm_symptom(small.trace, symptom))
 
 
 def shrink_while(trace: Trace, fails: Callable[[Trace], bool]) -> Trace:
@@ -114,7 +114,7 @@ def shrink_while(trace: Trace, fails: Callable[[Trace], bool]) -> Trace:
         return trace if found is None else found.trace
 
 
-def _reduced(finding: Finding, symptom: Symptom, edits: Sequence[_Edit], speed: int) -> Task[Finding]:
+def _try_edits(finding: Finding, symptom: Symptom, edits: Sequence[_Edit], speed: int) -> Task[Finding]:
     """Apply to the trace those edits after which the server still shows the same difference.
 
     The edits are first tried all together, then in halves, and so on down to one edit at a time.
@@ -123,11 +123,11 @@ def _reduced(finding: Finding, symptom: Symptom, edits: Sequence[_Edit], speed: 
     size = len(edits)
     while edits:
         portions = [edits[start : start + size] for start in range(0, len(edits), size)]
-        findings = yield Batch([_apply(trace, [*done, *portion]) for portion in portions], speed)
+        findings = yield Batch([_apply_edits(trace, [*done, *portion]) for portion in portions], speed)
         helpful = [(each, found) for each, found in zip(portions, findings, strict=True) if shows(found, symptom)]
         if len(helpful) > 1:
             together = [edit for portion, _ in helpful for edit in portion]
-            (found,) = yield Batch([_apply(trace, [*done, *together])], speed)
+            (found,) = yield Batch([_apply_edits(trace, [*done, *together])], speed)
             helpful = [(together, found)] if shows(found, symptom) else helpful[:1]
         for portion, found in helpful:
             done += portion
@@ -139,11 +139,11 @@ def _reduced(finding: Finding, symptom: Symptom, edits: Sequence[_Edit], speed: 
     return finding
 
 
-def _size(trace: Trace) -> tuple[int, int, int]:
+def _trace_size(trace: Trace) -> tuple[int, int, int]:
     return len(trace.steps), sum(len(msgspec.json.encode(step)) for step in trace.steps), trace.end
 
 
-def _whole_steps(trace: Trace) -> Iterator[_Edit]:
+def _step_removal_edits(trace: Trace) -> Iterator[_Edit]:
     """Yield the removal of each step. Set-ups are removed only all together, because each depends on the last."""
     yield from (
         _Edit(index, _STEP) for index in reversed(range(len(trace.steps))) if not configures(trace.steps[index])
@@ -152,7 +152,7 @@ def _whole_steps(trace: Trace) -> Iterator[_Edit]:
         yield _Edit(-1, _SETUPS)
 
 
-def _parts(trace: Trace) -> Iterator[_Edit]:
+def _simplifying_edits(trace: Trace) -> Iterator[_Edit]:
     for index, step in enumerate(trace.steps):
         before = trace.steps[index - 1].at if index else 0
         if step.at - before > _PACE:
@@ -160,23 +160,23 @@ def _parts(trace: Trace) -> Iterator[_Edit]:
         if isinstance(step, Request):
             yield from [_Edit(index, _SIZE)] * (step.repeat > 1) + [_Edit(index, _COPIES)] * (step.copies > 1)
             yield from (_Edit(index, _HEADER, (name,)) for name in step.headers)
-            yield from (_Edit(index, _KEY, path) for path in _paths(step.json))
+            yield from (_Edit(index, _KEY, path) for path in _removable_paths(step.json))
     if any(step.client for step in trace.steps) and not any(isinstance(step, _OF_CLIENTS) for step in trace.steps):
         yield _Edit(-1, _CLIENTS)
     if trace.steps and trace.end > trace.steps[-1].at + _SETTLE:
         yield _Edit(len(trace.steps), _GAP)
 
 
-def _paths(value: Json) -> Iterator[tuple[str, ...]]:
+def _removable_paths(value: Json) -> Iterator[tuple[str, ...]]:
     if isinstance(value, dict):
         for key, inner in value.items():
             if key not in _KEPT:
                 yield (key,)
-            yield from ((key, *path) for path in _paths(inner))
+            yield from ((key, *path) for path in _removable_paths(inner))
 
 
-def _apply(trace: Trace, edits: Sequence[_Edit]) -> Trace:
-    dropped = _without_needed_waits(trace, {edit.at for edit in edits if edit.kind == _STEP})
+def _apply_edits(trace: Trace, edits: Sequence[_Edit]) -> Trace:
+    dropped = _keep_needed_waits(trace, {edit.at for edit in edits if edit.kind == _STEP})
     gaps = {edit.at for edit in edits if edit.kind == _GAP}
     steps: list[Step] = []
     earlier = last = 0
@@ -190,13 +190,13 @@ def _apply(trace: Trace, edits: Sequence[_Edit]) -> Trace:
             parts = [edit for edit in edits if edit.at == index]
             kept = Restart(at=0, kill=step.kill) if is_plain and isinstance(step, Restart) else step
             kept = msgspec.structs.replace(kept, at=step.at - earlier, client="" if is_alone else step.client)
-            steps.append(_without(kept, parts))
+            steps.append(_simplify_step(kept, parts))
     if len(trace.steps) in gaps:
         earlier += trace.end - last - _SETTLE
     return Trace(steps=steps, end=trace.end - earlier)
 
 
-def _without_needed_waits(trace: Trace, dropped: set[int]) -> set[int]:
+def _keep_needed_waits(trace: Trace, dropped: set[int]) -> set[int]:
     """Do not drop a step that waits for the server to settle. Without it, a race would look like a difference."""
     left = [step for index, step in enumerate(trace.steps) if index not in dropped]
     if not _BACKGROUND.search(msgspec.json.encode(left)):
@@ -211,23 +211,23 @@ def _without_needed_waits(trace: Trace, dropped: set[int]) -> set[int]:
     return dropped - needed
 
 
-def _without(step: Step, edits: Sequence[_Edit]) -> Step:
+def _simplify_step(step: Step, edits: Sequence[_Edit]) -> Step:
     if not isinstance(step, Request):
         return step
     gone = {edit.path[0] for edit in edits if edit.kind == _HEADER}
     body = step.json
     for edit in edits:
         if edit.kind == _KEY:
-            body = _drop(body, edit.path)
+            body = _drop_path(body, edit.path)
     headers = {name: value for name, value in step.headers.items() if name not in gone}
     kinds = {edit.kind for edit in edits}
     repeat, copies = 1 if _SIZE in kinds else step.repeat, 1 if _COPIES in kinds else step.copies
     return msgspec.structs.replace(step, headers=headers, json=body, repeat=repeat, copies=copies)
 
 
-def _drop(value: Json, path: tuple[str, ...]) -> Json:
+def _drop_path(value: Json, path: tuple[str, ...]) -> Json:
     if not isinstance(value, dict) or path[0] not in value:
         return value
     if len(path) == 1:
         return {key: inner for key, inner in value.items() if key != path[0]}
-    return {**value, path[0]: _drop(value[path[0]], path[1:])}
+    return {**value, path[0]: _drop_path(value[path[0]], path[1:])}

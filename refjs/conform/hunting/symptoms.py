@@ -43,7 +43,7 @@ def symptom_of(finding: Finding) -> Symptom:
     # Ignore the exact endpoint, because many different responses include the same configuration object.
     if ".config" in location:
         request, location = request.partition(".")[0], location[location.index(".config") :]
-    return Symptom(request, location, _change(mismatch.ours, mismatch.theirs))
+    return Symptom(request, location, _describe_difference(mismatch.ours, mismatch.theirs))
 
 
 def shows(finding: Finding | None, symptom: Symptom) -> TypeGuard[Finding]:
@@ -113,10 +113,10 @@ def name_of(step: Step) -> str:
 
 def features(steps: Sequence[Step]) -> frozenset[str]:
     """Return the features that ``steps`` use, such as endpoints, JSON fields, headers, acks and restarts."""
-    return frozenset(part for step in steps for part in _parts(step))
+    return frozenset(part for step in steps for part in _step_features(step))
 
 
-def _parts(step: Step) -> Iterator[str]:
+def _step_features(step: Step) -> Iterator[str]:
     name = name_of(step)
     yield name
     if step.client:
@@ -153,9 +153,9 @@ def members(value: Json, path: str = "") -> Iterator[str]:
             yield from [f"{path}{name}=null"] * (given is None or (isinstance(given, list) and None in given))
 
 
-def _change(ours: Json, theirs: Json) -> str:
+def _describe_difference(ours: Json, theirs: Json) -> str:
     """Describe how two values differ, without mentioning specific numbers."""
-    expected, actual = _kind(ours), _kind(theirs)
+    expected, actual = _classify_value(ours), _classify_value(theirs)
     if isinstance(ours, dict) and isinstance(theirs, dict) and expected == actual:
         missing, further = ours.keys() - theirs.keys(), theirs.keys() - ours.keys()
         return f"without {sorted(missing)}, with {sorted(further)}" if missing or further else "in another order"
@@ -164,7 +164,7 @@ def _change(ours: Json, theirs: Json) -> str:
     return f"{actual} instead of {expected}"
 
 
-def _kind(value: Json) -> str:
+def _classify_value(value: Json) -> str:
     """Classify a value by its error code, its status code, its enum value or else its type."""
     match value:
         case {"json": {"error": {"err_code": code}}} | {"error": {"err_code": code}} | {"err_code": code}:
@@ -172,7 +172,7 @@ def _kind(value: Json) -> str:
         case {"headers": str(headers)} if status := _STATUS.match(headers):
             return f"status {status[1]}"
         case [first, *_]:
-            return _kind(first)
+            return _classify_value(first)
         case str() if status := _STATUS.match(value):
             return f"status {status[1]}"
         case str() if value.isidentifier():

@@ -93,22 +93,22 @@ class Triage:
         A generated case is then played again without the step or field that triggers the difference, which may hide
         others. Instead of repeating a random trace, the hunt plays a new one.
         """
-        return self._play(case, case.trace, _TURNS if case.name else 1)
+        return self._play_trace(case, case.trace, _TURNS if case.name else 1)
 
-    def _play(self, case: Case, trace: Trace, turns: int) -> Task[None]:
+    def _play_trace(self, case: Case, trace: Trace, turns: int) -> Task[None]:
         (finding,) = yield Batch([trace])
         if finding is None or finding.inconclusive:
             self.dropped[Dropped.BUSY] += finding is not None
             return
         for each in separate(finding):
-            self._examine(case, each, turns - 1 if each is finding else 0)
+            self._examine_finding(case, each, turns - 1 if each is finding else 0)
 
-    def _examine(self, case: Case, finding: Finding, turns: int) -> None:
+    def _examine_finding(self, case: Case, finding: Finding, turns: int) -> None:
         difference = _Difference(case, finding, features(cut(finding).trace.steps), turns)
         symptom = symptom_of(finding)
         cause = self._causes.explain(cut(finding))
         if cause is not None:
-            self._look_beyond(difference, cause)
+            self._replay_without_cause(difference, cause)
         elif self._causes.is_exhausted(finding):
             self._causes.unexamined += 1
         else:
@@ -116,18 +116,18 @@ class Triage:
             group.seen.append(difference)
             self._confirm_next(group)
 
-    def _look_beyond(self, difference: _Difference, cause: Cause) -> None:
+    def _replay_without_cause(self, difference: _Difference, cause: Cause) -> None:
         trace = beyond(difference.finding, cause) if difference.turns else None
         if trace is not None:
-            self._scheduler.resume(self._play(difference.case, trace, difference.turns))
+            self._scheduler.resume(self._play_trace(difference.case, trace, difference.turns))
 
     def _confirm_next(self, group: _Group) -> None:
         """Start to confirm the shortest trace of a group, unless the group has a confirmed difference already."""
         if group.seen and not group.confirming and group.confirmed is None:
             group.seen.sort(key=lambda each: -each.steps)
-            self._scheduler.resume(self._confirm(group, group.seen.pop()))
+            self._scheduler.resume(self._confirm_difference(group, group.seen.pop()))
 
-    def _confirm(self, group: _Group, difference: _Difference) -> Task[None]:
+    def _confirm_difference(self, group: _Group, difference: _Difference) -> Task[None]:
         group.confirming = True
         trace = difference.finding.trace if difference.turns else cut(difference.finding).trace
         finding = yield from confirm(trace, (SLOWER, SLOWEST))
@@ -139,7 +139,7 @@ class Triage:
             if cause is None:
                 group.confirmed = difference._replace(finding=finding)
             else:
-                self._look_beyond(difference, cause)
+                self._replay_without_cause(difference, cause)
         self._confirm_next(group)
         self._shrink_next()
 
@@ -150,21 +150,21 @@ class Triage:
             is_free = len(self._shrinking) < _SHRINKING and group.symptom not in self._shrinking
             if is_free and group.confirmed is not None:
                 self._shrinking[group.symptom] = group
-                self._scheduler.resume(self._shrink(group, group.confirmed))
+                self._scheduler.resume(self._shrink_difference(group, group.confirmed))
 
-    def _shrink(self, group: _Group, difference: _Difference) -> Task[None]:
+    def _shrink_difference(self, group: _Group, difference: _Difference) -> Task[None]:
         found = yield from shrink(cut(difference.finding))
         del self._shrinking[group.symptom]
         group.confirmed = None
         self.dropped[Dropped.UNSTABLE] += found is None
-        cause = None if found is None else self._add(difference.case, found, minimal=True)
+        cause = None if found is None else self._add_cause(difference.case, found, minimal=True)
         if cause is not None:
-            self._look_beyond(difference, cause)
+            self._replay_without_cause(difference, cause)
             self._apply(cause)
         self._confirm_next(group)
         self._shrink_next()
 
-    def _add(self, case: Case, found: Finding, *, minimal: bool) -> Cause | None:
+    def _add_cause(self, case: Case, found: Finding, *, minimal: bool) -> Cause | None:
         cause = self._causes.add(found, minimal=minimal)
         if cause is not None:
             self._report(cause, case)
@@ -183,7 +183,7 @@ class Triage:
             for difference in group.seen + confirmed:
                 if cause.parts <= difference.parts:
                     cause.explains += 1
-                    self._look_beyond(difference, cause)
+                    self._replay_without_cause(difference, cause)
                 else:
                     self._causes.unexamined += is_exhausted
             group.seen = [each for each in group.seen if not (is_exhausted or cause.parts <= each.parts)]
@@ -198,5 +198,5 @@ class Triage:
             if self._causes.is_exhausted(difference.finding):
                 self._causes.unexamined += 1
             else:
-                self._add(difference.case, cut(difference.finding), minimal=False)
+                self._add_cause(difference.case, cut(difference.finding), minimal=False)
         self._causes.unexamined += sum(len(each.seen) for each in self._groups.values() if each.confirmed is not None)

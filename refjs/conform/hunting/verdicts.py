@@ -84,14 +84,14 @@ class Operated:
         if self._bench is None:
             pool = ServerPool(self._command, at_any_port(self._url) if self.apart else self._url)
             self._bench = pool.__enter__()
-        report = self._check(chosen, self._bench)
+        report = self._run_vectors(chosen, self._bench)
         failed = [each.entry for each in report.outcomes if each.verdict is Verdict.FAILED]
         if failed and self.apart:
-            again = {id(each.entry): each for each in self._check(failed, self._bench).outcomes}
+            again = {id(each.entry): each for each in self._run_vectors(failed, self._bench).outcomes}
             report.outcomes = [again.get(id(each.entry), each) for each in report.outcomes]
         return report
 
-    def _check(self, entries: list[Entry], pool: ServerPool) -> Report:
+    def _run_vectors(self, entries: list[Entry], pool: ServerPool) -> Report:
         connect, salt = link_factory(pool.url), secrets.token_hex(8)
         return run(self._command, connect, entries, salt=salt, pool=pool, release=self._release)
 
@@ -116,17 +116,17 @@ def check_vectors(url: str | None, command: str | None, entries: Sequence[Entry]
     report = latest = check(entries)
     outcomes = {id(outcome.entry): outcome for outcome in report.outcomes}
     for _ in range(_CRASHES if command else 0):
-        if not latest.lost and not any(_says(each, CANNOT_CONNECT) for each in latest.outcomes):
+        if not latest.lost and not any(_has_failure_prefix(each, CANNOT_CONNECT) for each in latest.outcomes):
             break
         # The vector that crashed the server lost its connection. Each such vector gets a server of its own.
-        running = [each.entry for each in latest.outcomes if _says(each, CLOSED)]
+        running = [each.entry for each in latest.outcomes if _has_failure_prefix(each, CLOSED)]
         affected = [each for each in latest.outcomes if each.reason == LOST or each.verdict is Verdict.FAILED]
-        others = [each.entry for each in affected if not _says(each, CLOSED)]
+        others = [each.entry for each in affected if not _has_failure_prefix(each, CLOSED)]
         outcomes |= {id(entry): check([entry]).outcomes[0] for entry in running}
         latest = check(others)
         outcomes |= {id(each.entry): each for each in latest.outcomes}
     return replace(report, outcomes=[outcomes[id(entry)] for entry in entries], lost=latest.lost)
 
 
-def _says(outcome: Outcome, what: str) -> bool:
+def _has_failure_prefix(outcome: Outcome, what: str) -> bool:
     return any(failure.actual.startswith(what) for failure in outcome.failures)

@@ -77,7 +77,7 @@ class OwnedServer:
         self._command = public_command(command)
         self._secrets = Secrets.of(url, command)
         self._url = url or f"nats://{HOST}:{_PORT}"
-        if _PORT in self._url and not self._takes(_PORT) and not self.configurable:
+        if _PORT in self._url and not self._has_placeholder(_PORT) and not self.configurable:
             raise TargetError(
                 f"The address of `{self._command}` is unknown. Pass a URL, or use {_PORT} or {_CONFIG} in the command."
             )
@@ -117,7 +117,7 @@ class OwnedServer:
 
     def answers(self) -> bool:
         """Return whether the server sends INFO to new clients. If the server sends no INFO, kill its processes."""
-        if self._process is not None and not _greets(self.target):
+        if self._process is not None and not _is_ready(self.target):
             self._end(signal.SIGKILL)
         return self._process is not None
 
@@ -127,7 +127,7 @@ class OwnedServer:
         The first line says how the process ended. The output starts at the last panic message, if there is one.
         """
         process = self._process
-        if process is None or (process.poll() is None and _greets(self.target)):
+        if process is None or (process.poll() is None and _is_ready(self.target)):
             return None
         ended = not all(process.poll() is None for _ in poll_for(_CLOSE_SECONDS))
         with self._log.open("rb") as log:
@@ -141,12 +141,12 @@ class OwnedServer:
     @property
     def configurable(self) -> bool:
         """Whether the start command accepts a configuration file."""
-        return self._takes(_CONFIG)
+        return self._has_placeholder(_CONFIG)
 
     @property
     def takes_address(self) -> bool:
         """Whether the start command accepts a port and a storage directory, so that several servers can run."""
-        return self.configurable or (self._takes(_PORT) and self._takes(_STORE))
+        return self.configurable or (self._has_placeholder(_PORT) and self._has_placeholder(_STORE))
 
     @property
     def configured(self) -> bool:
@@ -159,7 +159,7 @@ class OwnedServer:
 
     def check_settings(self, settings: Mapping[str, Json], action: str) -> None:
         """Raise ``UnsupportedError`` if the adapter declines ``settings`` for the action ``start`` or ``reload``."""
-        self._written(settings, action)
+        self._render_config(settings, action)
 
     def start(self, settings: Mapping[str, Json] | None = None) -> None:
         """Start the server with its existing store and optional new ``settings``, and wait until it sends INFO."""
@@ -169,14 +169,14 @@ class OwnedServer:
     def launch(self, settings: Mapping[str, Json] | None = None) -> None:
         """Start the server process without waiting for it to accept connections."""
         assert self._process is None, "the server is already running"
-        if not self._is_placed and _is_taken(self._address):
+        if not self._is_placed and _is_listening(self._address):
             self._address = self._new_address()
         self._is_placed = True
-        if _is_taken(self._address):
+        if _is_listening(self._address):
             raise TargetError(f"Another process is already listening on {self._host_and_port}.")
-        self._configure(settings)
+        self._write_config(settings)
         try:
-            self._process = supervisor.launch(self._filled(), self._log)
+            self._process = supervisor.launch(self._build_command(), self._log)
         except OSError as error:
             raise TargetError(f"Cannot run `{self._command}`: {error.strerror}.") from error
         self._reap = weakref.finalize(self, supervisor.kill_group, self._process)
@@ -186,21 +186,21 @@ class OwnedServer:
         process = self._process
         assert process is not None, "the server was not launched"
         for _ in poll_for(_START_SECONDS):
-            if _greets(self.target):
+            if _is_ready(self.target):
                 return
             if process.poll() is not None:
                 break
         code = process.poll()
         self._end(signal.SIGKILL)
         what = "sent no INFO on" if code is None else f"exited with code {code} before it listened on"
-        raise TargetError(f"`{self._command}` {what} {self._host_and_port}{self._last_words()}")
+        raise TargetError(f"`{self._command}` {what} {self._host_and_port}{self._format_log_tail()}")
 
     def stop(self, *, kill: bool = False) -> None:
         """Stop the server with SIGTERM, or with SIGKILL if ``kill`` is set, and wait until it exits."""
         if not self._end(signal.SIGKILL if kill else signal.SIGTERM):
             seconds = f"{_STOP_SECONDS:.0f} s"
             raise TargetError(
-                f"`{self._command}` did not exit within {seconds} of SIGTERM and was killed{self._last_words()}"
+                f"`{self._command}` did not exit within {seconds} of SIGTERM and was killed{self._format_log_tail()}"
             )
 
     def restart(self, *, kill: bool = False, settings: Mapping[str, Json] | None = None) -> None:
@@ -215,12 +215,12 @@ class OwnedServer:
         """
         assert self._process is not None, "the server is not running"
         said = self._log.stat().st_size
-        self._configure(settings, "reload")
+        self._write_config(settings, "reload")
         self._process.send_signal(signal.SIGHUP)
         for _ in poll_for(_RELOAD_SECONDS):
             new_output = self._log.read_bytes()[said:]
             if _NOT_RELOADED in new_output:
-                raise TargetError(f"`{self._command}` rejected the new configuration{self._last_words()}")
+                raise TargetError(f"`{self._command}` rejected the new configuration{self._format_log_tail()}")
             if _RELOADED in new_output:
                 return
 
@@ -261,32 +261,32 @@ class OwnedServer:
         return self.url.removeprefix("nats://")
 
     @property
-    def _config(self) -> Path:
+    def _config_path(self) -> Path:
         return self._home / f"server{self._suffix}"
 
     def _new_address(self) -> tuple[str, int]:
         return parse_url(self._url.replace(_PORT, str(free_port())))
 
-    def _takes(self, placeholder: str) -> bool:
+    def _has_placeholder(self, placeholder: str) -> bool:
         return any(placeholder in word for word in self._words)
 
-    def _filled(self) -> list[str]:
+    def _build_command(self) -> list[str]:
         substitutions = {
             _PORT: str(self._address[1]),
             _STORE: str(self._store),
-            _CONFIG: str(self._config),
+            _CONFIG: str(self._config_path),
         }
         words = [*self._earlier, *self._words[1:]] if self.is_earlier else self._words
         for placeholder, value in substitutions.items():
             words = [word.replace(placeholder, value) for word in words]
         return words
 
-    def _configure(self, settings: Mapping[str, Json] | None, action: str = "start") -> None:
+    def _write_config(self, settings: Mapping[str, Json] | None, action: str = "start") -> None:
         if settings is not None:
             self._settings = settings
-        self._config.write_bytes(self._written(self._settings, action))
+        self._config_path.write_bytes(self._render_config(self._settings, action))
 
-    def _written(self, settings: Mapping[str, Json], action: str) -> bytes:
+    def _render_config(self, settings: Mapping[str, Json], action: str) -> bytes:
         ours = configuration.complete(self.name, self._address, self._store, self._cluster, settings)
         try:
             return configuration.written(ours, self._adapter, action)
@@ -304,7 +304,7 @@ class OwnedServer:
         self._reap.detach()
         return ended
 
-    def _last_words(self) -> str:
+    def _format_log_tail(self) -> str:
         """Return the last lines of the server's log, formatted for the end of an error message."""
         log = self._log.read_text(errors="replace") if self._log.exists() else ""
         lines = [line.strip() for line in self._secrets.redact(log).splitlines() if line.strip()]
@@ -323,7 +323,7 @@ def _words(command: str) -> list[str]:
     return words
 
 
-def _is_taken(address: tuple[str, int]) -> bool:
+def _is_listening(address: tuple[str, int]) -> bool:
     try:
         socket.create_connection(address, timeout=_GREETING_SECONDS).close()
     except OSError:
@@ -331,11 +331,11 @@ def _is_taken(address: tuple[str, int]) -> bool:
     return True
 
 
-def _greets(target: str) -> bool:
+def _is_ready(target: str) -> bool:
     access = access_of(target)
     if access.tls_first:
         # No INFO precedes the handshake, and a failed handshake is better reported by the first real connection.
-        return _is_taken(access.addresses[0])
+        return _is_listening(access.addresses[0])
     try:
         with socket.create_connection(access.addresses[0], timeout=_GREETING_SECONDS) as connection:
             return connection.recv(4) == b"INFO"

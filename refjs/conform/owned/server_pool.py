@@ -57,7 +57,7 @@ class ServerGroup:
             for server in self._servers.values():
                 server.forget()
             if len(self._servers) > 1:
-                _connect(self._servers)
+                _configure_routes(self._servers)
         # If a server fails to start, ``tainted`` stays set, so the servers are reset before their next use.
         self.tainted = True
         stopped = [server for server in self._servers.values() if not server.answers()]
@@ -121,7 +121,7 @@ class ServerPool:
         """Reserve servers for the vector and return a ``Link`` to them. Block until servers are available."""
         if vector.servers and self.apart:
             free = self._clusters.setdefault(tuple(vector.servers), queue.SimpleQueue())
-            return OwnedLink(self._cluster(vector.servers, free), free)
+            return OwnedLink(self._acquire_cluster(vector.servers, free), free)
         return OwnedLink(self._free.get(), self._free)
 
     def crash_log(self) -> str | None:
@@ -138,7 +138,7 @@ class ServerPool:
         for group in self._racks:
             group.close()
 
-    def _cluster(self, names: Sequence[str], free: queue.SimpleQueue[ServerGroup]) -> ServerGroup:
+    def _acquire_cluster(self, names: Sequence[str], free: queue.SimpleQueue[ServerGroup]) -> ServerGroup:
         """Return an idle cluster with these server names, or create a new cluster if none is idle."""
         try:
             return free.get_nowait()
@@ -149,7 +149,7 @@ class ServerPool:
             return group
 
 
-def _connect(servers: Mapping[str, OwnedServer]) -> None:
+def _configure_routes(servers: Mapping[str, OwnedServer]) -> None:
     """Configure routes so that the servers form a cluster when they start."""
     ports = {name: free_port() for name in servers}
     for name, server in servers.items():
@@ -188,15 +188,15 @@ class OwnedLink(Link):
         return super().admit(vector)
 
     def open(self, conn: str, server: str = "") -> None:
-        self._prepare()
+        self._prepare_servers()
         self._sockets.open_at(conn, parse_url(self._rack.server(server).url))
 
     def operate(self, operation: Operation) -> None:
         if isinstance(operation, Restart) and operation.config is not None and not self._prepared:
             # Start the server with the requested configuration straight away, which avoids an extra restart.
-            self._prepare(operation.config)
+            self._prepare_servers(operation.config)
             return
-        self._prepare()
+        self._prepare_servers()
         server = self._rack.server(operation.server)
         # If the operation fails, ``tainted`` stays set, so the servers are reset before their next use.
         self._rack.tainted = True
@@ -227,7 +227,7 @@ class OwnedLink(Link):
         self._sockets.close_all()
         self._free.put(self._rack)
 
-    def _prepare(self, settings: Mapping[str, Json] | None = None) -> None:
+    def _prepare_servers(self, settings: Mapping[str, Json] | None = None) -> None:
         if not self._prepared:
             self._rack.prepare(settings)
             self._prepared = True

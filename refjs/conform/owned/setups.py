@@ -78,15 +78,15 @@ def settings_of(setup: Setup) -> dict[str, Json]:
     """Return the settings of a set-up, with nats-server's names."""
     limits = {"max_ack_pending": setup.max_ack_pending, "max_request_batch": setup.max_request_batch}
     storage = {name: getattr(setup, name) for name in ("key", "prev_key", "cipher", "sync_interval")}
-    jetstream = _given({**storage, "limits": _given(limits)})
+    jetstream = _drop_empty_fields({**storage, "limits": _drop_empty_fields(limits)})
     if not setup.has_tiers:
-        accounts = {account.name: _account(setup, account) for account in setup.accounts}
-        return _given({"jetstream": jetstream, "accounts": accounts})
-    accounts = {_public(Role.ACCOUNT, each.name): _account_jwt(each) for each in setup.accounts}
-    system = _public(Role.ACCOUNT, SYSTEM)
+        accounts = {account.name: _account_settings(setup, account) for account in setup.accounts}
+        return _drop_empty_fields({"jetstream": jetstream, "accounts": accounts})
+    accounts = {_public_key(Role.ACCOUNT, each.name): _account_jwt(each) for each in setup.accounts}
+    system = _public_key(Role.ACCOUNT, SYSTEM)
     return {
-        **_given({"jetstream": jetstream}),
-        "operator": _jwt(Role.OPERATOR, _OPERATOR, {"type": "operator"}),
+        **_drop_empty_fields({"jetstream": jetstream}),
+        "operator": _sign_jwt(Role.OPERATOR, _OPERATOR, {"type": "operator"}),
         "system_account": system,
         "resolver": "MEMORY",
         "resolver_preload": {system: _account_jwt(Account(name=SYSTEM, limits=None)), **accounts},
@@ -97,39 +97,41 @@ def login(setup: Setup, account: str) -> Mapping[str, str]:
     """Return the CONNECT fields that log in to an account of a started server."""
     if not setup.has_tiers:
         return password_login(setup, account)
-    return {"jwt": _jwt(Role.USER, account, {"type": "user", "bearer_token": True, **_UNLIMITED})}
+    return {"jwt": _sign_jwt(Role.USER, account, {"type": "user", "bearer_token": True, **_UNLIMITED})}
 
 
 def account_id(setup: Setup, account: str) -> str:
     """Return the name by which a started server knows an account, which in operator mode is a public key."""
-    return _public(Role.ACCOUNT, account) if setup.has_tiers else account
+    return _public_key(Role.ACCOUNT, account) if setup.has_tiers else account
 
 
-def _given(fields: Mapping[str, Json]) -> dict[str, Json]:
+def _drop_empty_fields(fields: Mapping[str, Json]) -> dict[str, Json]:
     return {name: value for name, value in fields.items() if value}
 
 
-def _account(setup: Setup, account: Account) -> Json:
+def _account_settings(setup: Setup, account: Account) -> Json:
     streams, services = (setup.exports(account.name, kind).items() for kind in ("stream", "service"))
     exports: list[Json] = [{"stream": subject, "accounts": users} for subject, users in streams]
     exports += [{"service": subject, "accounts": users, "response_type": "stream"} for subject, users in services]
     imports = [
-        _given({each.kind: {"account": each.account, "subject": each.subject}, "to": each.to})
+        _drop_empty_fields({each.kind: {"account": each.account, "subject": each.subject}, "to": each.to})
         for each in account.imports
     ]
     limits = {_CONFIG_NAMES.get(name, name): value for name, value in msgspec.to_builtins(account.limits or {}).items()}
     jetstream = account.limits is not None and (limits or "enabled")
-    users = [{"user": account.name, "password": PASSWORD}, *(_user(account, user) for user in account.users)]
+    users = [{"user": account.name, "password": PASSWORD}, *(_user_settings(account, user) for user in account.users)]
     given = {"users": users, "jetstream": jetstream, "exports": exports, "imports": imports}
-    return _given({**given, "limits": account.client_limits()})
+    return _drop_empty_fields({**given, "limits": account.client_limits()})
 
 
-def _user(account: Account, user: User) -> Json:
+def _user_settings(account: Account, user: User) -> Json:
     permissions = {
-        "publish": _given({"allow": [*user.allow_publish], "deny": [*user.deny_publish]}),
-        "subscribe": _given({"allow": [*user.allow_subscribe], "deny": [*user.deny_subscribe]}),
+        "publish": _drop_empty_fields({"allow": [*user.allow_publish], "deny": [*user.deny_publish]}),
+        "subscribe": _drop_empty_fields({"allow": [*user.allow_subscribe], "deny": [*user.deny_subscribe]}),
     }
-    return _given({"user": account.name_of(user), "password": PASSWORD, "permissions": _given(permissions)})
+    return _drop_empty_fields(
+        {"user": account.name_of(user), "password": PASSWORD, "permissions": _drop_empty_fields(permissions)}
+    )
 
 
 def _account_jwt(account: Account) -> str:
@@ -137,35 +139,35 @@ def _account_jwt(account: Account) -> str:
     if isinstance(account.limits, Limits):
         claims = {_CLAIM_NAMES.get(name, name): value for name, value in msgspec.structs.asdict(account.limits).items()}
         limits |= {"tiered_limits": dict.fromkeys(account.tier.split(","), claims)} if account.tier else claims
-    return _jwt(Role.ACCOUNT, account.name, {"type": "account", "limits": limits})
+    return _sign_jwt(Role.ACCOUNT, account.name, {"type": "account", "limits": limits})
 
 
-def _jwt(role: Role, name: str, claims: Mapping[str, Json]) -> str:
+def _sign_jwt(role: Role, name: str, claims: Mapping[str, Json]) -> str:
     """Return a JWT. The account of the same name signs a user's JWT, and the operator signs all others."""
     issuer = (Role.ACCOUNT, name) if role is Role.USER else (Role.OPERATOR, _OPERATOR)
     body = {
         "iat": 1,
-        "iss": _public(*issuer),
+        "iss": _public_key(*issuer),
         "name": name,
-        "sub": _public(role, name),
+        "sub": _public_key(role, name),
         "nats": {**claims, "version": 2},
     }
     identity = b32encode(sha256(json.dumps(body).encode()).digest()).decode().rstrip("=")
     parts = ({"typ": "JWT", "alg": "ed25519-nkey"}, {"jti": identity, **body})
-    signed = ".".join(_base64(json.dumps(part).encode()) for part in parts)
-    return f"{signed}.{_base64(_key(*issuer).sign(signed.encode()).signature)}"
+    signed = ".".join(_encode_base64url(json.dumps(part).encode()) for part in parts)
+    return f"{signed}.{_encode_base64url(_derive_signing_key(*issuer).sign(signed.encode()).signature)}"
 
 
-def _base64(data: bytes) -> str:
+def _encode_base64url(data: bytes) -> str:
     return urlsafe_b64encode(data).decode().rstrip("=")
 
 
-def _public(role: Role, name: str) -> str:
-    return encode_public(role, bytes(_key(role, name).verify_key))
+def _public_key(role: Role, name: str) -> str:
+    return encode_public(role, bytes(_derive_signing_key(role, name).verify_key))
 
 
 @lru_cache(1024)
-def _key(role: Role, name: str) -> SigningKey:
+def _derive_signing_key(role: Role, name: str) -> SigningKey:
     try:
         from nacl.signing import SigningKey  # noqa: PLC0415 (only operator mode needs this library)
     except ImportError:

@@ -114,63 +114,64 @@ def client_program_of(script: Object, finding: Deviation) -> str:
     steps, cleanup = script["steps"], script.get("cleanup", [])
     assert isinstance(steps, list)
     assert isinstance(cleanup, list)
-    lines = [line for step in steps for line in _step(step)]
-    lines += [line for step in cleanup for line in _step({**step, "on": "c"}) if step["op"] == "request"]
+    lines = [line for step in steps for line in _render_step(step)]
+    lines += [line for step in cleanup for line in _render_step({**step, "on": "c"}) if step["op"] == "request"]
     title = str(script["title"]).replace("\\", "\\\\").replace('"""', "'''")
     return (
         _BEGINNING.format(title=f"{title}.".replace("..", ".")) + "".join(f"{_INDENT}{line}\n" for line in lines) + _END
     )
 
 
-def _step(step: Object) -> Iterator[str]:
+def _render_step(step: Object) -> Iterator[str]:
     if step.get("on", "c") != "c":
         raise NoVectorError("The script needs more than one connection.")
     match step["op"]:
         case "connect" if "options" not in step and "info" not in step:
             pass
         case "request":
-            yield from _request(step)
+            yield from _render_request(step)
         case "pub":
-            reply = f", reply={_text(str(step['reply']))}" if "reply" in step else ""
-            yield f"await client.publish({_publication(step)}{reply})"
+            reply = f", reply={_render_text(str(step['reply']))}" if "reply" in step else ""
+            yield f"await client.publish({_render_publish_args(step)}{reply})"
         case "sub":
-            queue = f", queue={_text(str(step['queue']))}" if "queue" in step else ""
-            yield f"subscriptions[{step['sub']!r}] = await client.subscribe({_text(str(step['subject']))}{queue})"
+            queue = f", queue={_render_text(str(step['queue']))}" if "queue" in step else ""
+            subject = _render_text(str(step["subject"]))
+            yield f"subscriptions[{step['sub']!r}] = await client.subscribe({subject}{queue})"
             yield "await client.flush()"
         case "unsub" if "max" not in step:
             yield f"await subscriptions[{step['sub']!r}].unsubscribe()"
         case "expect" if isinstance(step["sub"], str):
-            yield from _expect(step["sub"], step["messages"])
+            yield from _render_expect(step["sub"], step["messages"])
         case "silent" if "sub" in step:
-            yield from _silent(step)
+            yield from _render_silence(step)
         case "repeat":
             yield f"for {step.get('counter', 'i')} in range(1, {step['times']} + 1):"
             steps = step["steps"]
             assert isinstance(steps, list)
-            yield from (f"{_INDENT}{line}" for each in steps for line in _step(each))
+            yield from (f"{_INDENT}{line}" for each in steps for line in _render_step(each))
         case "wait":
-            yield f"await asyncio.sleep({_seconds(str(step['time']))})"
+            yield f"await asyncio.sleep({_parse_seconds(str(step['time']))})"
         case _:
             raise NoVectorError(f"A client library cannot perform this step: {json.dumps(step)}.")
 
 
-def _request(step: Object) -> Iterator[str]:
-    yield f"answer = await ask(client, {_publication(step)})"
+def _render_request(step: Object) -> Iterator[str]:
+    yield f"answer = await ask(client, {_render_publish_args(step)})"
     expected = step.get("expect", {})
     assert isinstance(expected, dict)
-    yield from _check(str(step["subject"]), expected, "answer")
+    yield from _render_check(str(step["subject"]), expected, "answer")
 
 
-def _expect(name: str, messages: Json) -> Iterator[str]:
+def _render_expect(name: str, messages: Json) -> Iterator[str]:
     assert isinstance(messages, list)
     for expected in messages:
         yield f"message = await receive(subscriptions[{name!r}])"
-        yield from _check(name, expected, "message")
+        yield from _render_check(name, expected, "message")
 
 
-def _silent(step: Object) -> Iterator[str]:
+def _render_silence(step: Object) -> Iterator[str]:
     names = step["sub"] if isinstance(step["sub"], list) else [step["sub"]]
-    seconds = _seconds(str(step.get("wait", _SILENCE)))
+    seconds = _parse_seconds(str(step.get("wait", _SILENCE)))
     yield f"await asyncio.sleep({seconds})"
     yield f"for name in {names!r}:"
     yield f"{_INDENT}message = await receive(subscriptions[name], 0.01)"
@@ -178,17 +179,17 @@ def _silent(step: Object) -> Iterator[str]:
     yield f'{_INDENT * 2}compare(name, "no message", message.data)'
 
 
-def _check(what: str, expected: Object, name: str) -> Iterator[str]:
+def _render_check(what: str, expected: Object, name: str) -> Iterator[str]:
     """Yield the lines of code that compare a message with a pattern and save values for later steps."""
-    described = {facet: _literal(expected[facet]) for facet in _CHECKED if facet in expected}
+    described = {facet: _render_pattern(expected[facet]) for facet in _CHECKED if facet in expected}
     members = ", ".join(f"{facet!r}: {literal}" for facet, literal in described.items())
-    yield f"check({_text(what)}, {name}, {{{members}}})"
-    for facet, path, variable in _saved(expected):
+    yield f"check({_render_text(what)}, {name}, {{{members}}})"
+    for facet, path, variable in _find_saved_values(expected):
         where = {"reply": f"{name}.reply", "headers": f"{name}.headers", "subject": f"{name}.subject"}
         yield f"{variable} = {where.get(facet, f'json.loads({name}.data)')}{''.join(f'[{key!r}]' for key in path)}"
 
 
-def _saved(pattern: Json, path: Sequence[str] = ()) -> Iterator[tuple[str, Sequence[str], str]]:
+def _find_saved_values(pattern: Json, path: Sequence[str] = ()) -> Iterator[tuple[str, Sequence[str], str]]:
     """Yield the location and the variable name of each value that a pattern saves with ``$as``.
 
     A location consists of the part of the message, such as the headers or the JSON body, and the field path within that
@@ -200,36 +201,36 @@ def _saved(pattern: Json, path: Sequence[str] = ()) -> Iterator[tuple[str, Seque
         yield path[0], path[1:], str(pattern["$as"])
         return
     for name, value in pattern.items():
-        yield from _saved(value, path if name in {"$exact", "$object"} else [*path, name])
+        yield from _find_saved_values(value, path if name in {"$exact", "$object"} else [*path, name])
 
 
-def _publication(step: Object) -> str:
+def _render_publish_args(step: Object) -> str:
     """Return the subject, payload and headers of a message as Python call arguments."""
-    described = [_text(str(step["subject"])), f"{_payload(step)}"]
+    described = [_render_text(str(step["subject"])), f"{_render_payload(step)}"]
     given = step.get("headers")
     headers: dict[str, Json] = given if isinstance(given, dict) else {}
     if "header_block" in step or any(isinstance(value, list) for value in headers.values()):
         raise NoVectorError("nats-py cannot send these headers.")
-    pairs = ", ".join(f"{_text(name)}: {_header_value(str(value))}" for name, value in headers.items())
+    pairs = ", ".join(f"{_render_text(name)}: {_header_value(str(value))}" for name, value in headers.items())
     if pairs:
         described.append(f"headers={{{pairs}}}")
     return ", ".join(described)
 
 
 def _header_value(text: str) -> str:
-    return f"str({_text(text)})" if _VARIABLE.fullmatch(text) else _text(text)  # A counter is an integer.
+    return f"str({_render_text(text)})" if _VARIABLE.fullmatch(text) else _render_text(text)  # A counter is an integer.
 
 
-def _payload(step: Object) -> str:
+def _render_payload(step: Object) -> str:
     times = f" * {step['repeat']}" if "repeat" in step else ""
     if "json" in step:
-        return f"{_text(json.dumps(step['json'], ensure_ascii=False, separators=(',', ':')))}.encode(){times}"
+        return f"{_render_text(json.dumps(step['json'], ensure_ascii=False, separators=(',', ':')))}.encode(){times}"
     if "base64" in step:
         return f"{b64decode(str(step['base64']))!r}{times}"
-    return f"{_text(str(step['text']))}.encode(){times}" if "text" in step else 'b""'
+    return f"{_render_text(str(step['text']))}.encode(){times}" if "text" in step else 'b""'
 
 
-def _text(text: str) -> str:
+def _render_text(text: str) -> str:
     """Return a Python expression for ``text``, in which each ``{{name}}`` becomes a Python variable."""
     parts = _VARIABLE.split(text.replace("{{u}}", SAMPLE))
     if not any(parts[::2]) and len(parts) > 1:
@@ -238,26 +239,30 @@ def _text(text: str) -> str:
     return f"({' + '.join(described)})" if len(described) > 1 else (described or ["''"])[0]
 
 
-def _literal(pattern: Json) -> str:
+def _render_pattern(pattern: Json) -> str:
     """Return a Python expression for a pattern, in which ``...`` matches any value."""
     if isinstance(pattern, str):
-        return _text(pattern)
+        return _render_text(pattern)
     if isinstance(pattern, list):
-        return f"[{', '.join(_literal(each) for each in pattern)}]"
+        return f"[{', '.join(_render_pattern(each) for each in pattern)}]"
     if not isinstance(pattern, dict):
         return repr(pattern)
     if is_matcher(pattern):
         inner = pattern.get("$exact", pattern.get("$object"))
-        return "'nothing'" if "$absent" in pattern else "..." if inner is None else _members(inner)
-    return _members(pattern)
+        return "'nothing'" if "$absent" in pattern else "..." if inner is None else _render_object(inner)
+    return _render_object(pattern)
 
 
-def _members(value: Json) -> str:
+def _render_object(value: Json) -> str:
     assert isinstance(value, dict)
-    fields = (f"{_text(name)}: {_literal(each)}" for name, each in value.items() if not name.startswith(_IMITATION))
+    fields = (
+        f"{_render_text(name)}: {_render_pattern(each)}"
+        for name, each in value.items()
+        if not name.startswith(_IMITATION)
+    )
     return f"{{{', '.join(fields)}}}"
 
 
-def _seconds(duration: str) -> float:
+def _parse_seconds(duration: str) -> float:
     digits = duration.rstrip("msh")
     return round(int(digits) / _UNITS[duration[len(digits) :]], 3)

@@ -99,7 +99,7 @@ def as_vector(described: Trace | Case, profile: Profile = DEFAULT, *, checked: C
     only for errors.
     """
     trace = described.trace if isinstance(described, Case) else described
-    if any(_takes_all(step) for step in trace.steps):
+    if any(_has_catch_all_subject(step) for step in trace.steps):
         raise NoVectorError("A stream in this trace would capture the messages of other vectors.")
     if any(isinstance(step, Confirm) for step in trace.steps):
         raise NoVectorError("Flow control depends on the speed of the client and the server.")
@@ -117,7 +117,7 @@ def as_vector(described: Trace | Case, profile: Profile = DEFAULT, *, checked: C
         "requirements": [*dict.fromkeys(described.rules)] if isinstance(described, Case) else [UNKNOWN_RULE],
         "features": ["headers", "jetstream"],
         "steps": [{"op": "connect"}, *steps],
-        "cleanup": _cleanup(trace),
+        "cleanup": _build_cleanup_steps(trace),
     }
 
 
@@ -128,13 +128,13 @@ def id_of(described: Trace | Case) -> str:
     return f"{described.rules[0] if isinstance(described, Case) else UNKNOWN_RULE}/{number}"
 
 
-def _marked(text: str, prefix: str) -> str:
+def _fill_prefix(text: str, prefix: str) -> str:
     return text.replace(MARK, prefix).replace(PERCENT, "%")
 
 
-def _cleanup(trace: Trace) -> list[Json]:
+def _build_cleanup_steps(trace: Trace) -> list[Json]:
     subjects = [step.subject for step in trace.steps if isinstance(step, Request) and step.subject.startswith(_CREATE)]
-    gone = dict.fromkeys(_marked(subject.replace(".CREATE.", ".DELETE."), "{{u}}") for subject in subjects)
+    gone = dict.fromkeys(_fill_prefix(subject.replace(".CREATE.", ".DELETE."), "{{u}}") for subject in subjects)
     return [{"op": "connect", "on": "end"}, *({"op": "request", "on": "end", "subject": subject} for subject in gone)]
 
 
@@ -154,7 +154,7 @@ class _Writer:
         """Maps each reply subject that a later step publishes to, such as an ack subject, to the vector variable that
         holds it.
         """
-        self._moments = self._named_moments()
+        self._moments = self._name_timestamps()
         self._noted: dict[int, None] = {}
         heard = [_Due(each.at // MILLISECOND, lane, each) for lane, all_ in recording.lanes.items() for each in all_]
         self._due = sorted(heard, key=lambda due: due.heard.at)
@@ -165,13 +165,13 @@ class _Writer:
         """Return the steps of the vector."""
         times = [*self._recording.times, self._recording.ended]
         for number, step in enumerate(self._trace.steps):
-            due = self._take(times[number + 1], last=number + 1 == len(self._trace.steps))
-            left = self._do(number, step, due)
+            due = self._pop_messages_before(times[number + 1], last=number + 1 == len(self._trace.steps))
+            left = self._convert_step(number, step, due)
             answered = next((each.at for each in due if each not in left), times[number])
-            self._listen(answered, times[number + 1], left)
-            self._note_time(times[number], times[number + 1])
+            self._add_expects_and_waits(answered, times[number + 1], left)
+            self._add_clock_reads(times[number], times[number + 1])
         if self._open:
-            self._add("silent", sub=[*self._open])
+            self._add_step("silent", sub=[*self._open])
         return self._written
 
     def _has_timers(self) -> bool:
@@ -181,12 +181,12 @@ class _Writer:
             return True
         return any(not any(0 <= due.at - time <= _AT_ONCE for time in times) for due in self._due)
 
-    def _add(self, op: str, **members: Json) -> None:
+    def _add_step(self, op: str, **members: Json) -> None:
         if "sub" in members:
-            members["sub"] = _named(members["sub"])
+            members["sub"] = _sanitize_sub_names(members["sub"])
         self._written.append({"op": op, **members})
 
-    def _take(self, until: int, *, last: bool) -> list[_Due]:
+    def _pop_messages_before(self, until: int, *, last: bool) -> list[_Due]:
         """Remove and return the messages that arrived before ``until``."""
         count = len(self._due) if last else sum(due.at < until for due in self._due)
         taken, self._due = self._due[:count], self._due[count:]
@@ -194,61 +194,66 @@ class _Writer:
 
     # -- steps --------------------------------------------------------------------------------------------------
 
-    def _do(self, number: int, step: Step, due: list[_Due]) -> list[_Due]:
+    def _convert_step(self, number: int, step: Step, due: list[_Due]) -> list[_Due]:
         """Write the vector steps for one trace step, and return the messages that the vector does not check yet."""
         match step:
             case Request():
-                return self._request(step, due)
+                return self._convert_request(step, due)
             case Subscribe():
                 # Wait before subscribing, because advisories from earlier steps may still be in flight.
                 if step.subject.startswith(_EVENTS):
-                    self._add("wait", time=f"{_UNHEARD}ms")
-                queue: Object = {"queue": self._fill(step.queue)} if step.queue else {}
-                self._subscribe(step.lane, {"subject": self._fill(step.subject), **queue})
+                    self._add_step("wait", time=f"{_UNHEARD}ms")
+                queue: Object = {"queue": self._fill_text(step.queue)} if step.queue else {}
+                self._add_subscription(step.lane, {"subject": self._fill_text(step.subject), **queue})
             case Unsubscribe():
                 if step.lane in self._open:
-                    self._add("unsub", sub=step.lane)
+                    self._add_step("unsub", sub=step.lane)
                     del self._open[step.lane]
             case Ack() | Confirm():
-                return self._answer(number, step, due)
+                return self._convert_ack(number, step, due)
             case Restart():
-                self._add("restart", **({"kill": True} if step.kill else {}))
-                self._add("connect")
+                self._add_step("restart", **({"kill": True} if step.kill else {}))
+                self._add_step("connect")
                 for lane, members in self._open.items():
-                    self._add("sub", sub=lane, **members)
+                    self._add_step("sub", sub=lane, **members)
             case _:
                 raise NoVectorError("The trace has steps that only a trace can express.")
         return due
 
-    def _subscribe(self, lane: str, members: Object) -> None:
-        self._add("sub", sub=lane, **members)
+    def _add_subscription(self, lane: str, members: Object) -> None:
+        self._add_step("sub", sub=lane, **members)
         self._open[lane] = members
 
-    def _request(self, step: Request, due: list[_Due]) -> list[_Due]:
+    def _convert_request(self, step: Request, due: list[_Due]) -> list[_Due]:
         if step.subject.startswith(_LOOKS) and self._written and not _is_wait(self._written[-1]):
             # Wait briefly, because a newly stored message becomes visible to consumers only after a short delay.
-            self._add("wait", time=f"{_PACE}ms")
-        members: Object = {"subject": self._fill(step.subject)}
+            self._add_step("wait", time=f"{_PACE}ms")
+        members: Object = {"subject": self._fill_text(step.subject)}
         if step.headers:
-            members["headers"] = {name: self._fill(value) for name, value in step.headers.items()}
+            members["headers"] = {name: self._fill_text(value) for name, value in step.headers.items()}
         members |= self._body(step)
-        return self._publish(step, members, due)
+        return self._add_publish(step, members, due)
 
-    def _publish(self, step: Request | Ack, members: Object, due: list[_Due]) -> list[_Due]:
+    def _add_publish(self, step: Request | Ack, members: Object, due: list[_Due]) -> list[_Due]:
         if not step.lane:
-            self._add("pub", **members)
+            self._add_step("pub", **members)
             return due
         answers = self._recording.lanes[step.lane]
         # A request step stops listening after one response, but a faulty server may answer a refused pull twice.
         is_watched = isinstance(step, Request) and step.subject.startswith(_NEXT) and step.lane in (self._checked or ())
-        if not is_watched and len(answers) == 1 and any(each.heard is answers[0] for each in due) and _asks_once(step):
-            expected = self._expected(step.lane, answers[0])
+        if (
+            not is_watched
+            and len(answers) == 1
+            and any(each.heard is answers[0] for each in due)
+            and _expects_one_response(step)
+        ):
+            expected = self._message_pattern(step.lane, answers[0])
             again: Object = {"eventually": "20s"} if step.lane.startswith(REST) else {}
-            self._add("request", **members, **({"expect": expected} if expected else {}), **again)
+            self._add_step("request", **members, **({"expect": expected} if expected else {}), **again)
             return [each for each in due if each.heard is not answers[0]]
         inbox = f"_INBOX.{{{{u}}}}.{step.lane.replace(' ', '_')}"
-        self._subscribe(step.lane, {"subject": inbox})
-        self._add("pub", **members, reply=inbox)
+        self._add_subscription(step.lane, {"subject": inbox})
+        self._add_step("pub", **members, reply=inbox)
         return due
 
     def _body(self, step: Request) -> Object:
@@ -257,25 +262,25 @@ class _Writer:
         if not step.text:
             return {}
         if _VARIABLE.search(step.text) or not _is_unicode(step.text):
-            return {"base64": b64encode(bytes_of(_marked(step.text, PREFIX))).decode()}
-        return {"text": self._fill(step.text)}
+            return {"base64": b64encode(bytes_of(_fill_prefix(step.text, PREFIX))).decode()}
+        return {"text": self._fill_text(step.text)}
 
     # -- placeholders in a trace ----------------------------------------------------------------------------------
 
     def _fill_json(self, value: Json) -> Json:
         if isinstance(value, dict):
-            return {self._fill(key): self._fill_json(each) for key, each in value.items()}
+            return {self._fill_text(key): self._fill_json(each) for key, each in value.items()}
         if isinstance(value, list):
             return [self._fill_json(each) for each in value]
-        return self._fill(value) if isinstance(value, str) else value
+        return self._fill_text(value) if isinstance(value, str) else value
 
-    def _fill(self, text: str) -> str:
+    def _fill_text(self, text: str) -> str:
         if _VARIABLE.search(text):
             raise NoVectorError(f"A vector would read part of this text as a variable: {text}.")
         text = self._patterns.fill(text)
-        return _marked(_MOMENT.sub(self._moment, text), "{{u}}")
+        return _fill_prefix(_MOMENT.sub(self._replace_timestamp, text), "{{u}}")
 
-    def _named_moments(self) -> Mapping[int, str]:
+    def _name_timestamps(self) -> Mapping[int, str]:
         """Assign a variable name to each timestamp placeholder that refers to a time during the trace.
 
         Only times between the first stream creation and the end of the trace get a variable.
@@ -285,7 +290,7 @@ class _Writer:
         inside = (moment for moment in sorted(found) if created and created[0] <= moment <= self._trace.end)
         return {moment: f"time{number}" for number, moment in enumerate(inside, 1)}
 
-    def _moment(self, found: re.Match[str]) -> str:
+    def _replace_timestamp(self, found: re.Match[str]) -> str:
         moment = int(found[1])
         if moment not in self._moments:
             return _FUTURE if moment > self._trace.end + _FAR else _PAST
@@ -293,28 +298,28 @@ class _Writer:
             raise NoVectorError("The trace refers to a time in the near future.")
         return f"{{{{{self._moments[moment]}}}}}"
 
-    def _note_time(self, since: int, until: int) -> None:
+    def _add_clock_reads(self, since: int, until: int) -> None:
         """Add steps that save the server's current time in a variable, if a later step uses that timestamp."""
         for moment, name in self._moments.items():
             if since <= moment < until:
                 created = [step for step in self._trace.steps if isinstance(step, Request) and _is_creation(step)]
-                subject = self._fill(created[0].subject.replace(".CREATE.", ".INFO."))
-                self._add("wait", time=f"{_PACE}ms")
-                self._add("request", subject=subject, expect={"json": {"ts": {"$as": name}}})
-                self._add("wait", time=f"{_PACE}ms")
+                subject = self._fill_text(created[0].subject.replace(".CREATE.", ".INFO."))
+                self._add_step("wait", time=f"{_PACE}ms")
+                self._add_step("request", subject=subject, expect={"json": {"ts": {"$as": name}}})
+                self._add_step("wait", time=f"{_PACE}ms")
                 self._noted[moment] = None
 
     # -- replying to received messages ----------------------------------------------------------------------------
 
-    def _answer(self, number: int, step: Ack | Confirm, due: list[_Due]) -> list[_Due]:
+    def _convert_ack(self, number: int, step: Ack | Confirm, due: list[_Due]) -> list[_Due]:
         target = self._targets.get(number)
         if target is None:
             return due
         subject = f"{{{{{self._replies[target]}}}}}"
         if isinstance(step, Ack):
-            return self._publish(step, {"subject": subject, "text": self._fill(step.text)}, due)
-        headers = {name: self._sequences(number, step.lane, value) for name, value in step.headers.items()}
-        self._add("pub", subject=subject, **({"headers": headers} if headers else {}))
+            return self._add_publish(step, {"subject": subject, "text": self._fill_text(step.text)}, due)
+        headers = {name: self._fill_sequences(number, step.lane, value) for name, value in step.headers.items()}
+        self._add_step("pub", subject=subject, **({"headers": headers} if headers else {}))
         return due
 
     def _find_targets(self) -> Mapping[int, bytes]:
@@ -326,65 +331,69 @@ class _Writer:
         for number, step in enumerate(self._trace.steps):
             if not isinstance(step, Ack | Confirm):
                 continue
-            replies = self._deliveries(number, step) if isinstance(step, Ack) else self._flows(number, step.lane)
+            replies = (
+                self._ack_subjects(number, step)
+                if isinstance(step, Ack)
+                else self._flow_control_subjects(number, step.lane)
+            )
             if replies:
                 targets[number] = replies[step.nth % len(replies)] if isinstance(step, Ack) else replies[-1]
                 self._replies.setdefault(targets[number], f"reply{len(self._replies) + 1}")
         return targets
 
-    def _before(self, number: int) -> Iterator[_Due]:
+    def _messages_before(self, number: int) -> Iterator[_Due]:
         return (due for due in self._due if due.at < self._recording.times[number])
 
-    def _deliveries(self, number: int, step: Ack) -> Sequence[bytes]:
+    def _ack_subjects(self, number: int, step: Ack) -> Sequence[bytes]:
         """Return the ack subjects of a consumer's deliveries so far, sorted by consumer sequence."""
-        consumer = _marked(step.consumer, PREFIX)
+        consumer = _fill_prefix(step.consumer, PREFIX)
         for lane, name in self._recording.names.items():
             consumer = consumer.replace(f"{{{lane}}}", name)
         beginning = bytes_of(f"$JS.ACK.{consumer}.")
-        replies = dict.fromkeys(due.heard.message.reply for due in self._before(number))
+        replies = dict.fromkeys(due.heard.message.reply for due in self._messages_before(number))
         return sorted((each for each in replies if each.startswith(beginning)), key=_consumer_seq)
 
-    def _flows(self, number: int, lane: str) -> Sequence[bytes]:
-        replies = [due.heard.message.reply for due in self._before(number) if due.lane == lane]
+    def _flow_control_subjects(self, number: int, lane: str) -> Sequence[bytes]:
+        replies = [due.heard.message.reply for due in self._messages_before(number) if due.lane == lane]
         return [reply for reply in replies if reply.startswith(b"$JS.FC.")]
 
-    def _sequences(self, number: int, lane: str, value: str) -> str:
-        replies = [due.heard.message.reply for due in self._before(number) if due.lane == lane]
+    def _fill_sequences(self, number: int, lane: str, value: str) -> str:
+        replies = [due.heard.message.reply for due in self._messages_before(number) if due.lane == lane]
         newest = [text_of(reply).split(".") for reply in replies if reply.startswith(b"$JS.ACK.")][-1:]
         stream, consumer = (newest[0][_CONSUMER_SEQ - 1], newest[0][_CONSUMER_SEQ]) if newest else ("0", "0")
         return value.replace("{consumer}", consumer).replace("{stream}", stream)
 
     # -- expected messages ----------------------------------------------------------------------------------------
 
-    def _listen(self, now: int, until: int, due: Sequence[_Due]) -> None:
+    def _add_expects_and_waits(self, now: int, until: int, due: Sequence[_Due]) -> None:
         """Add vector steps that expect the messages that arrived between two trace steps, and that wait out pauses."""
-        heard = bool(due) or _is_answered(self._written[-1])
+        heard = bool(due) or _has_response(self._written[-1])
         while due:
             together = [each for each in due if each.at <= due[0].at + _TOGETHER]
-            self._pass_time(due[0].at - now, silent=due[0].at - now - _MARGIN)
+            self._add_wait(due[0].at - now, silent=due[0].at - now - _MARGIN)
             for lane in dict.fromkeys(each.lane for each in together):
-                self._expect(lane, [each.heard for each in together if each.lane == lane])
+                self._add_expect(lane, [each.heard for each in together if each.lane == lane])
             now = together[-1].at
             due = due[len(together) :]
         coming = self._due[0].at if self._due else until + _MARGIN
         left = max(until - now, 0 if heard or not self._pace else _UNHEARD)
-        self._pass_time(left, silent=min(left, coming - now - _MARGIN))
+        self._add_wait(left, silent=min(left, coming - now - _MARGIN))
 
-    def _expect(self, lane: str, heard: Sequence[Heard]) -> None:
+    def _add_expect(self, lane: str, heard: Sequence[Heard]) -> None:
         order: Object = {"order": "any"} if lane.startswith(UNORDERED) and len(heard) > 1 else {}
-        self._add("expect", sub=lane, messages=[self._expected(lane, each) for each in heard], **order)
+        self._add_step("expect", sub=lane, messages=[self._message_pattern(lane, each) for each in heard], **order)
 
-    def _pass_time(self, time: int, *, silent: int) -> None:
+    def _add_wait(self, time: int, *, silent: int) -> None:
         """Add a wait of ``time`` ms that expects no messages during the first ``silent`` ms."""
         if time <= self._pace:
             return
         if self._open and silent > _PACE:
-            self._add("silent", sub=[*self._open], wait=f"{silent}ms")
+            self._add_step("silent", sub=[*self._open], wait=f"{silent}ms")
             time -= silent
         if time > 0:
-            self._add("wait", time=f"{time}ms")
+            self._add_step("wait", time=f"{time}ms")
 
-    def _expected(self, lane: str, heard: Heard) -> Object:
+    def _message_pattern(self, lane: str, heard: Heard) -> Object:
         pattern = self._patterns.message(heard.message)
         if heard.message.reply in self._replies:
             reply = pattern["reply"]
@@ -397,7 +406,9 @@ class _Writer:
 def in_brief(pattern: Object) -> Object:
     """Reduce a response pattern to the parts that later steps depend on: the error check and the saved variables."""
     kept: Object = {name: pattern[name] for name in ("status", "reply") if name in pattern}
-    kept |= {name: saving for name, each in pattern.items() if name not in kept and (saving := _saving(each))}
+    kept |= {
+        name: saving for name, each in pattern.items() if name not in kept and (saving := _keep_saving_parts(each))
+    }
     if not isinstance(pattern.get("json"), dict):
         return kept
     error = members_of(members_of(pattern["json"]).get("error"))
@@ -405,21 +416,23 @@ def in_brief(pattern: Object) -> Object:
     return {**kept, "json": {**members_of(kept.get("json")), "error": check}}
 
 
-def _saving(pattern: Json) -> Json:
+def _keep_saving_parts(pattern: Json) -> Json:
     """Reduce a pattern to the parts that save a variable. Return None if it saves none."""
     if isinstance(pattern, list):
-        items = [_saving(each) for each in pattern]
+        items = [_keep_saving_parts(each) for each in pattern]
         return [each or {"$any": True} for each in items] if any(items) else None
     if not isinstance(pattern, dict):
         return None
     if "$as" in pattern:
         return pattern
     return {
-        name.replace("$exact", "$object"): saving for name, each in pattern.items() if (saving := _saving(each))
+        name.replace("$exact", "$object"): saving
+        for name, each in pattern.items()
+        if (saving := _keep_saving_parts(each))
     } or None
 
 
-def _takes_all(step: Step) -> bool:
+def _has_catch_all_subject(step: Step) -> bool:
     """Return whether a step gives a stream a wildcard subject that would capture other traces' messages."""
     body = step.json if isinstance(step, Request) else None
     subjects = body.get("subjects") if isinstance(body, dict) else None
@@ -450,16 +463,16 @@ def _is_unicode(text: str) -> bool:
     return True
 
 
-def _named(lanes: Json) -> Json:
+def _sanitize_sub_names(lanes: Json) -> Json:
     """Turn the names that a trace gives its subscriptions into valid names for a vector, using underscores."""
-    return [_named(lane) for lane in lanes] if isinstance(lanes, list) else _NO_WORD.sub("_", str(lanes))
+    return [_sanitize_sub_names(lane) for lane in lanes] if isinstance(lanes, list) else _NO_WORD.sub("_", str(lanes))
 
 
-def _is_answered(written: Json) -> bool:
+def _has_response(written: Json) -> bool:
     return isinstance(written, dict) and written["op"] in {"request", "sub", "connect"}
 
 
-def _asks_once(step: Request | Ack) -> bool:
+def _expects_one_response(step: Request | Ack) -> bool:
     """Return whether a step expects exactly one response."""
     if isinstance(step, Ack):
         return not step.text.startswith("+NXT ")

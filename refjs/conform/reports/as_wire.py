@@ -63,7 +63,7 @@ class _RecordingLink(Link):
         self._link.open(conn, server)
 
     def send(self, conn: str, data: bytes) -> None:
-        self._note(_SENT, data)
+        self._record_lines(_SENT, data)
         self._link.send(conn, data)
 
     def close(self, conn: str) -> None:
@@ -73,7 +73,7 @@ class _RecordingLink(Link):
         before = self.now()
         arrived = self._link.arrivals(until)
         for arrival in arrived:
-            self._note(_ACTUAL, arrival.data or b"(the server closes the connection)\r\n")
+            self._record_lines(_ACTUAL, arrival.data or b"(the server closes the connection)\r\n")
         waited = (self.now() - before) // 1_000_000
         if waited:
             self.lines.append(f"(wait {waited} ms)")
@@ -85,13 +85,13 @@ class _RecordingLink(Link):
     def close_all(self) -> None:
         self._link.close_all()
 
-    def _note(self, direction: str, data: bytes) -> None:
-        self.lines += [f"{direction}{line}" for line in _lines(data) if not line.startswith((*_QUIET, "INFO "))]
+    def _record_lines(self, direction: str, data: bytes) -> None:
+        self.lines += [f"{direction}{line}" for line in _split_lines(data) if not line.startswith((*_QUIET, "INFO "))]
 
 
-def _lines(data: bytes) -> Sequence[str]:
-    return [_readable(text_of(line)) for line in data.removesuffix(b"\r\n").split(b"\r\n")]
+def _split_lines(data: bytes) -> Sequence[str]:
+    return [_escape_unprintable(text_of(line)) for line in data.removesuffix(b"\r\n").split(b"\r\n")]
 
 
-def _readable(line: str) -> str:
+def _escape_unprintable(line: str) -> str:
     return line if line.isprintable() else line.encode("unicode_escape").decode()

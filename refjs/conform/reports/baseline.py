@@ -55,19 +55,19 @@ def findings_under(
     baseline: Mapping[str, str], failures: Sequence[Deviation], report: Report | None
 ) -> list[Deviation]:
     """Group ``failures`` into findings, and mark the failures and findings that ``baseline`` excuses."""
-    old, by_vector = old_baselines.excuses(baseline, failures), _of_listed_vectors(baseline, failures)
+    old, by_vector = old_baselines.excuses(baseline, failures), _excuse_listed_vectors(baseline, failures)
     by_vector |= old_baselines.of_missing_levels(baseline, failures, report)
     marked = [
-        replace(each, excused=baseline.get(_name_of(each), old.get(index, by_vector.get(index))))
+        replace(each, excused=baseline.get(_baseline_name(each), old.get(index, by_vector.get(index))))
         for index, each in enumerate(failures)
     ]
     passes = Passes(report)
     if baseline:
         # An entry may have been written for a finding that joined bugs with different fixes. It still excuses them all.
-        joined = (_excused_as_a_whole(each, baseline) for each in findings_of(marked, passes, by_fix=False))
+        joined = (_excuse_whole_finding(each, baseline) for each in findings_of(marked, passes, by_fix=False))
         reasons = {_key_of(each): each.excused for finding in joined for each in finding.failures}
         marked = [replace(each, excused=reasons[_key_of(each)]) for each in marked]
-    return [_excused_as_a_whole(finding, baseline) for finding in findings_of(marked, passes)]
+    return [_excuse_whole_finding(finding, baseline) for finding in findings_of(marked, passes)]
 
 
 def _key_of(failure: Deviation) -> Hashable:
@@ -75,13 +75,13 @@ def _key_of(failure: Deviation) -> Hashable:
     return failure.id, failure.vector, id(failure.trace), failure.lane, failure.place
 
 
-def _name_of(failure: Deviation) -> str:
+def _baseline_name(failure: Deviation) -> str:
     if failure.missing or failure.imitation is not None:  # These have one cause, whichever vector shows them.
         return failure.id
     return f"{failure.id}@{failure.vector or 'trace'}"
 
 
-def _of_listed_vectors(baseline: Mapping[str, str], failures: Sequence[Deviation]) -> dict[int, str]:
+def _excuse_listed_vectors(baseline: Mapping[str, str], failures: Sequence[Deviation]) -> dict[int, str]:
     """Return the reasons for the failures of the vectors that the baseline lists, keyed by index.
 
     Release 0.2.0 stopped a vector at the first difference in INFO or in an error. If no client acts on that difference,
@@ -97,7 +97,7 @@ def _of_listed_vectors(baseline: Mapping[str, str], failures: Sequence[Deviation
     return reasons
 
 
-def _excused_as_a_whole(finding: Deviation, baseline: Mapping[str, str]) -> Deviation:
+def _excuse_whole_finding(finding: Deviation, baseline: Mapping[str, str]) -> Deviation:
     """Excuse a finding if the baseline has a bare ID for it, or if only further traces of a known cause are new.
 
     Two hunts rarely find the same traces. A trace is new nevertheless if it shows something more severe.
@@ -125,5 +125,7 @@ def write(path: Path, findings: Iterable[Deviation]) -> None:
     entries: dict[str, str] = {}
     for finding in findings:
         summary = sentence(finding)
-        entries |= {_name_of(each): summary if each.excused is None else each.excused for each in finding.failures}
+        entries |= {
+            _baseline_name(each): summary if each.excused is None else each.excused for each in finding.failures
+        }
     path.write_text(json.dumps(entries, indent=2, ensure_ascii=False) + "\n", "utf-8", errors="backslashreplace")

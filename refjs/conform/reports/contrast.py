@@ -55,14 +55,14 @@ def contrast_of(deviation: Deviation) -> Contrast:
     if deviation.lane == "-ERR" or actual in ENDINGS:
         return Contrast(Kind.CLOSED, (), expected, actual)
     refusals = error_of(expected), error_of(actual)
-    is_whole = not _members(deviation.place) or deviation.place.endswith((".headers", ".error"))
+    is_whole = not _parse_field_path(deviation.place) or deviation.place.endswith((".headers", ".error"))
     if is_whole and any(refusals) and refusals[0] != refusals[1]:
-        return _refusal(refusals, expected, actual)
-    members = _members(deviation.place)
+        return _classify_refusal(refusals, expected, actual)
+    members = _parse_field_path(deviation.place)
     if isinstance(expected, list) and isinstance(actual, list):
         return _count(deviation, expected, actual)
     if isinstance(expected, dict) and isinstance(actual, dict):
-        return _unlike(members, expected, actual)
+        return _classify_fields(members, expected, actual)
     is_timing = isinstance(expected, str) and MOMENT.sub("@", expected) == MOMENT.sub("@", str(actual)) != expected
     return Contrast(Kind.TIMING if is_timing else Kind.VALUE, members, expected, actual)
 
@@ -113,7 +113,7 @@ def code_of(error: str) -> str:
     return error.partition(" ")[0]
 
 
-def _refusal(refusals: tuple[str, str], expected: Json, actual: Json) -> Contrast:
+def _classify_refusal(refusals: tuple[str, str], expected: Json, actual: Json) -> Contrast:
     should, did = refusals
     if expected == []:
         return Contrast(Kind.TOO_MANY, (), expected, actual)
@@ -126,7 +126,7 @@ def _refusal(refusals: tuple[str, str], expected: Json, actual: Json) -> Contras
 
 
 def _count(deviation: Deviation, expected: list[Json], actual: list[Json]) -> Contrast:
-    members = _members(deviation.place)
+    members = _parse_field_path(deviation.place)
     if members:
         return Contrast(Kind.VALUE, members, expected, actual)
     if not deviation.answer:
@@ -134,22 +134,26 @@ def _count(deviation: Deviation, expected: list[Json], actual: list[Json]) -> Co
     return Contrast(Kind.TOO_FEW if expected else Kind.TOO_MANY, (), expected, actual)
 
 
-def _unlike(members: tuple[str, ...], expected: Mapping[str, Json], actual: Mapping[str, Json]) -> Contrast:
+def _classify_fields(members: tuple[str, ...], expected: Mapping[str, Json], actual: Mapping[str, Json]) -> Contrast:
     missing = tuple(name for name in expected if name not in actual)
     further = tuple(name for name in actual if name not in expected)
     parent = ".".join(members)
     if missing:
-        return Contrast(Kind.MISSING, _below(parent, missing), {name: expected[name] for name in missing}, None)
+        return Contrast(
+            Kind.MISSING, _prefix_field_names(parent, missing), {name: expected[name] for name in missing}, None
+        )
     if further:
-        return Contrast(Kind.FURTHER, _below(parent, further), None, {name: actual[name] for name in further})
+        return Contrast(
+            Kind.FURTHER, _prefix_field_names(parent, further), None, {name: actual[name] for name in further}
+        )
     return Contrast(Kind.ORDER, members, [*expected], [*actual])
 
 
-def _below(parent: str, names: tuple[str, ...]) -> tuple[str, ...]:
+def _prefix_field_names(parent: str, names: tuple[str, ...]) -> tuple[str, ...]:
     return tuple(f"{parent}.{name}" if parent else name for name in names)
 
 
-def _members(location: str) -> tuple[str, ...]:
+def _parse_field_path(location: str) -> tuple[str, ...]:
     """Return the field path in a location, such as ``config.max_age``, without indexes or the ``json`` prefix."""
     path = "" if location.startswith("(") else _INDEX.sub("", location).strip(".")
     path = path.removeprefix("json").strip(".")

@@ -35,14 +35,14 @@ _MESSAGE: Final = re.compile(r"\[(\d+)\]")
 _NEEDS: Final = {None: "", Need.RESTART: "restart", Need.CONFIGURATION: "restart", Need.CLUSTER: "cluster"}
 
 
-def _complete(failure: Deviation) -> Deviation:
+def _add_id_and_severity(failure: Deviation) -> Deviation:
     return replace(failure, id=id_of_failure(failure), severity=severity_of(failure))
 
 
-def _distinct(failures: Iterable[Deviation]) -> list[Deviation]:
+def _deduplicate_failures(failures: Iterable[Deviation]) -> list[Deviation]:
     """Complete the failures of one test, and keep only the first failure with each ID in each kind of request."""
     found: dict[tuple[str, str], Deviation] = {}
-    for failure in map(_complete, failures):
+    for failure in map(_add_id_and_severity, failures):
         found.setdefault((failure.id, endpoint(failure.step)), failure)
     return list(found.values())
 
@@ -54,7 +54,7 @@ def of_vectors(report: Report, cases: Mapping[str, Case]) -> list[Deviation]:
     """Return the failures of all vectors that check a MUST rule. ``cases`` holds the generated cases by vector ID."""
     failed = [each for each in report.outcomes if each.failures and each.entry.vector.level == "MUST"]
     unanswered = any(is_unanswered(failure) for each in failed for failure in each.failures)
-    served = {feature for each in report.outcomes for feature in _served(each)} if unanswered else set()
+    served = {feature for each in report.outcomes for feature in _find_served_features(each)} if unanswered else set()
     return [
         failure
         for outcome in failed
@@ -64,10 +64,10 @@ def of_vectors(report: Report, cases: Mapping[str, Case]) -> list[Deviation]:
 
 def of_outcome(outcome: Outcome, case: Case | None = None, *, is_served: Callable[[str], bool]) -> list[Deviation]:
     """Return the failures of one vector. ``is_served`` returns whether the server ever responded to a feature."""
-    return _distinct(_of_vector(outcome, case, is_served))
+    return _deduplicate_failures(_failures_of_vector(outcome, case, is_served))
 
 
-def _served(outcome: Outcome) -> Iterator[str]:
+def _find_served_features(outcome: Outcome) -> Iterator[str]:
     """Yield the features for which a vector got a response."""
     if not outcome.failures and outcome.reason:  # The vector was skipped.
         return
@@ -79,11 +79,11 @@ def _served(outcome: Outcome) -> Iterator[str]:
     yield from (feature_in(step) for step in before if endpoint(step) != PUBLISH)  # A publish may not ask for a reply.
 
 
-def _of_vector(outcome: Outcome, case: Case | None, is_served: Callable[[str], bool]) -> Iterator[Deviation]:
+def _failures_of_vector(outcome: Outcome, case: Case | None, is_served: Callable[[str], bool]) -> Iterator[Deviation]:
     vector = outcome.entry.vector
     steps, token = steps_of(vector), str(outcome.names.get("u", ""))
     for failure in outcome.failures:
-        step = _step_of(failure, steps)
+        step = _find_checked_step(failure, steps)
         common = Deviation(
             rules=vector.requirements,
             title=vector.title,
@@ -102,20 +102,20 @@ def _of_vector(outcome: Outcome, case: Case | None, is_served: Callable[[str], b
             return
         for difference in failure.differences:
             location, expected, actual = (_neutral(each, token) for each in difference[:3])
-            yield _with(common, FieldDifference(str(location), expected, actual, difference.imitation))
+            yield _with_difference(common, FieldDifference(str(location), expected, actual, difference.imitation))
         if not failure.differences:
-            expected, actual = (_neutral(each, token) for each in _without_message(failure))
+            expected, actual = (_neutral(each, token) for each in _step_results(failure))
             answer = [actual] if actual else []
             yield replace(common, place=f"({failure.step})", expected=expected, came=actual, answer=answer)
 
 
-def _with(common: Deviation, difference: FieldDifference, index: int = 0) -> Deviation:
+def _with_difference(common: Deviation, difference: FieldDifference, index: int = 0) -> Deviation:
     location, expected, actual, imitation = difference
     place, answer = f"[{index}].{location}", common.answer or [actual]
     return replace(common, place=place, expected=expected, came=actual, imitation=imitation, answer=answer)
 
 
-def _step_of(failure: Failure, steps: Sequence[Step]) -> Step | None:
+def _find_checked_step(failure: Failure, steps: Sequence[Step]) -> Step | None:
     """Return the request or subscription whose messages a failed vector step checks."""
     names = getattr(failure.asked, "sub", None)
     name = names[0] if isinstance(names, list) and len(names) == 1 else names
@@ -124,7 +124,7 @@ def _step_of(failure: Failure, steps: Sequence[Step]) -> Step | None:
     return next((step for step in reversed(until) if getattr(step, "lane", None) == lane), None)
 
 
-def _without_message(failure: Failure) -> tuple[Json, Json]:
+def _step_results(failure: Failure) -> tuple[Json, Json]:
     """Return the expected and actual results of a step that did not fail on the content of a message."""
     step = failure.asked
     if failure.actual == CLOSED:
@@ -170,14 +170,16 @@ def of_trace(finding: Finding, case: Case, *, needs: str = "", minimal: bool = T
         answer=finding.theirs.get(mismatch.lane, []),
         needs=needs,
     )
-    found = list(_in_message(common))
+    found = list(_failures_in_message(common))
     if not found:
-        is_layout = contrast_of(common).kind is Kind.ORDER and is_api_response(_parts(_pair(common)[0]).get("json"))
+        is_layout = contrast_of(common).kind is Kind.ORDER and is_api_response(
+            _comparable_parts(_find_message_pair(common)[0]).get("json")
+        )
         found = [replace(common, imitation=Imitation.JSON_LAYOUT if is_layout else None)]
-    return [_with_rules(each) for each in _distinct(found)]
+    return [_guess_rules(each) for each in _deduplicate_failures(found)]
 
 
-def _pair(failure: Deviation) -> tuple[Json, Json, int]:
+def _find_message_pair(failure: Deviation) -> tuple[Json, Json, int]:
     """Return the expected message, the actual message and their index. A message that does not exist is None."""
     found = _MESSAGE.match(failure.place)
     index = int(found[1]) if found else 0
@@ -185,11 +187,11 @@ def _pair(failure: Deviation) -> tuple[Json, Json, int]:
     return expected, actual, index
 
 
-def _in_message(common: Deviation) -> Iterator[Deviation]:
-    expected, actual, index = _pair(common)
+def _failures_in_message(common: Deviation) -> Iterator[Deviation]:
+    expected, actual, index = _find_message_pair(common)
     if not isinstance(expected, dict) or not isinstance(actual, dict) or contrast_of(common).kind is Kind.TIMING:
         return
-    wanted, parts = _parts(expected), _parts(actual)
+    wanted, parts = _comparable_parts(expected), _comparable_parts(actual)
     if ("json" in wanted) != ("json" in parts):
         parts.setdefault("json", parts.get("text"))
     found = of_message({name: exactly(value) for name, value in wanted.items()}, parts, {})
@@ -198,12 +200,12 @@ def _in_message(common: Deviation) -> Iterator[Deviation]:
         # After a restart the comparison accepts some lost state, so only the value that it rejected is certain.
         path = common.place.partition("].")[2]
         harmful = [each for each in harmful if each.location.startswith(path) or path.startswith(each.location)]
-    yield from (_with(common, each, index) for each in harmful or found)
+    yield from (_with_difference(common, each, index) for each in harmful or found)
 
 
-def _parts(message: Json) -> dict[str, Json]:
+def _comparable_parts(message: Json) -> dict[str, Json]:
     """Convert a recorded message to the parts that ``of_message`` compares, with all times removed."""
-    timeless = _timeless(message)
+    timeless = _mask_timestamps(message)
     recorded = timeless if isinstance(timeless, dict) else {}
     block = bytes_of(str(recorded.get("headers", "")))
     code, description = status_of(block) or (None, "")
@@ -213,15 +215,15 @@ def _parts(message: Json) -> dict[str, Json]:
     return parts | {name: recorded[name] for name in ("text", "json") if name in recorded}
 
 
-def _timeless(value: Json) -> Json:
+def _mask_timestamps(value: Json) -> Json:
     if isinstance(value, dict):
-        return {name: _timeless(each) for name, each in value.items()}
+        return {name: _mask_timestamps(each) for name, each in value.items()}
     if isinstance(value, list):
-        return [_timeless(each) for each in value]
+        return [_mask_timestamps(each) for each in value]
     return MOMENT.sub("any time" if MOMENT.fullmatch(value) else "TIME", value) if isinstance(value, str) else value
 
 
-def _with_rules(failure: Deviation) -> Deviation:
+def _guess_rules(failure: Deviation) -> Deviation:
     """Guess the rules for a random trace, and for a case that shrinking has stripped of what its rules are about."""
     if any(rules.is_related(rule, failure) for rule in failure.rules):
         return failure
@@ -237,7 +239,7 @@ def of_crash(
     """
     steps = () if trace is None else trace.steps
     crash = Deviation(rules=(), title="", trace=trace, earlier=steps, came=reason, fatal=True, log=log, needs=needs)
-    return _with_rules(_complete(replace(crash, minimal=trace is not None, suspects=suspects)))
+    return _guess_rules(_add_id_and_severity(replace(crash, minimal=trace is not None, suspects=suspects)))
 
 
 # ------------------------------------------------------------------------------------------------------ clusters
@@ -255,9 +257,11 @@ def of_cluster(difference: Difference) -> Deviation:
         answer=[difference.actual],
         needs=_NEEDS[Need.CLUSTER],
     )
-    return _complete(_with(common, difference.field))
+    return _add_id_and_severity(_with_difference(common, difference.field))
 
 
 def of_cluster_crash(trace: ClusterTrace, log: str) -> Deviation:
     """Return the failure for a server of a cluster that has crashed or hangs."""
-    return _complete(Deviation(rules=(), title="", operations=trace, fatal=True, log=log, needs=_NEEDS[Need.CLUSTER]))
+    return _add_id_and_severity(
+        Deviation(rules=(), title="", operations=trace, fatal=True, log=log, needs=_NEEDS[Need.CLUSTER])
+    )

@@ -56,11 +56,11 @@ def writing(cases: Sequence[Case], wanted: Profile = DEFAULT) -> Iterator[tuple[
     are omitted.
     """
     by_id: dict[str, Case] = {}
-    with _written(cases, wanted.release) as written:
-        yield _entries(cases, written, by_id), by_id
+    with _convert_cases(cases, wanted.release) as written:
+        yield _build_entries(cases, written, by_id), by_id
 
 
-def _entries(
+def _build_entries(
     cases: Sequence[Case], written: Iterable[dict[str, Json] | None], by_id: dict[str, Case]
 ) -> Iterator[Entry]:
     for case, described in zip(cases, written, strict=True):
@@ -76,36 +76,36 @@ def export(folder: Path, wanted: Profile, progress: Progress) -> int:
     """Write the built-in and generated vectors to ``folder``, and return the number of vectors written."""
     count = 0
     for path in sorted(corpus.VECTORS.glob("*/*.json")):
-        _write(folder / path.parent.name / path.name, path.read_text(encoding="utf-8"))
+        _write_file(folder / path.parent.name / path.name, path.read_text(encoding="utf-8"))
         count += 1
     cases = choose((), (), wanted)
     progress.update(completed=count, total=count + len(cases))
-    with _written(cases, wanted.release) as written:
+    with _convert_cases(cases, wanted.release) as written:
         for case, described in zip(cases, written, strict=True):
             progress.advance()
             if described is not None:
                 area, _, name = case.name.partition("/")
                 number = str(described["id"]).rpartition("/")[2]
                 file = f"{_UNUSUAL.sub('-', name)[:_LONGEST]}-{number}.json"
-                _write(folder / area / file, json.dumps(described, ensure_ascii=False) + "\n")
+                _write_file(folder / area / file, json.dumps(described, ensure_ascii=False) + "\n")
                 count += 1
     return count
 
 
-def _write(path: Path, text: str) -> None:
+def _write_file(path: Path, text: str) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(text, encoding="utf-8")
 
 
 @contextmanager
-def _written(cases: Sequence[Case], release: str) -> Iterator[Iterable[dict[str, Json] | None]]:
+def _convert_cases(cases: Sequence[Case], release: str) -> Iterator[Iterable[dict[str, Json] | None]]:
     if len(cases) <= _FEW:
-        yield (_write_one(case, profile(release)) for case in cases)
+        yield (_convert_case(case, profile(release)) for case in cases)
         return
     chunks = [cases[at : at + _CHUNK] for at in range(0, len(cases), _CHUNK)]
     pool = ProcessPoolExecutor(cpu_count(), mp_context=get_context("spawn"), initializer=_lower_priority)
     try:
-        yield chain.from_iterable(pool.map(_write_some, chunks, [release] * len(chunks)))
+        yield chain.from_iterable(pool.map(_convert_chunk, chunks, [release] * len(chunks)))
     finally:
         pool.shutdown(cancel_futures=True)
 
@@ -116,11 +116,11 @@ def _lower_priority() -> None:
         os.nice(_NICE)
 
 
-def _write_some(cases: Sequence[Case], release: str) -> list[dict[str, Json] | None]:
-    return [_write_one(case, profile(release)) for case in cases]
+def _convert_chunk(cases: Sequence[Case], release: str) -> list[dict[str, Json] | None]:
+    return [_convert_case(case, profile(release)) for case in cases]
 
 
-def _write_one(case: Case, wanted: Profile) -> dict[str, Json] | None:
+def _convert_case(case: Case, wanted: Profile) -> dict[str, Json] | None:
     try:
         return as_vector(case, wanted)
     except NoVectorError:

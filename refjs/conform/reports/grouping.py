@@ -124,8 +124,8 @@ def findings_of(failures: Sequence[Deviation], passes: Passes | None = None, *, 
     harmful = [node for node in nodes if node.failure.imitation is None and not node.failure.missing]
     _link_tests(harmful, passes or Passes(None))
     consequences = _attach_consequences(harmful)
-    groups = _grouped(nodes, lambda node: id(node.root))
-    return by_urgency(_with_unique_ids([_finding(group, consequences) for group in groups]))
+    groups = _group_nodes(nodes, lambda node: id(node.root))
+    return by_urgency(_with_unique_ids([_build_finding(group, consequences) for group in groups]))
 
 
 def _with_unique_ids(findings: Sequence[Deviation]) -> Iterator[Deviation]:
@@ -159,7 +159,7 @@ def by_urgency(findings: Iterable[Deviation]) -> list[Deviation]:
     return sorted(findings, key=urgency)
 
 
-def _grouped(nodes: Iterable[_Node], key: Callable[[_Node], Hashable]) -> list[list[_Node]]:
+def _group_nodes(nodes: Iterable[_Node], key: Callable[[_Node], Hashable]) -> list[list[_Node]]:
     """Group nodes by ``key``, and omit the nodes whose key is None."""
     groups: defaultdict[Hashable, list[_Node]] = defaultdict(list)
     for node in nodes:
@@ -169,7 +169,7 @@ def _grouped(nodes: Iterable[_Node], key: Callable[[_Node], Hashable]) -> list[l
 
 
 def _join_equal(nodes: Iterable[_Node], key: Callable[[_Node], Hashable], evidence: str) -> None:
-    for group in _grouped(nodes, key):
+    for group in _group_nodes(nodes, key):
         firsts: list[_Node] = []
         for node in group:
             if not any(node.join(first, evidence) for first in firsts):
@@ -182,14 +182,14 @@ def _join_equal(nodes: Iterable[_Node], key: Callable[[_Node], Hashable], eviden
 def _link_tests(nodes: Sequence[_Node], passes: Passes) -> None:
     specific = [node for node in nodes if node.symptom.expected not in GENERIC_CODES]
     _join_equal(specific, lambda node: (node.rule, node.check) if node.rule else None, SAME_RULE)
-    _join_equal(nodes, _wrong_error, SAME_ERROR)
-    _join_equal(nodes, _wrong_creation_time, SAME_CREATION)
+    _join_equal(nodes, _wrong_error_key, SAME_ERROR)
+    _join_equal(nodes, _creation_time_key, SAME_CREATION)
     misplaced = {node.test for node in nodes if node.symptom.field.startswith("delivered.")}
-    _join_equal((node for node in nodes if node.test not in misplaced), _wrong_initial_floor, SAME_FLOOR)
-    _join_equal(specific, lambda node: _never_right(node, passes), NEVER_RIGHT)
-    for alike in _grouped(nodes, lambda node: node.symptom if node.symptom.field else node.check):
+    _join_equal((node for node in nodes if node.test not in misplaced), _initial_ack_floor_key, SAME_FLOOR)
+    _join_equal(specific, lambda node: _never_received_key(node, passes), NEVER_RIGHT)
+    for alike in _group_nodes(nodes, lambda node: node.symptom if node.symptom.field else node.check):
         _link_to_simpler(alike, passes)
-    firsts = [first for first, *_ in _grouped(nodes, lambda node: node.test)]
+    firsts = [first for first, *_ in _group_nodes(nodes, lambda node: node.test)]
     _link_to_minimal(firsts)
     if passes.version in RELEASES:
         known = defects_of(passes.version)
@@ -197,7 +197,7 @@ def _link_tests(nodes: Sequence[_Node], passes: Passes) -> None:
         _join_equal(failing, lambda node: (node.rule, tuple(node.failure.releases)), SAME_RELEASES)
 
 
-def _wrong_error(node: _Node) -> Hashable:
+def _wrong_error_key(node: _Node) -> Hashable:
     """Return a key for failures in which the same request got the same specific, unexpected error."""
     symptom = node.symptom
     if symptom.kind == Kind.OTHER_ERROR and not {symptom.expected, symptom.actual} & GENERIC_CODES:
@@ -208,12 +208,12 @@ def _wrong_error(node: _Node) -> Hashable:
     return None
 
 
-def _wrong_creation_time(node: _Node) -> Hashable:
+def _creation_time_key(node: _Node) -> Hashable:
     """Return a key for failures in the creation time of a stream or consumer, which no setting affects."""
     return node.symptom if (node.symptom.field, node.symptom.kind) == ("created", Kind.TIMING) else None
 
 
-def _wrong_initial_floor(node: _Node) -> Hashable:
+def _initial_ack_floor_key(node: _Node) -> Hashable:
     """Return a key for failures in the ack floor of a new consumer.
 
     Many settings move the start position. If that position is right, none of them explains a wrong ack floor.
@@ -226,16 +226,16 @@ def _wrong_initial_floor(node: _Node) -> Hashable:
     return node.symptom if is_new else None
 
 
-def _never_right(node: _Node, passes: Passes) -> Hashable:
+def _never_received_key(node: _Node, passes: Passes) -> Hashable:
     """Return a key for failures that miss a field, error code or protocol line that no passed vector received."""
     symptom = node.symptom
     if symptom.kind != Kind.MISSING and not symptom.expected:
         return None
-    token = _token(node)
+    token = _missed_expectation(node)
     return (node.check, token) if passes.ran and not passes.received(token) else None
 
 
-def _token(node: _Node) -> str:
+def _missed_expectation(node: _Node) -> str:
     """Return the expectation that a failure missed, in the form that ``Passes`` uses."""
     if node.symptom.request == "recv":
         return str(node.failure.expected)
@@ -254,7 +254,7 @@ def _link_to_simpler(alike: Sequence[_Node], passes: Passes) -> None:
             if contains and node.join(other, CONTAINS):
                 break
         else:
-            simpler.append((node, len(alike) > 1 and not passes.received(_token(node), node.kinds)))
+            simpler.append((node, len(alike) > 1 and not passes.received(_missed_expectation(node), node.kinds)))
 
 
 def _link_to_minimal(firsts: Sequence[_Node]) -> None:
@@ -269,19 +269,23 @@ def _link_to_minimal(firsts: Sequence[_Node]) -> None:
             same_values = (
                 any(each.value for each in other.settings)
                 and other.settings <= node.settings
-                and _object_of(other) == _object_of(node)
+                and _response_object_key(other) == _response_object_key(node)
             )
-            is_alike = other is not node and _validates(node) == _validates(other) and (same_rule or same_values)
+            is_alike = (
+                other is not node
+                and _is_about_validation(node) == _is_about_validation(other)
+                and (same_rule or same_values)
+            )
             if is_alike and node.join(other, SAME_TRIGGER):
                 break
 
 
-def _validates(node: _Node) -> bool:
+def _is_about_validation(node: _Node) -> bool:
     """Return whether a failure is about accepting a configuration, and not about what the configuration does."""
     return node.symptom.request.endswith(".CONFIG")
 
 
-def _object_of(node: _Node) -> Hashable:
+def _response_object_key(node: _Node) -> Hashable:
     """Return a key for the response object, such as a stream's state, that has the wrong field."""
     parent = node.symptom.field.rpartition(".")[0]
     return (node.symptom.request, parent) if node.symptom.field and parent != "config" else node.check
@@ -292,10 +296,10 @@ def _object_of(node: _Node) -> Hashable:
 
 def _attach_consequences(nodes: Sequence[_Node]) -> set[int]:
     """Attach each group that is a consequence of another group, and return the positions of the attached failures."""
-    groups = {id(group[0].root): group for group in _grouped(nodes, lambda node: id(node.root))}
+    groups = {id(group[0].root): group for group in _group_nodes(nodes, lambda node: id(node.root))}
     firsts = {key: {node.test: node for node in reversed(group)} for key, group in groups.items()}
     simplest = {key: min(group, key=lambda node: node.simplicity).test for key, group in groups.items()}
-    in_test = {each[0].test: [(id(node.root), node) for node in each] for each in _grouped(nodes, lambda n: n.test)}
+    in_test = {each[0].test: [(id(node.root), node) for node in each] for each in _group_nodes(nodes, lambda n: n.test)}
     rules_of = {key: {node.rule for node in tests.values()} for key, tests in firsts.items()}
     attached: set[int] = set()
     for key, group in groups.items():
@@ -304,7 +308,7 @@ def _attach_consequences(nodes: Sequence[_Node]) -> set[int]:
             if groups[other][0].root is group[0].root or not own.keys() <= firsts[other].keys():
                 continue
             spread = 0 if simplest[other] in own else len(rules_of[other]) + ("" in rules_of[other])
-            follows = all(_follows(node, firsts[other][test], spread) for test, node in own.items())
+            follows = all(_can_result_from(node, firsts[other][test], spread) for test, node in own.items())
             if follows and group[0].join(groups[other][0], CONSEQUENCE):
                 for node in group:
                     node.evidence = CONSEQUENCE
@@ -313,16 +317,16 @@ def _attach_consequences(nodes: Sequence[_Node]) -> set[int]:
     return attached
 
 
-def _follows(node: _Node, cause: _Node, spread: int) -> bool:
+def _can_result_from(node: _Node, cause: _Node, spread: int) -> bool:
     """Return whether ``node`` can result from ``cause`` in the same test.
 
     ``spread`` is the number of rules whose tests show ``cause``, or 0 if even the simplest of those tests also shows
     ``node``. A widespread failure is in the same test as others by chance.
     """
-    if not _is_state(node) or not _is_state(cause):
+    if not _shows_wrong_state(node) or not _shows_wrong_state(cause):
         return False
     if node.failure.lane == cause.failure.lane:
-        return spread <= 1 or (node.failure.minimal and _object_of(node) == _object_of(cause))
+        return spread <= 1 or (node.failure.minimal and _response_object_key(node) == _response_object_key(cause))
     if (step_index(cause.failure.lane) or 0) > (step_index(node.failure.lane) or 0):
         return False
     # A wrong response to a request that changes the state shows that the state is wrong from then on.
@@ -330,7 +334,7 @@ def _follows(node: _Node, cause: _Node, spread: int) -> bool:
     return spread <= 1 or shows_change
 
 
-def _is_state(node: _Node) -> bool:
+def _shows_wrong_state(node: _Node) -> bool:
     """Return whether a failure shows wrong state, as opposed to a field that the server does not implement."""
     field = node.symptom.field
     if field.startswith(("config.", "info.")):
@@ -345,11 +349,16 @@ def _is_state(node: _Node) -> bool:
 # ------------------------------------------------------------------------------------------------------ findings
 
 
-def _finding(group: Sequence[_Node], consequences: set[int]) -> Deviation:
+def _build_finding(group: Sequence[_Node], consequences: set[int]) -> Deviation:
     causes = [node for node in group if node.position not in consequences] or list(group)
     new = [node for node in group if node.failure.excused is None]
-    shown = min(_best([node for node in causes if node.failure.excused is None] or new or causes), key=_clarity)
-    named = min(_best(causes), key=lambda node: (node.simplicity[:2], node.failure.vector, node.position))
+    shown = min(
+        _select_most_reliable([node for node in causes if node.failure.excused is None] or new or causes),
+        key=_clarity_key,
+    )
+    named = min(
+        _select_most_reliable(causes), key=lambda node: (node.simplicity[:2], node.failure.vector, node.position)
+    )
     tests = {node.test: node.failure.explains for node in group}
     others = (replace(node.failure, evidence=node.evidence) for node in group if node is not shown)
     return replace(
@@ -362,7 +371,7 @@ def _finding(group: Sequence[_Node], consequences: set[int]) -> Deviation:
     )
 
 
-def _best(nodes: Sequence[_Node]) -> Iterator[_Node]:
+def _select_most_reliable(nodes: Sequence[_Node]) -> Iterator[_Node]:
     """Yield the failures from the most trustworthy kind of test: a crash, a written vector, a minimal trace."""
 
     def kind(node: _Node) -> tuple[bool, bool, bool]:
@@ -372,7 +381,7 @@ def _best(nodes: Sequence[_Node]) -> Iterator[_Node]:
     return (node for node in nodes if kind(node) == best)
 
 
-def _clarity(node: _Node) -> tuple[object, ...]:
+def _clarity_key(node: _Node) -> tuple[object, ...]:
     """Return a sort key that puts first the failure from which a reader learns the most."""
     failure = node.failure
     rank = levels.rank(failure) if failure.trace is None else ()

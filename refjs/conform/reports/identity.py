@@ -53,15 +53,17 @@ def symptom_of(failure: Deviation) -> Symptom:
     if failure.imitation is not None:
         return Symptom("", failure.imitation.value, field.rpartition(".")[2] if failure.imitation in _BY_FIELD else "")
     if failure.operations is not None:
-        return _of_contrast(failure, contrast, failure.lane.removeprefix("the ") or _last_action(failure), field)
-    return _of_contrast(failure, contrast, endpoint(step), field)
+        return _symptom_of_contrast(
+            failure, contrast, failure.lane.removeprefix("the ") or _last_action(failure), field
+        )
+    return _symptom_of_contrast(failure, contrast, endpoint(step), field)
 
 
 def _last_action(failure: Deviation) -> str:
     return "".join(each.name for each in failure.operations.actions[-1:]) if failure.operations else ""
 
 
-def _of_contrast(failure: Deviation, contrast: Contrast, request: str, field: str) -> Symptom:
+def _symptom_of_contrast(failure: Deviation, contrast: Contrast, request: str, field: str) -> Symptom:
     kind, expected, actual = contrast.kind, contrast.expected, contrast.actual
     if kind in {Kind.REFUSED, Kind.ACCEPTED, Kind.OTHER_ERROR}:
         wanted = "" if kind is Kind.REFUSED else code_of(str(expected))
@@ -82,13 +84,13 @@ def _of_contrast(failure: Deviation, contrast: Contrast, request: str, field: st
 def id_of_failure(failure: Deviation) -> str:
     """Return the ID of a failure, such as ``stream.purge-purged-3fa9c2d1``."""
     symptom = symptom_of(failure)
-    key = json.dumps([*symptom, *_context(failure, symptom)])
+    key = json.dumps([*symptom, *_distinguishing_context(failure, symptom)])
     words = (symptom.request, symptom.kind if failure.imitation or not symptom.field else "", symptom.field)
     name = _NOT_IN_ID.sub("-", " ".join(words).lower()).strip("-")[:_LONGEST_NAME]
     return f"{name}-{sha256(key.encode()).hexdigest()[:_DIGITS]}"
 
 
-def _context(failure: Deviation, symptom: Symptom) -> list[str]:
+def _distinguishing_context(failure: Deviation, symptom: Symptom) -> list[str]:
     """Return what distinguishes a failure from unrelated failures with the same symptom."""
     if failure.missing or failure.imitation is not None:
         return []

@@ -77,11 +77,11 @@ def judge(
     tolerated = [] if strict else [each for each in new if each.severity is Severity.IMITATION]
     failing = [each for each in new if strict or each.severity is not Severity.IMITATION]
     verdicts = results.verdicts and _final_verdicts(results.verdicts, findings, strict=strict)
-    new = [each for each in failing if not _is_doubtful(each)]
+    new = [each for each in failing if not _is_unconfirmed(each)]
     return Judgement(
         target=public_target(results.url, results.start),
         new=new,
-        unconfirmed=[each for each in failing if _is_doubtful(each)],
+        unconfirmed=[each for each in failing if _is_unconfirmed(each)],
         tolerated=tolerated,
         excused=excused,
         known=[redacted(each, secrets) for each in results.known],
@@ -93,7 +93,7 @@ def judge(
     )
 
 
-def _is_doubtful(finding: Deviation) -> bool:
+def _is_unconfirmed(finding: Deviation) -> bool:
     """Return whether a finding did not repeat. A server process that has exited needs no confirmation."""
     has_exited = bool(finding.log) and not finding.log.startswith(HUNG)
     return finding.reproduced is False and not has_exited

@@ -56,9 +56,11 @@ def excuses(baseline: Mapping[str, str], failures: Sequence[Deviation]) -> dict[
     reasons: dict[int, str] = {}
     for found, reason in entries:
         entry = _Symptom(found[2] or "", found[3] or "", found[4] or "")
-        indexes = [index for symptom, each in alike.items() if _covers(entry, symptom) for index in each]
-        reasons |= dict.fromkeys(_excused(found[1], entry, {index: failures[index] for index in indexes}), reason)
-    return _with_companions(reasons, alike, failures)
+        indexes = [index for symptom, each in alike.items() if _is_covered(entry, symptom) for index in each]
+        reasons |= dict.fromkeys(
+            _find_excused_failures(found[1], entry, {index: failures[index] for index in indexes}), reason
+        )
+    return _excuse_co_occurring(reasons, alike, failures)
 
 
 def of_missing_levels(
@@ -80,7 +82,7 @@ def of_missing_levels(
     return {index: reasons[level] for index, level in levels.items() if level in reasons}
 
 
-def _as_before(failure: Deviation) -> Deviation:
+def _to_legacy_failure(failure: Deviation) -> Deviation:
     """Return a failure as release 0.2.0 recorded it, which for a trace is only the first difference."""
     if failure.mismatch is None:
         return failure
@@ -90,7 +92,7 @@ def _as_before(failure: Deviation) -> Deviation:
 def _symptom_of(failure: Deviation) -> _Symptom:
     if failure.missing:
         return _Symptom(failure.title, "", "")
-    contrast = contrast_of(_as_before(failure))
+    contrast = contrast_of(_to_legacy_failure(failure))
     detail = ",".join(contrast.members[:_LISTED])
     if contrast.kind in {Kind.REFUSED, Kind.OTHER_ERROR}:
         detail = code_of(str(contrast.actual))
@@ -102,7 +104,7 @@ def _symptom_of(failure: Deviation) -> _Symptom:
     return _Symptom(f"{endpoint(step_of(failure))}{'?' if is_repeated else ''}", kind, detail)
 
 
-def _covers(entry: _Symptom, symptom: _Symptom) -> bool:
+def _is_covered(entry: _Symptom, symptom: _Symptom) -> bool:
     """Return whether release 0.2.0 would have counted a failure with ``symptom`` under ``entry``."""
     if not entry.kind or not symptom.kind:
         return entry.kind == symptom.kind
@@ -121,26 +123,26 @@ def _covers(entry: _Symptom, symptom: _Symptom) -> bool:
     return same_request and entry[1:] == symptom[1:]
 
 
-def _excused(rule: str, entry: _Symptom, covered: Mapping[int, Deviation]) -> Iterator[int]:
+def _find_excused_failures(rule: str, entry: _Symptom, covered: Mapping[int, Deviation]) -> Iterator[int]:
     """Yield the indexes of those ``covered`` failures that an entry with ``rule`` stands for."""
     named = [each for each in covered.values() if rule in each.rules or (rule == "NO-RULE" and not each.rules)]
     if not named and entry.kind:
         shortest = sorted(covered.values(), key=lambda each: len(each.test.steps if each.test else each.earlier))
-        named = [each for each in shortest[:_SAMPLE] if rule in _candidates(each)]
+        named = [each for each in shortest[:_SAMPLE] if rule in _candidate_rules(each)]
     # Without a request or a detail, an entry also covered unrelated failures, such as a missing +OK and a wrong -ERR.
     is_vague = not entry.request and not entry.detail
     symptoms = {(symptom_of(each), each.imitation) for each in named}
     for index, failure in covered.items():
         if failure.test is None and entry.kind:  # A hunt gave each trace a deviation and a rule of its own.
-            if any(failure is each for each in named) or rule in _candidates(failure):
+            if any(failure is each for each in named) or rule in _candidate_rules(failure):
                 yield index
         elif named and (not is_vague or (symptom_of(failure), failure.imitation) in symptoms):
             yield index
 
 
-def _candidates(failure: Deviation) -> Sequence[str]:
+def _candidate_rules(failure: Deviation) -> Sequence[str]:
     """Return the rules that the text search of release 0.2.0 ranks highest for a failure."""
-    old = _as_before(failure)
+    old = _to_legacy_failure(failure)
     steps = old.earlier if old.test is None else steps_of(old.test)
     if old.fatal:
         return ranked(keywords_of(steps, "", "", None, None))[:_CANDIDATES]
@@ -148,7 +150,7 @@ def _candidates(failure: Deviation) -> Sequence[str]:
     return ranked(keywords_of(steps, lane, old.place, old.expected, old.came))[:_CANDIDATES]
 
 
-def _with_companions(
+def _excuse_co_occurring(
     reasons: Mapping[int, str], alike: Mapping[_Symptom, Sequence[int]], failures: Sequence[Deviation]
 ) -> dict[int, str]:
     """Also excuse each symptom that occurs in exactly the same responses as an excused one, as release 0.2.0 did."""

@@ -66,7 +66,7 @@ ORIGINAL_PHRASES: Final = {
 def ranked(keywords: Keywords) -> Sequence[str]:
     """Return the rules that match ``keywords``, with the best match first."""
     scores: defaultdict[str, float] = defaultdict(float)
-    indexes = _indexes()
+    indexes = _load_indexes()
     for rule, score in indexes.rules.search(keywords):
         scores[rule] += _RULE_WORDS * score
     nearest: defaultdict[str, list[float]] = defaultdict(list)
@@ -84,21 +84,21 @@ def keywords_of(steps: Iterable[Step], lane: str, location: str, expected: Json,
     keywords: defaultdict[str, float] = defaultdict(float)
     for step in steps:
         weight = _SHOWING if getattr(step, "lane", None) == lane else 1.0
-        for word in _words_of(step):
+        for word in _words_of_step(step):
             keywords[word] = max(keywords[word], weight)
-    for text in (location, *_differing(expected, actual)):
-        for word in _words(_original(text)):
+    for text in (location, *_find_differing_text(expected, actual)):
+        for word in _split_identifiers(_to_legacy_wording(text)):
             keywords[word] = max(keywords[word], _DIFFERING)
     return keywords
 
 
-def _original(text: str) -> str:
+def _to_legacy_wording(text: str) -> str:
     """Return a failure message in the wording of release 0.2.0.  Other text is returned unchanged."""
     start = next((phrase for phrase in ORIGINAL_PHRASES if text.startswith(phrase)), "")
     return ORIGINAL_PHRASES.get(start, "") + text.removeprefix(start)
 
 
-def _differing(expected: Json, actual: Json) -> Iterator[str]:
+def _find_differing_text(expected: Json, actual: Json) -> Iterator[str]:
     """Yield the text that distinguishes two responses.
 
     If either response is an error, this function yields the error codes and descriptions. If neither response is an
@@ -111,43 +111,43 @@ def _differing(expected: Json, actual: Json) -> Iterator[str]:
         for name in {**expected, **actual}:
             if expected.get(name) != actual.get(name):
                 yield name
-                yield from _differing(expected.get(name), actual.get(name))
+                yield from _find_differing_text(expected.get(name), actual.get(name))
     else:
-        yield from (text for value in (expected, actual) for text in _strings(value))
+        yield from (text for value in (expected, actual) for text in _find_json_keywords(value))
 
 
-def _words_of(step: Step) -> Iterator[str]:
+def _words_of_step(step: Step) -> Iterator[str]:
     match step:
         case Request():
             asked = endpoint(step)
-            yield from _words(asked)
-            yield from _words(asked.replace(".", " "))
-            yield from (word for name, value in step.headers.items() for word in _words(f"{name} {value}"))
-            yield from (word for text in _strings(step.json) for word in _words(text))
+            yield from _split_identifiers(asked)
+            yield from _split_identifiers(asked.replace(".", " "))
+            yield from (word for name, value in step.headers.items() for word in _split_identifiers(f"{name} {value}"))
+            yield from (word for text in _find_json_keywords(step.json) for word in _split_identifiers(text))
         case Ack():
-            yield from _words(f"ack {step.text}")
+            yield from _split_identifiers(f"ack {step.text}")
         case Subscribe():
-            yield from _words("subscribe queue" if step.queue else "subscribe")
+            yield from _split_identifiers("subscribe queue" if step.queue else "subscribe")
         case Restart():
-            yield from _words("restart kill" if step.kill else "restart")
+            yield from _split_identifiers("restart kill" if step.kill else "restart")
         case _:
             pass
 
 
-def _strings(value: Json) -> Iterator[str]:
+def _find_json_keywords(value: Json) -> Iterator[str]:
     """Yield the field names in a JSON value, and the strings that could be enum values."""
     if isinstance(value, dict):
         for name, inner in value.items():
             yield str(name)
-            yield from _strings(inner)
+            yield from _find_json_keywords(inner)
     elif isinstance(value, list):
         for inner in value:
-            yield from _strings(inner)
+            yield from _find_json_keywords(inner)
     elif isinstance(value, str) and len(value) < _LONGEST and "%" not in value:
         yield value
 
 
-def _words(text: str) -> Iterator[str]:
+def _split_identifiers(text: str) -> Iterator[str]:
     """Yield each identifier in ``text``, followed by its parts if it is a compound such as ``max_age``."""
     for token in _TOKEN.findall(text):
         word = token.lower()
@@ -202,21 +202,21 @@ class _Indexes(NamedTuple):
 
 
 @cache
-def _indexes() -> _Indexes:
+def _load_indexes() -> _Indexes:
     table = msgspec.json.decode(Path(__file__).with_name("keywords.json").read_bytes(), type=_Table)
-    rules, vectors = _unpacked(table.rules), _unpacked(table.vectors)
-    in_rules, in_vectors = _rarity_in(rules.values()), _rarity_in(vectors.values())
+    rules, vectors = _unpack_keywords(table.rules), _unpack_keywords(table.vectors)
+    in_rules, in_vectors = _compute_idf(rules.values()), _compute_idf(vectors.values())
     rarity = {word: in_vectors.get(word, _UNSEEN) * in_rules.get(word, _UNSEEN) for word in {**in_vectors, **in_rules}}
     return _Indexes(_Index(rules, rarity), _Index(vectors, rarity), table.requirements)
 
 
-def _unpacked(texts: Mapping[str, Sequence[tuple[float, str]]]) -> Mapping[str, Keywords]:
+def _unpack_keywords(texts: Mapping[str, Sequence[tuple[float, str]]]) -> Mapping[str, Keywords]:
     return {
         name: {word: weight for weight, words in groups for word in words.split(" ")} for name, groups in texts.items()
     }
 
 
-def _rarity_in(texts: Collection[Keywords]) -> Mapping[str, float]:
+def _compute_idf(texts: Collection[Keywords]) -> Mapping[str, float]:
     """Return the inverse document frequency of each word in ``texts``."""
     frequency = Counter(word for words in texts for word in words)
     return {word: math.log(len(texts) / count) + 0.02 for word, count in frequency.items()}

@@ -71,7 +71,7 @@ def write_reports(args: argparse.Namespace, results: Results, console: Console, 
 
 def _write_files(args: argparse.Namespace, judged: Judgement, results: Results) -> None:
     wanted = args.json is not None or args.html is not None
-    scripts = {each.id: _scripts(each, results) for each in _listed(judged)} if wanted else {}
+    scripts = {each.id: _scripts(each, results) for each in _all_findings(judged)} if wanted else {}
 
     def write(path: Path | None, name: str) -> None:
         if path is None:
@@ -91,7 +91,7 @@ def _write_files(args: argparse.Namespace, judged: Judgement, results: Results) 
         baseline.write(args.write_baseline, [*judged.new, *judged.unconfirmed, *judged.excused])
 
 
-def _listed(judged: Judgement) -> Iterator[Deviation]:
+def _all_findings(judged: Judgement) -> Iterator[Deviation]:
     for findings in (judged.new, judged.unconfirmed, judged.tolerated, judged.excused, judged.known):
         yield from findings
 

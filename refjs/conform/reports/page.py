@@ -79,25 +79,27 @@ def as_page(judged: Judgement, scripts: Mapping[str, Scripts]) -> str:
     sections += [(heading, list(found)) for heading, found in others.items() if found]
     findings = [each for _, found in sections for each in found]
     body = [
-        f"<h1>{_text(judged.target if judged.card is None else judged.card.server)}</h1>",
-        f"<p class=lead>{_lead(judged)}</p>",
+        f"<h1>{_escape_html(judged.target if judged.card is None else judged.card.server)}</h1>",
+        f"<p class=lead>{_render_summary(judged)}</p>",
     ]
-    body += [f"<p class=error>{_text(each['sentence'])} The results are incomplete.</p>" for each in judged.errors]
+    body += [
+        f"<p class=error>{_escape_html(each['sentence'])} The results are incomplete.</p>" for each in judged.errors
+    ]
     if judged.card is not None:
-        body += [_table(judged.card), *(f"<p>{_with_code(note)}</p>" for note in judged.card.notes)]
-    body += _filters(findings) if len(findings) > 1 else ()
+        body += [_render_scorecard(judged.card), *(f"<p>{_render_inline_code(note)}</p>" for note in judged.card.notes)]
+    body += _render_filters(findings) if len(findings) > 1 else ()
     for heading, found in sections:
         body.append(f"<section><h2>{heading}</h2>")
-        body += (_article(each, scripts.get(each.id), is_open=each is findings[0]) for each in found)
+        body += (_render_finding(each, scripts.get(each.id), is_open=each is findings[0]) for each in found)
         body.append("</section>")
-    body += _untried(judged)
-    title = f"<title>{_text(judged.target)}</title>"
+    body += _render_untried(judged)
+    title = f"<title>{_escape_html(judged.target)}</title>"
     head = f'<meta charset="utf-8"><meta name="viewport" content="width=device-width">{title}'
     style = f"<style>{_STYLE}{''.join(_filter_rules(findings))}</style>"
     return f"<!doctype html>\n<html lang=en>{head}{style}\n<main>\n" + "\n".join(body) + "\n</main>\n"
 
 
-def _lead(judged: Judgement) -> str:
+def _render_summary(judged: Judgement) -> str:
     text = f"{counted(len(judged.new), 'deviation')} from the expected behaviour." if judged.new else "No deviations."
     if len(judged.new) > 1:
         text += " They are ordered by urgency, so fix the first one first."
@@ -108,75 +110,75 @@ def _lead(judged: Judgement) -> str:
     return text
 
 
-def _class(name: str, value: str) -> str:
+def _css_class(name: str, value: str) -> str:
     return f"{name}-{value.replace(' ', '-')}"
 
 
-def _filters(findings: Sequence[Deviation]) -> Iterator[str]:
+def _render_filters(findings: Sequence[Deviation]) -> Iterator[str]:
     for name, value_of in _FILTERS.items():
         yield f"<fieldset><legend>{name}</legend><label><input type=radio name={name} checked> all</label>"
         ordered = sorted(findings, key=lambda each: ORDER[each.severity]) if name == "severity" else findings
         for value, count in Counter(map(value_of, ordered)).items():
-            button = f"<input type=radio name={name} id={_class(name, value)}>"
+            button = f"<input type=radio name={name} id={_css_class(name, value)}>"
             yield f"<label>{button} {value} <small>{count}</small></label>"
         yield "</fieldset>"
 
 
 def _filter_rules(findings: Sequence[Deviation]) -> Iterator[str]:
     """Yield the CSS rules that hide the findings, and the empty sections, that a selected filter excludes."""
-    for chosen in dict.fromkeys(_class(name, value(each)) for name, value in _FILTERS.items() for each in findings):
+    for chosen in dict.fromkeys(_css_class(name, value(each)) for name, value in _FILTERS.items() for each in findings):
         others = f".finding:not(.{chosen}), section:not(:has(.{chosen}))"
         yield f"main:has(#{chosen}:checked) :is({others}) {{ display: none }}\n"
 
 
-def _article(finding: Deviation, scripts: Scripts | None, *, is_open: bool) -> str:
-    classes = " ".join(_class(name, value(finding)) for name, value in _FILTERS.items())
+def _render_finding(finding: Deviation, scripts: Scripts | None, *, is_open: bool) -> str:
+    classes = " ".join(_css_class(name, value(finding)) for name, value in _FILTERS.items())
     label = f'<span class="tag {finding.severity.value}">{MEANINGS[finding.severity]}</span>'
     parts = [
-        f'<details class="finding {classes}" id="{_text(finding.id)}"{" open" if is_open else ""}>',
-        f"<summary>{label} {_with_code(sentence(finding))}</summary>",
+        f'<details class="finding {classes}" id="{_escape_html(finding.id)}"{" open" if is_open else ""}>',
+        f"<summary>{label} {_render_inline_code(sentence(finding))}</summary>",
     ]
-    parts += ["<dl>", *(f"<dt>{name}<dd>{value}" for name, value in _details(finding)), "</dl>"]
+    parts += ["<dl>", *(f"<dt>{name}<dd>{value}" for name, value in _render_details(finding)), "</dl>"]
     for rule in finding.rules[:1]:
         guess = " <small>(found by keyword search)</small>" if finding.guessed else ""
-        parts.append(f"<p class=rule><b>{_text(rule)}</b>{guess} {_with_code(rules.text_of(rule))}</p>")
-    parts += _failures(finding) if len(finding.failures) > 1 else ()
-    parts += () if scripts is None else _scripts(scripts, finding)
-    return "\n".join([*parts, f"<p><small>{_text(_facts(finding))}</small></p></details>"])
+        parts.append(f"<p class=rule><b>{_escape_html(rule)}</b>{guess} {_render_inline_code(rules.text_of(rule))}</p>")
+    parts += _render_failures(finding) if len(finding.failures) > 1 else ()
+    parts += () if scripts is None else _render_scripts(scripts, finding)
+    return "\n".join([*parts, f"<p><small>{_escape_html(_render_facts(finding))}</small></p></details>"])
 
 
-def _details(finding: Deviation) -> Iterator[tuple[str, str]]:
+def _render_details(finding: Deviation) -> Iterator[tuple[str, str]]:
     if finding.known:
-        yield "known", _text(finding.known)
+        yield "known", _escape_html(finding.known)
     if finding.excused is not None:
-        yield "baseline", _text(finding.excused)
+        yield "baseline", _escape_html(finding.excused)
     if steps := steps_in_words(finding):
-        yield "steps", f"<ol>{''.join(f'<li>{_with_code(step)}' for step in steps)}</ol>"
+        yield "steps", f"<ol>{''.join(f'<li>{_render_inline_code(step)}' for step in steps)}</ol>"
     if settings := settings_in_words(finding):
-        yield "settings", _text(settings)
+        yield "settings", _escape_html(settings)
     if finding.fatal:
         yield (
             "server log" if finding.log else "error",
-            f"<pre>{_text(finding.log.expandtabs(4) or str(finding.came), lines=True)}</pre>",
+            f"<pre>{_escape_html(finding.log.expandtabs(4) or str(finding.came), lines=True)}</pre>",
         )
     elif not finding.missing:
-        yield "expected", f"<pre>{_json(finding.expected)}</pre>"
-        yield "got", f"<pre>{_json(finding.came)}</pre>"
+        yield "expected", f"<pre>{_render_json(finding.expected)}</pre>"
+        yield "got", f"<pre>{_render_json(finding.came)}</pre>"
 
 
-def _failures(finding: Deviation) -> Iterator[str]:
+def _render_failures(finding: Deviation) -> Iterator[str]:
     others = finding.failures[1:]
     yield f"<details><summary>{counted(len(others), 'more failure')} with this cause</summary><ul>"
     for each in others[:_FAILURES_SHOWN]:
         known = "" if each.excused is None else "; in the baseline"
-        why = _text(f"{each.vector or 'trace'}: {each.evidence}{known}")
-        yield f"<li>{_with_code(sentence(each))} <small>{why}</small>"
+        why = _escape_html(f"{each.vector or 'trace'}: {each.evidence}{known}")
+        yield f"<li>{_render_inline_code(sentence(each))} <small>{why}</small>"
     if len(others) > _FAILURES_SHOWN:
         yield f"<li>The JSON report lists the other {len(others) - _FAILURES_SHOWN:,}."
     yield "</ul></details>"
 
 
-def _facts(finding: Deviation) -> str:
+def _render_facts(finding: Deviation) -> str:
     facts = [f"ID {finding.id}", f"{counted(finding.explains, 'test')} failed"]
     if finding.title and not finding.missing:
         facts.append(f"test: {finding.vector} {title_of(finding)}")
@@ -187,7 +189,7 @@ def _facts(finding: Deviation) -> str:
     return "; ".join(facts)
 
 
-def _scripts(scripts: Scripts, finding: Deviation) -> Iterator[str]:
+def _render_scripts(scripts: Scripts, finding: Deviation) -> Iterator[str]:
     state = {True: "confirmed on this server", False: "did not show the difference", None: "not run"}[
         finding.reproduced
     ]
@@ -199,36 +201,36 @@ def _scripts(scripts: Scripts, finding: Deviation) -> Iterator[str]:
     }
     for name, script in forms.items():
         if script:
-            yield f"<details><summary>{name}</summary><pre>{_text(script, lines=True)}</pre></details>"
+            yield f"<details><summary>{name}</summary><pre>{_escape_html(script, lines=True)}</pre></details>"
 
 
-def _untried(judged: Judgement) -> Iterator[str]:
+def _render_untried(judged: Judgement) -> Iterator[str]:
     skipped = {} if judged.verdicts is None else skipped_by_reason(judged.verdicts)
     lines = [*(f"{counted(count, 'vector')} {label}." for label, count in skipped.items()), *judged.untried]
     if lines:
-        yield f"<h2 id=untried>Not tried</h2><ul>{''.join(f'<li>{_text(line)}' for line in lines)}</ul>"
+        yield f"<h2 id=untried>Not tried</h2><ul>{''.join(f'<li>{_escape_html(line)}' for line in lines)}</ul>"
 
 
-def _table(card: Scorecard) -> str:
+def _render_scorecard(card: Scorecard) -> str:
     head = "<thead><tr><th>level<th>result<th>passed<th>failed<th>not run<th>findings</thead>"
-    rows = (f"<tr class={_class('result', row.result)}><td>{'<td>'.join(row.cells)}" for row in card.rows)
+    rows = (f"<tr class={_css_class('result', row.result)}><td>{'<td>'.join(row.cells)}" for row in card.rows)
     return f"<div class=scorecard><table>{head}{''.join(rows)}</table></div>"
 
 
-def _json(value: Json) -> str:
+def _render_json(value: Json) -> str:
     text = plain(value if isinstance(value, str) else json.dumps(value, indent=1, ensure_ascii=False))
-    return _text(text if len(text) <= _LONGEST else f"{text[:_LONGEST]}...", lines=True)
+    return _escape_html(text if len(text) <= _LONGEST else f"{text[:_LONGEST]}...", lines=True)
 
 
-def _with_code(text: str) -> str:
+def _render_inline_code(text: str) -> str:
     """Escape text for HTML, and show each part between backticks as code."""
-    parts = _text(text).split("`")
+    parts = _escape_html(text).split("`")
     if len(parts) % 2 == 0:
-        return _text(text)
+        return _escape_html(text)
     return "".join(f"<code>{part}</code>" if number % 2 else part for number, part in enumerate(parts))
 
 
-def _text(text: str, *, lines: bool = False) -> str:
+def _escape_html(text: str, *, lines: bool = False) -> str:
     """Escape text for HTML, and show non-printable characters as escape sequences."""
     kept = "\n" if lines else ""
     seen = (each if each.isprintable() or each in kept else each.encode("unicode_escape").decode() for each in text)

@@ -31,19 +31,19 @@ class Passes:
 
         A token is a field name, an error code or a protocol line. An empty token matches every vector.
         """
-        return any(kinds <= used for used in self._index.get(token, ()))
+        return any(kinds <= used for used in self._settings_by_token.get(token, ()))
 
     @cached_property
-    def _index(self) -> dict[str, set[frozenset[Setting]]]:
+    def _settings_by_token(self) -> dict[str, set[frozenset[Setting]]]:
         index: dict[str, set[frozenset[Setting]]] = {}
         for vector in self._vectors:
             kinds = frozenset(each.kind for each in settings_of(steps_of(vector)))
-            for token in {"", *_tokens(vector)}:
+            for token in {"", *_tokens_of_vector(vector)}:
                 index.setdefault(token, set()).add(kinds)
         return index
 
 
-def _tokens(vector: Vector) -> Iterator[str]:
+def _tokens_of_vector(vector: Vector) -> Iterator[str]:
     for step in vector.flat_steps:
         if isinstance(step, Recv):
             yield show(step.line if step.text is None else step.text)
@@ -51,15 +51,15 @@ def _tokens(vector: Vector) -> Iterator[str]:
         messages = step.messages if isinstance(step, Expect) else [step.expect] if isinstance(step, Request) else []
         for message in messages:
             for name in ("subject", "reply", "status", "headers", "text", "json"):
-                yield from _in_pattern({name: getattr(message, name)})
+                yield from _tokens_of_pattern({name: getattr(message, name)})
 
 
-def _in_pattern(pattern: Json) -> Iterator[str]:
+def _tokens_of_pattern(pattern: Json) -> Iterator[str]:
     if isinstance(pattern, list):
         for each in pattern:
-            yield from _in_pattern(each)
+            yield from _tokens_of_pattern(each)
     elif isinstance(pattern, dict):
         for name, value in pattern.items():
             if isinstance(value, dict | list | str | int) and not (isinstance(value, dict) and "$absent" in value):
                 yield str(value) if name in {"err_code", "status"} else name
-                yield from _in_pattern(value)
+                yield from _tokens_of_pattern(value)

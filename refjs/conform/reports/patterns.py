@@ -80,8 +80,8 @@ class Patterns:
         """Replace each placeholder for a server-assigned name with the vector variable that holds the name."""
         for lane, name in self._lanes.items():
             if name in self._saved:
-                text = text.replace(f"{{{lane}}}", self._known(name))
-        return text.replace("{pin}", self._known(self._pin)) if self._pin else text
+                text = text.replace(f"{{{lane}}}", self._variable_reference(name))
+        return text.replace("{pin}", self._variable_reference(self._pin)) if self._pin else text
 
     def message(self, message: MsgReceived) -> Object:
         """Return the pattern for a complete message."""
@@ -90,10 +90,10 @@ class Patterns:
         if not subject.startswith("_INBOX."):
             pattern["subject"] = self.text(subject)
         if message.reply:
-            pattern["reply"] = self._reply(text_of(message.reply))
+            pattern["reply"] = self._reply_pattern(text_of(message.reply))
         if message.headers:
-            pattern |= self._headers(message.headers)
-        return {**pattern, **self._payload(message, subject)}
+            pattern |= self._headers_pattern(message.headers)
+        return {**pattern, **self._payload_pattern(message, subject)}
 
     def text(self, text: str) -> Json:
         """Return the pattern for a string, which is a literal unless the string has variable parts."""
@@ -102,11 +102,13 @@ class Patterns:
             return {"$type": "time"}
         if found is not None and found[2]:
             return self._name(found[2])
-        if _VARIABLE.search(text) or any(not each[1] and each[2] not in self._saved for each in self._found(text)):
-            return {"$regex": self._regex(text)}
-        return self._open.sub(lambda each: self._known(each[0]), text)
+        if _VARIABLE.search(text) or any(
+            not each[1] and each[2] not in self._saved for each in self._find_variable_parts(text)
+        ):
+            return {"$regex": self._build_regex(text)}
+        return self._open.sub(lambda each: self._variable_reference(each[0]), text)
 
-    def _found(self, text: str) -> list[re.Match[str]]:
+    def _find_variable_parts(self, text: str) -> list[re.Match[str]]:
         return list(self._open.finditer(text))
 
     def _name(self, name: str) -> Json:
@@ -115,29 +117,29 @@ class Patterns:
         The first pattern for a name saves the name in a variable, and later patterns compare against that variable.
         """
         if name in self._saved:
-            return self._known(name)
+            return self._variable_reference(name)
         self._saved[name] = None
         return {"$as": self._variables[name]}
 
-    def _known(self, text: str) -> str:
+    def _variable_reference(self, text: str) -> str:
         return "{{u}}" if text == self._prefix else f"{{{{{self._variables[text]}}}}}"
 
-    def _regex(self, text: str) -> str:
+    def _build_regex(self, text: str) -> str:
         parts: list[str] = []
         end = 0
-        for found in self._found(text):
-            parts += [_escaped(text[end : found.start()]), self._part(found)]
+        for found in self._find_variable_parts(text):
+            parts += [_escape_regex(text[end : found.start()]), self._regex_for_part(found)]
             end = found.end()
-        return "".join([*parts, _escaped(text[end:])])
+        return "".join([*parts, _escape_regex(text[end:])])
 
-    def _part(self, found: re.Match[str]) -> str:
+    def _regex_for_part(self, found: re.Match[str]) -> str:
         if found[1] or found[2] in self._saved:
-            return self._known(found[0])
+            return self._variable_reference(found[0])
         return _ANY_TIME if found[3] else r"\S+"
 
     # -- parts of a message ---------------------------------------------------------------------------------------
 
-    def _reply(self, reply: str) -> Json:
+    def _reply_pattern(self, reply: str) -> Json:
         if reply.startswith("_INBOX."):
             return {"$type": "nonempty"}
         if not reply.startswith("$JS.ACK."):
@@ -146,43 +148,45 @@ class Patterns:
         tokens[_ACK_TIME] = {"$type": "int"}
         return {"$tokens": tokens}
 
-    def _headers(self, block: bytes) -> Object:
+    def _headers_pattern(self, block: bytes) -> Object:
         pattern: Object = {}
         status = status_of(block)
         if status is not None:
-            pattern = {"status": status[0], "description": self._value(status[1])}
+            pattern = {"status": status[0], "description": self._value_pattern(status[1])}
         values = headers_of(block)
         if not values:
             return pattern
         if any(len(each) > 1 for each in values.values()):
             return {**pattern, "headers": {name: [self.text(one) for one in each] for name, each in values.items()}}
-        described = {name: self._header(name, each[0]) for name, each in values.items()}
+        described = {name: self._header_value_pattern(name, each[0]) for name, each in values.items()}
         return {**pattern, "headers": {"$exact": described}}
 
-    def _header(self, name: str, value: str) -> Json:
+    def _header_value_pattern(self, name: str, value: str) -> Json:
         if name == "Nats-Pin-Id" and value in self._variables:
             self._pin = value
         if name == "Nats-Stream-Source":  # The header value ends with an ID that is different for each source.
-            return {"$regex": self._regex(value).rpartition(" ")[0] + r" \S+"} if " " in value else self.text(value)
+            return (
+                {"$regex": self._build_regex(value).rpartition(" ")[0] + r" \S+"} if " " in value else self.text(value)
+            )
         return self.text(value)
 
-    def _payload(self, message: MsgReceived, subject: str) -> Object:
+    def _payload_pattern(self, message: MsgReceived, subject: str) -> Object:
         text = text_of(message.payload)
         described = subject.startswith(("_INBOX.", *_API_EVENT)) and text.startswith("{")
-        value = _parsed(text) if described else None
+        value = _parse_json_object(text) if described else None
         if value is not None:
-            return {"json": self._answer(value)}
+            return {"json": self._response_pattern(value)}
         if not _is_utf8(message.payload):
             return {"base64": base64.b64encode(message.payload).decode()}
         return {"text": self.text(text)}
 
-    def _answer(self, value: Object) -> Json:
+    def _response_pattern(self, value: Object) -> Json:
         """Return an exact pattern for a JSON response, with wildcards for the fields that ``compare`` ignores."""
         kept: Object = json.loads(json.dumps(value))
         for noise in NOISE:
             noise(kept)
         noisy = {name: {"$any": True} for name in value if name not in kept}
-        described = {name: self._value(each, name) for name, each in kept.items()}
+        described = {name: self._value_pattern(each, name) for name, each in kept.items()}
         return {"$exact": {**described, **noisy, **self._consumer_position(value)}}
 
     def _consumer_position(self, value: Object) -> Object:
@@ -199,12 +203,12 @@ class Patterns:
             return {}
         return {"delivered": {"$object": {"consumer_seq": 0, "stream_seq": {"$type": "int"}}}}
 
-    def _value(self, value: Json, name: str = "") -> Json:
+    def _value_pattern(self, value: Json, name: str = "") -> Json:
         if isinstance(value, list):
-            described = [self._value(each, "source" if name == "sources" else "") for each in value]
+            described = [self._value_pattern(each, "source" if name == "sources" else "") for each in value]
             return {"$unordered": described} if name == "sources" and len(described) > 1 else described
         if isinstance(value, dict):
-            return self._object(value, name)
+            return self._object_pattern(value, name)
         if name in _OPEN:
             return _OPEN[name]
         if not isinstance(value, str):
@@ -214,25 +218,25 @@ class Patterns:
         for beginning in _LEFT_OPEN:
             if value.startswith(beginning):
                 return {"$regex": f"{beginning}.*"}
-        return self._encoded(value) if name in {"hdrs", "data"} else self.text(value)
+        return self._base64_pattern(value) if name in {"hdrs", "data"} else self.text(value)
 
-    def _object(self, value: Object, name: str) -> Json:
-        described = {key.replace(self._prefix, "{{u}}"): self._value(each, key) for key, each in value.items()}
+    def _object_pattern(self, value: Object, name: str) -> Json:
+        described = {key.replace(self._prefix, "{{u}}"): self._value_pattern(each, key) for key, each in value.items()}
         # Allow extra fields, which nats-server may add for an empty file-based stream or a source that is retrying.
         loose = (name == "state" and value.get("messages") == 0) or name in {"source", "mirror"}
         return {"$object": described} if loose else {"$exact": described}
 
-    def _encoded(self, value: str) -> Json:
+    def _base64_pattern(self, value: str) -> Json:
         data = base64.b64decode(value)
         if not _is_utf8(data):
             return value
         text = text_of(data)
         if _SOURCE.search(text):
-            return {"$base64": {"$regex": _SOURCE.sub(lambda found: found[1] + r"\S+", self._regex(text))}}
+            return {"$base64": {"$regex": _SOURCE.sub(lambda found: found[1] + r"\S+", self._build_regex(text))}}
         return {"$base64": self.text(text)}
 
 
-def _parsed(text: str) -> Object | None:
+def _parse_json_object(text: str) -> Object | None:
     try:
         value = json.loads(text)
     except ValueError:
@@ -248,5 +252,5 @@ def _is_utf8(data: bytes) -> bool:
     return True
 
 
-def _escaped(text: str) -> str:
+def _escape_regex(text: str) -> str:
     return _SPECIAL.sub(lambda found: f"\\{found[0]}", text)

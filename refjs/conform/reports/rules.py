@@ -41,7 +41,7 @@ def text_of(rule: str) -> str:
 
 def names_symptom(rule: str, failure: Deviation) -> bool:
     """Return whether a rule mentions the field, error code or protocol line that is wrong in ``failure``."""
-    return not _words().get(rule, frozenset()).isdisjoint(_symptom_words(failure))
+    return not _words_by_rule().get(rule, frozenset()).isdisjoint(_symptom_words(failure))
 
 
 def with_cited_rules(failure: Deviation) -> Deviation:
@@ -65,27 +65,27 @@ def with_cited_rules(failure: Deviation) -> Deviation:
 def _names_request(rule: str, failure: Deviation) -> bool:
     """Return whether a rule mentions the failed request. Creates and info requests are too common to count."""
     _, dot, operation = symptom_of(failure).request.rpartition(".")
-    return bool(dot) and operation.lower() in _words().get(rule, frozenset())
+    return bool(dot) and operation.lower() in _words_by_rule().get(rule, frozenset())
 
 
 def is_related(rule: str, failure: Deviation) -> bool:
     """Return whether a rule mentions the symptom or any setting of ``failure``."""
-    return not _words().get(rule, frozenset()).isdisjoint(_keywords(failure))
+    return not _words_by_rule().get(rule, frozenset()).isdisjoint(_failure_keywords(failure))
 
 
 def closest_rules(failure: Deviation) -> Sequence[str]:
     """Return the rules that share the rarest words with the symptom and the settings of ``failure``."""
-    keywords, rarity = _keywords(failure), _rarity()
+    keywords, rarity = _failure_keywords(failure), _compute_idf()
     scores = {
         rule: sum(weight * rarity[word] for word, weight in keywords.items() if word in words)
         / math.log(len(words) + 9)
-        for rule, words in _words().items()
+        for rule, words in _words_by_rule().items()
         if rule.startswith(_JETSTREAM)
     }
     return sorted((rule for rule, score in scores.items() if score), key=lambda rule: -scores[rule])[:_GUESSES]
 
 
-def _keywords(failure: Deviation) -> Mapping[str, float]:
+def _failure_keywords(failure: Deviation) -> Mapping[str, float]:
     kinds = (each.kind for each in settings_of(failure.earlier))
     text = " ".join(
         f"{each.name} {each.value}" if each.name else each.owner.partition(".")[2] or each.owner for each in kinds
@@ -100,12 +100,12 @@ def _symptom_words(failure: Deviation) -> set[str]:
 
 
 @cache
-def _words() -> Mapping[str, frozenset[str]]:
+def _words_by_rule() -> Mapping[str, frozenset[str]]:
     return {name: frozenset(_WORD.findall(rule.text.lower())) for name, rule in all_rules().items()}
 
 
 @cache
-def _rarity() -> Mapping[str, float]:
+def _compute_idf() -> Mapping[str, float]:
     """Return the inverse document frequency of each word in the rules."""
-    counts = Counter(word for words in _words().values() for word in words)
-    return {word: math.log(len(_words()) / count) for word, count in counts.items()}
+    counts = Counter(word for words in _words_by_rule().values() for word in words)
+    return {word: math.log(len(_words_by_rule()) / count) for word, count in counts.items()}

@@ -65,7 +65,7 @@ def test_of(finding: Deviation, release: str | None) -> Object | None:
     if release is not None:
         test["release"] = release
     if finding.test is not None:
-        return {**test, "vector": _until_failure(finding.test, finding.lane)}
+        return {**test, "vector": _truncate_at_failure(finding.test, finding.lane)}
     if finding.operations is not None:
         return {**test, "strict": finding.imitation is not None, "cluster": actions.as_json(finding.operations)}
     if finding.suspects:
@@ -97,7 +97,7 @@ def reproduction_of(finding: Deviation, release: str | None) -> str:
 def other_forms(finding: Deviation, profile: Profile) -> Scripts:
     """Return the forms of a reproduction that the suite does not run. ``profile`` provides the correct responses."""
     if finding.test is not None:
-        script = _until_failure(finding.test, finding.lane)
+        script = _truncate_at_failure(finding.test, finding.lane)
     elif finding.trace is not None:
         try:
             script = as_vector(finding.trace, profile, checked={finding.lane})
@@ -105,8 +105,10 @@ def other_forms(finding: Deviation, profile: Profile) -> Scripts:
             return Scripts()
     else:
         return Scripts()
-    wire = _if_possible(lambda: wire_of(script, profile))
-    return Scripts(vector=written(script), wire=wire, program=_if_possible(lambda: client_program_of(script, finding)))
+    wire = _render_or_empty(lambda: wire_of(script, profile))
+    return Scripts(
+        vector=written(script), wire=wire, program=_render_or_empty(lambda: client_program_of(script, finding))
+    )
 
 
 def written(script: Object) -> str:
@@ -121,7 +123,7 @@ def written(script: Object) -> str:
     return "{\n" + ",\n".join(lines) + "\n}\n"
 
 
-def _until_failure(test: vector.Vector, location: str) -> Object:
+def _truncate_at_failure(test: vector.Vector, location: str) -> Object:
     """Return a vector as JSON, without the steps after the one at ``location``."""
     last = step_index(location)
     described = _as_json(test if last is None else dataclasses.replace(test, steps=test.steps[: last + 1]))
@@ -144,7 +146,7 @@ def _as_json(value: object) -> Json:
     return described
 
 
-def _if_possible(write: Callable[[], str]) -> str:
+def _render_or_empty(write: Callable[[], str]) -> str:
     try:
         return write()
     except NoVectorError:

@@ -44,13 +44,13 @@ class Setting(NamedTuple):
 
 def settings_of(steps: Iterable[Step]) -> list[Setting]:
     """Return the distinct operations and settings in ``steps``, in order of first use."""
-    return list(dict.fromkeys(setting for step in steps for setting in _of_step(step)))
+    return list(dict.fromkeys(setting for step in steps for setting in _settings_of_step(step)))
 
 
-def _of_step(step: Step) -> Iterator[Setting]:
+def _settings_of_step(step: Step) -> Iterator[Setting]:
     match step:
         case Request():
-            yield from _of_request(step)
+            yield from _settings_of_request(step)
         case Ack():
             yield Setting(f"ack {step.text.partition(' ')[0] or '+ACK'}")
         case Restart():
@@ -64,18 +64,18 @@ def _of_step(step: Step) -> Iterator[Setting]:
             pass
 
 
-def _of_request(step: Request) -> Iterator[Setting]:
+def _settings_of_request(step: Request) -> Iterator[Setting]:
     asked = endpoint(step)
     owner = _OWNERS.get(asked, asked)
     if asked not in _PLAIN_REQUESTS:
         yield Setting(asked)
-    yield from (Setting("header", name, _as_text(value)) for name, value in step.headers.items())
+    yield from (Setting("header", name, _format_value(value)) for name, value in step.headers.items())
     if asked != "publish":
-        yield from (Setting(owner, name, _as_text(value)) for name, value in fields_of(step.json))
+        yield from (Setting(owner, name, _format_value(value)) for name, value in fields_of(step.json))
         if step.text:
-            yield Setting(owner, "body", _as_text(step.text))
+            yield Setting(owner, "body", _format_value(step.text))
     elif not _PLAIN_SUBJECT.fullmatch(step.subject):
-        yield Setting("publish", "subject", _as_text(step.subject))
+        yield Setting("publish", "subject", _format_value(step.subject))
     if len(step.text) > _LARGE:
         yield Setting("large payload")
 
@@ -87,18 +87,22 @@ def fields_of(body: Json, path: str = "") -> Iterator[tuple[str, Json]]:
     for name, value in body.items():
         if isinstance(value, dict) and (value or name == "config"):
             yield from fields_of(value, path if name == "config" else f"{path}{name}.")
-        elif not (name in _PLAIN_FIELDS and not path) and (name, value) not in _DEFAULTS and not _is_plain(name, value):
+        elif (
+            not (name in _PLAIN_FIELDS and not path)
+            and (name, value) not in _DEFAULTS
+            and not _is_plain_subject_list(name, value)
+        ):
             yield f"{path}{name}", value
 
 
-def _is_plain(name: str, value: Json) -> bool:
+def _is_plain_subject_list(name: str, value: Json) -> bool:
     """Return whether a field is an ordinary list of subjects in the test's own namespace."""
     if name != "subjects" or not isinstance(value, list):
         return False
     return all(isinstance(each, str) and _PLAIN_SUBJECT.fullmatch(each.replace("{{u}}", MARK)) for each in value)
 
 
-def _as_text(value: Json) -> str:
+def _format_value(value: Json) -> str:
     if isinstance(value, str) and _TIME.fullmatch(value):  # No two tests use the same time.
         return "a time"
     return json.dumps(value, ensure_ascii=False).replace("{{u}}", MARK)

@@ -18,7 +18,7 @@ _OPERATIONS: Final = {vector.Reload: "a reload", vector.Restart: "a restart", ve
 def last_input(failure: Deviation) -> str:
     """Return a noun phrase for the last action before a failure, or an empty string if there is none."""
     steps = _steps_until(failure)
-    return next((phrase for step in reversed(steps) if (phrase := _as_input(step))), "")
+    return next((phrase for step in reversed(steps) if (phrase := _describe_input(step))), "")
 
 
 def relies_on_default_echo(failure: Deviation) -> bool:
@@ -37,7 +37,7 @@ def _steps_until(failure: Deviation) -> list[vector.Step]:
     return [] if failure.test is None or index is None else failure.test.steps[: index + 1]
 
 
-def _as_input(step: vector.Step) -> str:
+def _describe_input(step: vector.Step) -> str:
     match step:
         case vector.Send(text=str(text)):
             # The last lines are the ones that should get the response, and a CONNECT before them can be long.

@@ -101,7 +101,7 @@ def name_of_step(step: Step | None) -> str:
     match step:
         case Request():
             name = {"publish": "a publish", "CONSUMER.MSG.NEXT": "a pull request"}.get(endpoint(step), endpoint(step))
-            return f"{name or 'an API request'}{_details(step, _FEW)}"
+            return f"{name or 'an API request'}{_describe_details(step, _FEW)}"
         case Ack():
             return f"the ack {shown(step.text or '+ACK')}"
         case Restart():
@@ -120,28 +120,28 @@ def settings_in_words(finding: Deviation) -> str:
     for failure in finding.failures:
         kinds = {each.kind for each in settings_of(failure.earlier)}
         shared = [each for each in shared if each.kind in kinds]
-    return plain(", ".join(map(_setting, shared)))
+    return plain(", ".join(map(_describe_setting, shared)))
 
 
-def _setting(setting: Setting) -> str:
+def _describe_setting(setting: Setting) -> str:
     value = int(setting.value) if setting.value.isdecimal() else setting.value.strip('"')
-    return f"{setting.owner} {setting.name} {_value(setting.name, value)}"
+    return f"{setting.owner} {setting.name} {_format_value(setting.name, value)}"
 
 
-def _details(step: Request, most: int) -> str:
+def _describe_details(step: Request, most: int) -> str:
     parts = [f"{name}: {short(value, _SHOWN)}" for name, value in step.headers.items()]
     if endpoint(step) != "publish":
-        parts += [f"{name} {_value(name, value)}" for name, value in fields_of(step.json)]
+        parts += [f"{name} {_format_value(name, value)}" for name, value in fields_of(step.json)]
         parts += [f"the body {shown(step.text)}"] if step.text else []
     return f" with {', '.join(parts[:most])}{', ...' if len(parts) > most else ''}" if parts else ""
 
 
-def _value(name: str, value: Json) -> str:
+def _format_value(name: str, value: Json) -> str:
     if type(value) is int and value > 0 and name.endswith(_DURATIONS):
         exact = (f"{value // size} {unit}" for unit, size in _UNITS if value % size == 0)
         return next(exact, f"{value} ns")
     if isinstance(value, str) and (moment := MOMENT.fullmatch(value)):
-        return f"{_value('age', int(moment[1]) * 10**6)} after the start"
+        return f"{_format_value('age', int(moment[1]) * 10**6)} after the start"
     return short(value, _SHOWN) if value != "" else '""'
 
 
@@ -151,27 +151,27 @@ def steps_in_words(failure: Deviation) -> list[str]:
         phrases = phrases_of(failure.operations)
     elif failure.test is not None:
         last = step_index(failure.lane)
-        phrases = list(_of_vector(failure.test.steps[: None if last is None else last + 1]))
+        phrases = list(_describe_vector(failure.test.steps[: None if last is None else last + 1]))
     else:
-        phrases = [] if failure.trace is None else list(_of_trace(failure.trace))
+        phrases = [] if failure.trace is None else list(_describe_trace(failure.trace))
     repeated = ((phrase, len(list(same))) for phrase, same in groupby(phrases))
     return [plain(f"{capitalised(phrase)}{f' ({times:,} times)' if times > 1 else ''}.") for phrase, times in repeated]
 
 
-def _of_trace(trace: Trace) -> Iterator[str]:
+def _describe_trace(trace: Trace) -> Iterator[str]:
     last = 0
     for step in trace.steps:
         if last and step.at - last >= _PAUSE:
             yield f"wait {step.at - last} ms"
         last = step.at + (step.takes if isinstance(step, Restart) else 0) or 1
-        phrase = _of_step(step) + (f" (client {step.client})" if step.client else "")
+        phrase = _describe_step(step) + (f" (client {step.client})" if step.client else "")
         yield f"in account {step.account}, {phrase}" if step.account else phrase
 
 
-def _of_step(step: Step) -> str:
+def _describe_step(step: Step) -> str:
     match step:
         case Request():
-            return _of_request(step)
+            return _describe_request(step)
         case Subscribe():
             return f"subscribe to {step.subject}" + (f" in queue group {step.queue}" if step.queue else "")
         case Unsubscribe():
@@ -201,7 +201,7 @@ def transfer_in_words(step: Connect | Disconnect | Send | Upload) -> str:
             return "upload the backup" if isinstance(step, Upload) else "close the connection"
 
 
-def _of_request(step: Request) -> str:
+def _describe_request(step: Request) -> str:
     asked = endpoint(step)
     if asked == "publish":
         payload = step.text if step.json is None else step.json
@@ -209,25 +209,25 @@ def _of_request(step: Request) -> str:
         what = f"{len(step.text) * step.repeat:,} bytes" if step.repeat > 1 else what
         what += f" {step.copies:,} times in one write" if step.copies > 1 else ""
         reply = f", with the reply subject {step.lane}" if step.lane.endswith("$FI") else ""
-        return f"publish {what} to {step.subject}{_details(step, 2 * _FEW)}{reply}"
+        return f"publish {what} to {step.subject}{_describe_details(step, 2 * _FEW)}{reply}"
     names = [*step.subject.removeprefix(f"$JS.API.{asked}.").split("."), "without a name"]
     action = _ACTIONS[asked].format(*names) if asked in _ACTIONS else f"request {step.subject}"
     storage = " in memory" if isinstance(step.json, dict) and step.json.get("storage") == "memory" else ""
-    return f"{action}{storage}{_details(step, 2 * _FEW)}"
+    return f"{action}{storage}{_describe_details(step, 2 * _FEW)}"
 
 
-def _of_vector(steps: Sequence[vector.Step]) -> Iterator[str]:
+def _describe_vector(steps: Sequence[vector.Step]) -> Iterator[str]:
     for step in steps:
         if isinstance(step, vector.Repeat):
-            yield _of_repeat(step)
+            yield _describe_repeat(step)
         elif isinstance(step, vector.Pub | vector.Request | vector.Sub):
-            yield _of_step(as_trace_step(step)) + _reply_of(step) + _on(step.on)
-        elif phrase := _of_connection(step) or _of_expectation(step) or _of_server(step):
+            yield _describe_step(as_trace_step(step)) + _reply_of(step) + _connection_suffix(step.on)
+        elif phrase := _describe_connection(step) or _describe_expectation(step) or _of_server(step):
             yield phrase
 
 
-def _of_repeat(step: vector.Repeat) -> str:
-    body, counter = "; ".join(_of_vector(step.steps)), f"{{{{{step.counter}}}}}"
+def _describe_repeat(step: vector.Repeat) -> str:
+    body, counter = "; ".join(_describe_vector(step.steps)), f"{{{{{step.counter}}}}}"
     if step.times == 1:
         return body.replace(counter, "1")
     if counter not in body:
@@ -240,35 +240,35 @@ def _reply_of(step: vector.Step) -> str:
     return f", with the reply subject {step.reply}" if isinstance(step, vector.Pub) and step.reply else ""
 
 
-def _on(connection: str) -> str:
+def _connection_suffix(connection: str) -> str:
     return "" if connection == "c" else f" (connection {connection})"
 
 
-def _of_connection(step: vector.Step) -> str:
+def _describe_connection(step: vector.Step) -> str:
     match step:
         case vector.Open():
-            return f"open a TCP connection and read INFO{_on(step.on)}"
+            return f"open a TCP connection and read INFO{_connection_suffix(step.on)}"
         case vector.Connect() if step.options is not None or step.server or step.on != "c":
             options = "" if step.options is None else f" with {short(dict(step.options), _LONG)}"
             options += " and without echo" if step.options is not None and "echo" not in step.options else ""
-            return f"connect{f' to {step.server}' if step.server else ''}{options}{_on(step.on)}"
+            return f"connect{f' to {step.server}' if step.server else ''}{options}{_connection_suffix(step.on)}"
         case vector.Close():
-            return f"close the connection{_on(step.on)}"
+            return f"close the connection{_connection_suffix(step.on)}"
         case vector.Send():
             data = f"`{short(step.text, _LONG)}`" if step.text else shown(step.base64 or step.json)
-            return f"send {data}{_on(step.on)}"
+            return f"send {data}{_connection_suffix(step.on)}"
         case vector.Unsub():
             return f"unsubscribe after {counted(step.max, 'message')}" if step.max else "unsubscribe"
         case _:
             return ""
 
 
-def _of_expectation(step: vector.Step) -> str:
+def _describe_expectation(step: vector.Step) -> str:
     match step:
         case vector.Recv():
-            return f"expect {shown(step.text or step.base64 or example(step.line))}{_on(step.on)}"
+            return f"expect {shown(step.text or step.base64 or example(step.line))}{_connection_suffix(step.on)}"
         case vector.Closed():
-            return f"expect the server to close the connection{_on(step.on)}"
+            return f"expect the server to close the connection{_connection_suffix(step.on)}"
         case vector.Expect():
             return f"expect {counted(len(step.messages), 'message')}"
         case vector.Silent():

@@ -51,16 +51,18 @@ def sentence(failure: Deviation) -> str:
     if failure.missing:
         return f"The server does not support {failure.title}."
     if failure.operations is not None:
-        return _of_cluster(failure, failure.operations)
+        return _describe_cluster_failure(failure, failure.operations)
     if failure.fatal:
-        return _crash(failure)
+        return _describe_crash(failure)
     if failure.imitation in _LAYOUTS:
         return f"{_LAYOUTS[failure.imitation]}, such as {shown(failure.came)} instead of {shown(failure.expected)}."
     step, contrast = step_of(failure), contrast_of(failure)
     if failure.imitation is Imitation.JSON_LAYOUT or contrast.kind is Kind.ORDER:
         return f"The response to {name_of_step(step)} has other JSON spacing or field order than in nats-server."
-    text = _of_fields(failure, step, contrast) if contrast.members else _of_outcome(failure, step, contrast)
-    change = last_input(failure) if failure.place.startswith("(") and step is None else _last_change(failure, step)
+    text = _describe_field(failure, step, contrast) if contrast.members else _describe_outcome(failure, step, contrast)
+    change = (
+        last_input(failure) if failure.place.startswith("(") and step is None else _describe_last_change(failure, step)
+    )
     text = capitalised(f"after {change}, {text}" if change else text)
     if contrast.kind is Kind.NO_ANSWER and relies_on_default_echo(failure):
         text += " The same connection published it, and its CONNECT omitted `echo`, which defaults to true."
@@ -74,7 +76,7 @@ def title_of(failure: Deviation) -> str:
     return failure.title if failure.trace is None else plain(failure.title)
 
 
-def _of_cluster(failure: Deviation, trace: ClusterTrace) -> str:
+def _describe_cluster_failure(failure: Deviation, trace: ClusterTrace) -> str:
     when = f'After the step "{phrase_of(trace.actions[-1])}"' if trace.actions else "After the cluster had started"
     if failure.fatal:
         return f"{when}, a server {'hung' if failure.log.startswith(HUNG) else 'crashed'}."
@@ -83,17 +85,17 @@ def _of_cluster(failure: Deviation, trace: ClusterTrace) -> str:
     expected, actual = (_only(each) for each in (contrast.expected, contrast.actual))
     if contrast.members:
         return f"{when}, `{contrast.members[0]}` was {shown(actual)} in {view}. It should have been {shown(expected)}."
-    did, should = (_outcome(each) for each in (failure.came, failure.expected))
+    did, should = (_describe_response(each) for each in (failure.came, failure.expected))
     return f"{when}, {view} was {did}. It should have been {should}."
 
 
-def _outcome(response: Json) -> str:
+def _describe_response(response: Json) -> str:
     if error := error_of(response):
         return f"the error {error}"
     return "a success" if isinstance(response, dict) else shown(response)
 
 
-def _crash(failure: Deviation) -> str:
+def _describe_crash(failure: Deviation) -> str:
     what = "crashed" if failure.log and not failure.log.startswith(HUNG) else "crashed or hung"
     steps = [step for step in failure.earlier if not isinstance(step, Subscribe)]
     if failure.suspects:
@@ -104,7 +106,7 @@ def _crash(failure: Deviation) -> str:
     return plain(f"The server {what} after {name_of_step(steps[-1])}.")
 
 
-def _last_change(failure: Deviation, step: Step | None) -> str:
+def _describe_last_change(failure: Deviation, step: Step | None) -> str:
     """Describe the last request or restart that changed the state before a step that reads it."""
     if step is None or not (is_read(step) or endpoint(step) == _PULL):
         return ""
@@ -119,37 +121,39 @@ def _is_plain_publish(step: Step) -> bool:
     return isinstance(step, Request) and endpoint(step) == "publish" and not step.headers
 
 
-def _of_outcome(failure: Deviation, step: Step | None, contrast: Contrast) -> str:
+def _describe_outcome(failure: Deviation, step: Step | None, contrast: Contrast) -> str:
     """Describe a difference that concerns a whole message or the connection."""
-    who, expected, actual = _name(step), contrast.expected, contrast.actual
+    who, expected, actual = _describe_step(step), contrast.expected, contrast.actual
     match contrast.kind:
         case Kind.CLOSED if step is not None or failure.lane == "-ERR":
-            return _closed(failure, step)
+            return _describe_disconnect(failure, step)
         case Kind.NO_ANSWER:
-            nothing = "received no message" if _receives(step) else "got no response"
-            return f"{who} {nothing}. It should have received {_message(expected)}."
+            nothing = "received no message" if _receives_messages(step) else "got no response"
+            return f"{who} {nothing}. It should have received {_describe_first_message(expected)}."
         case Kind.REFUSED:
-            should = f"received {_message(expected)}" if _receives(step) else "succeeded"
-            return f"{who} {'got' if _receives(step) else 'failed with'} {actual}. It should have {should}."
+            should = f"received {_describe_first_message(expected)}" if _receives_messages(step) else "succeeded"
+            return f"{who} {'got' if _receives_messages(step) else 'failed with'} {actual}. It should have {should}."
         case Kind.ACCEPTED | Kind.OTHER_ERROR:
             did = f"failed with {actual}" if contrast.kind is Kind.OTHER_ERROR else "succeeded"
-            if _receives(step):
-                got = f"the error {actual}" if contrast.kind is Kind.OTHER_ERROR else _message(actual)
+            if _receives_messages(step):
+                got = f"the error {actual}" if contrast.kind is Kind.OTHER_ERROR else _describe_first_message(actual)
                 return f"{who} received {got}. It should have received the error {expected}."
             return f"{who} {did}. It should have failed with {expected}."
         case Kind.TOO_FEW:
-            return f"{who} {_too_few(failure, expected, actual)}"
+            return f"{who} {_describe_too_few(failure, expected, actual)}"
         case Kind.TOO_MANY if step is not None or failure.test is None:
             refusal = error_of(list(failure.reference))
             should = f"only have been refused with {refusal}" if refusal else "have received nothing more"
-            return f"{who} received {_message(actual)}. It should {should}."
+            return f"{who} received {_describe_first_message(actual)}. It should {should}."
         case Kind.VALUE if failure.place.endswith(".json"):
-            return f"the payload was {shown(actual)} in {_location(step)}. It should have been {shown(expected)}."
+            return (
+                f"the payload was {shown(actual)} in {_describe_location(step)}. It should have been {shown(expected)}."
+            )
         case _:
-            return _of_protocol(failure)
+            return _describe_protocol_step(failure)
 
 
-def _closed(failure: Deviation, step: Step | None) -> str:
+def _describe_disconnect(failure: Deviation, step: Step | None) -> str:
     if failure.lane == "-ERR":
         return (
             f"the server sent the protocol errors {shown(list(failure.answer))}, not {shown(list(failure.reference))}."
@@ -157,43 +161,44 @@ def _closed(failure: Deviation, step: Step | None) -> str:
     return f"the server closed the connection after {name_of_step(step)}. It should have responded."
 
 
-def _too_few(failure: Deviation, expected: Json, actual: Json) -> str:
+def _describe_too_few(failure: Deviation, expected: Json, actual: Json) -> str:
     assert isinstance(expected, list)
     if failure.test is None:
-        return (
-            f"received only {len(failure.answer)} of {len(failure.reference)} messages. It missed {_message(expected)}."
-        )
+        missed = _describe_first_message(expected)
+        return f"received only {len(failure.answer)} of {len(failure.reference)} messages. It missed {missed}."
     count = _COUNT.match(str(actual[0])) if isinstance(actual, list) and actual else None
     if count is None:
         return f"received other messages than expected. It should have received {shown(expected)} in any order."
-    missed = _message(expected[int(count[1]) :])
+    missed = _describe_first_message(expected[int(count[1]) :])
     return f"received only {count[1]} of {len(expected)} messages. It missed {missed}."
 
 
-def _of_protocol(failure: Deviation) -> str:
+def _describe_protocol_step(failure: Deviation) -> str:
     """Describe a step that checks the bytes on a connection, or the state of the connection."""
     actual = failure.came[0] if isinstance(failure.came, list) and failure.came else failure.came
     if failure.expected == []:
-        return f"the server sent {_unquoted(actual)}. It should have sent nothing."
+        return f"the server sent {_show_json(actual)}. It should have sent nothing."
     if failure.place == "(closed)":
-        did = "kept the connection open" if actual == "an open connection" else f"sent {_unquoted(actual)}"
+        did = "kept the connection open" if actual == "an open connection" else f"sent {_show_json(actual)}"
         return f"the server {did}. It should have closed the connection."
     if failure.place == "(recv)":
-        did = "sent nothing" if actual == NOTHING_RECEIVED else f"sent {_unquoted(actual)}"
+        did = "sent nothing" if actual == NOTHING_RECEIVED else f"sent {_show_json(actual)}"
         did = "closed the connection" if contrast_of(failure).kind is Kind.CLOSED else did
-        return f"the server {did}. It should have sent {_unquoted(failure.expected)}."
+        return f"the server {did}. It should have sent {_show_json(failure.expected)}."
     step = failure.place.strip("()[]0.") or "a request"
-    return f"the step `{step}` ended with {_unquoted(actual)}. It should have ended with {_unquoted(failure.expected)}."
+    return (
+        f"the step `{step}` ended with {_show_json(actual)}. It should have ended with {_show_json(failure.expected)}."
+    )
 
 
-def _of_fields(failure: Deviation, step: Step | None, contrast: Contrast) -> str:
+def _describe_field(failure: Deviation, step: Step | None, contrast: Contrast) -> str:
     """Describe a difference in one field of a message."""
     field, expected, actual = contrast.members[0], contrast.expected, contrast.actual
     if contrast.kind is Kind.TIMING:
-        return _of_timing(failure, step, field)
+        return _describe_timing(failure, step, field)
     if field in _STORED:
-        return _of_stored(failure, field, contrast)
-    where = _location(step)
+        return _describe_stored_field(failure, field, contrast)
+    where = _describe_location(step)
     if field.startswith("info."):
         where, field = "INFO", field.removeprefix("info.")
     name = _PARTS.get(field) or (f"the header `{field[8:]}`" if field.startswith("headers.") else f"`{field}`")
@@ -204,7 +209,7 @@ def _of_fields(failure: Deviation, step: Step | None, contrast: Contrast) -> str
     return f"{name} was {shown(actual)} in {where}. It should have been {shown(expected)}."
 
 
-def _of_stored(failure: Deviation, field: str, contrast: Contrast) -> str:
+def _describe_stored_field(failure: Deviation, field: str, contrast: Contrast) -> str:
     has, lacks = _STORED[field]
     expected, actual = _only(contrast.expected), _only(contrast.actual)
     if failure.test is not None and contrast.kind is Kind.FURTHER:
@@ -215,42 +220,46 @@ def _of_stored(failure: Deviation, field: str, contrast: Contrast) -> str:
     return f"the stored message has {did}. It should have {should}."
 
 
-def _of_timing(failure: Deviation, step: Step | None, field: str) -> str:
+def _describe_timing(failure: Deviation, step: Step | None, field: str) -> str:
     pairs = zip(MOMENT.findall(str(failure.expected)), MOMENT.findall(str(failure.came)), strict=True)
     delay = max((int(actual) - int(expected) for expected, actual in pairs), key=abs)
     amount = f"{abs(delay)} ms" if abs(delay) < _SECOND else f"{round(abs(delay) / _SECOND, 1):g} s"
     direction = "late" if delay > 0 else "early"
     is_advisory = any(".advisory." in str(body_of(each).get("type")) for each in failure.reference)
-    what = "the advisory" if is_advisory else _location(step)
+    what = "the advisory" if is_advisory else _describe_location(step)
     if field == "at":
         return f"{what} arrived {amount} too {direction}."
     return f"the time in `{field}` was {amount} too {direction} in {what}."
 
 
-def _location(step: Step | None) -> str:
-    return f"the message for {_name(step)}" if _receives(step) else f"the response to {name_of_step(step)}"
+def _describe_location(step: Step | None) -> str:
+    return (
+        f"the message for {_describe_step(step)}"
+        if _receives_messages(step)
+        else f"the response to {name_of_step(step)}"
+    )
 
 
-def _name(step: Step | None) -> str:
+def _describe_step(step: Step | None) -> str:
     """Return a noun phrase for a step, which for a subscriber includes the subject and the queue group."""
     if not isinstance(step, Subscribe):
         return name_of_step(step)
     return f"a subscriber to {step.subject}" + (f" in queue group {step.queue}" if step.queue else "")
 
 
-def _receives(step: Step | None) -> bool:
+def _receives_messages(step: Step | None) -> bool:
     """Return whether a step gets messages instead of a response."""
     return step is None or isinstance(step, Subscribe) or endpoint(step) == _PULL
 
 
-def _message(value: Json) -> str:
+def _describe_first_message(value: Json) -> str:
     """Describe the first of some messages, which may be recorded messages, patterns or one-line summaries."""
     if isinstance(value, list):
-        return _message(value[0]) if value else "nothing"
+        return _describe_first_message(value[0]) if value else "nothing"
     if error := error_of(value):
         return f"the error {error}"
     if isinstance(value, str) and (brief := _BRIEF.fullmatch(value)):
-        return f"the status {brief['status']}" if brief["status"] else f"the message {_unquoted(brief['payload'])}"
+        return f"the status {brief['status']}" if brief["status"] else f"the message {_show_json(brief['payload'])}"
     if isinstance(value, dict) and ("text" in value or "json" in value):
         value = value.get("json", value.get("text"))
     if isinstance(value, str) and re.match(r"\d{3,5}\b ", value):
@@ -260,7 +269,7 @@ def _message(value: Json) -> str:
     return "a message" if value in ("a message", {}) else f"the message {shown(value)}"
 
 
-def _unquoted(text: Json) -> str:
+def _show_json(text: Json) -> str:
     """Format text that a vector's failure holds as a JSON string."""
     if isinstance(text, str) and text.startswith('{"$'):  # The text is a pattern, unless it was cut short.
         with suppress(ValueError):

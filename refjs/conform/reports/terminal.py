@@ -42,30 +42,30 @@ def print_findings(console: Console, judged: Judgement, *, verbose: bool) -> Non
         left -= _print_in_full(console, wrong.pop(0), verbose=verbose)
     _print_list(console, wrong, _IN_BRIEF)
     if missing := [each.title for each in judged.new if each.missing]:
-        _print(console, f"The server does not support: {', '.join(missing)}.")
+        _print_line(console, f"The server does not support: {', '.join(missing)}.")
     if judged.unconfirmed:
-        _print(console, "These differences did not appear again when their tests ran alone:")
+        _print_line(console, "These differences did not appear again when their tests ran alone:")
         _print_list(console, judged.unconfirmed, len(judged.unconfirmed) if verbose else _IN_BRIEF // 3)
     if judged.tolerated:
         ways = counted(len(judged.tolerated), "way")
         hint = ":" if verbose else " (--verbose lists them, --strict makes them fail)."
-        _print(console, f"The server differs from nats-server in {ways} that no official client acts on{hint}")
+        _print_line(console, f"The server differs from nats-server in {ways} that no official client acts on{hint}")
         for finding in judged.tolerated if verbose else ():
             print_in_brief(console, finding)
     if judged.known:
         hint = ":" if verbose else " (--verbose lists them)."
-        _print(console, f"The traces showed {counted(len(judged.known), 'known bug')} of nats-server{hint}")
+        _print_line(console, f"The traces showed {counted(len(judged.known), 'known bug')} of nats-server{hint}")
         for finding in judged.known if verbose else ():
-            _print(console, finding.known)
+            _print_line(console, finding.known)
     if judged.new or judged.excused:
         excused = f", and {len(judged.excused):,} excused by the baseline" if judged.excused else ""
         first = f" Fix this one first: {sentence(judged.new[0])}" if len(judged.new) > 1 else ""
-        _print(console, f"{counted(len(judged.new), 'deviation')}{excused}.{first}")
+        _print_line(console, f"{counted(len(judged.new), 'deviation')}{excused}.{first}")
     for text in judged.untried:
-        _print(console, text, "dim")
+        _print_line(console, text, "dim")
 
 
-def _print(console: Console, text: str, style: str = "") -> None:
+def _print_line(console: Console, text: str, style: str = "") -> None:
     console.print(printable(text), style=style, soft_wrap=True)
 
 
@@ -73,7 +73,9 @@ def _print_list(console: Console, findings: Sequence[Deviation], most: int) -> N
     for finding in findings[:most]:
         print_in_brief(console, finding)
     if len(findings) > most:
-        _print(console, f"... and {len(findings) - most:,} more (--verbose, --html and --json list them all).", "dim")
+        _print_line(
+            console, f"... and {len(findings) - most:,} more (--verbose, --html and --json list them all).", "dim"
+        )
 
 
 def _print_in_full(console: Console, finding: Deviation, *, verbose: bool) -> int:
@@ -81,17 +83,17 @@ def _print_in_full(console: Console, finding: Deviation, *, verbose: bool) -> in
     labels = f" ({level_of(finding).value}; {MEANINGS[finding.severity]})"
     heading = Text.assemble(("DEVIATION ", "bold red"), (printable(finding.id), "bold"), labels)
     console.print(heading, soft_wrap=True)
-    _print(console, sentence(finding), "bold")
+    _print_line(console, sentence(finding), "bold")
     lines = [
         f"  {'' if number else label:9} {line}"
-        for label, values in _details(finding, verbose=verbose)
+        for label, values in _format_details(finding, verbose=verbose)
         for number, line in enumerate(values)
     ]
     console.print("\n".join(map(printable, lines)), soft_wrap=True)
     return len(lines) + 2
 
 
-def _details(finding: Deviation, *, verbose: bool) -> Iterator[tuple[str, Sequence[str]]]:
+def _format_details(finding: Deviation, *, verbose: bool) -> Iterator[tuple[str, Sequence[str]]]:
     for rule in finding.rules[:1]:
         guess = " (found by keyword search)" if finding.guessed else ""
         yield "rule", [f"{rule}{guess}: {shorten(rules.text_of(rule))}"]
@@ -105,8 +107,8 @@ def _details(finding: Deviation, *, verbose: bool) -> Iterator[tuple[str, Sequen
         yield "log", finding.log.expandtabs(4).splitlines()[: None if verbose else _LOG_LINES] or [str(finding.came)]
     elif not finding.missing:
         yield "at", [f"{finding.lane} {finding.place}".rstrip()] if finding.vector else []
-        yield "expected", [_shown(finding.expected)]
-        yield "got", [_shown(finding.came)]
+        yield "expected", [_format_value(finding.expected)]
+        yield "got", [_format_value(finding.came)]
     if finding.also:
         yield "also", [shorten(", ".join(finding.also))]
     if finding.explains > 1:
@@ -115,6 +117,6 @@ def _details(finding: Deviation, *, verbose: bool) -> Iterator[tuple[str, Sequen
         yield "explains", [f"{finding.explains:,} failed tests{excused}"]
 
 
-def _shown(value: Json) -> str:
+def _format_value(value: Json) -> str:
     text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
     return plain(text if len(text) <= _LONGEST else f"{text[:_LONGEST]}...")

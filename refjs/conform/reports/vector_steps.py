@@ -26,7 +26,7 @@ def steps_of(vector: Vector) -> Sequence[Step]:
 
     The converted steps are sufficient for describing the vector in a report, but they cannot be played as a trace.
     """
-    steps = list(_steps(vector.steps, "steps"))
+    steps = list(_convert_steps(vector.steps, "steps"))
     asked = {step.reply: step for step in vector.steps if isinstance(step, Pub) and step.reply}
     inboxes = {
         step.sub: asked[step.subject] for step in vector.steps if isinstance(step, Sub) and step.subject in asked
@@ -34,7 +34,7 @@ def steps_of(vector: Vector) -> Sequence[Step]:
     answered = {id(step): name for name, step in inboxes.items()}
     renamed = {f"steps[{index}]": answered[id(step)] for index, step in enumerate(vector.steps) if id(step) in answered}
     kept = (step for step in steps if not (isinstance(step, Subscribe) and step.lane in inboxes))
-    return [_on_lane(step, renamed) for step in kept]
+    return [_assign_lane(step, renamed) for step in kept]
 
 
 def steps_until(steps: Sequence[Step], index: int) -> Sequence[Step]:
@@ -42,17 +42,17 @@ def steps_until(steps: Sequence[Step], index: int) -> Sequence[Step]:
     return [step for step in steps if step.at <= index * _PACE]
 
 
-def _on_lane(step: Step, renamed: Mapping[str, str]) -> Step:
+def _assign_lane(step: Step, renamed: Mapping[str, str]) -> Step:
     """Return ``step`` with its ``lane`` field set to the name of the subscription that receives its responses."""
     lane = renamed.get(str(getattr(step, "lane", "")))
     return msgspec.structs.replace(step, lane=lane) if lane and isinstance(step, Request | Ack) else step
 
 
-def _steps(steps: Sequence[VectorStep], location: str, start: int | None = None) -> Iterator[Step]:
+def _convert_steps(steps: Sequence[VectorStep], location: str, start: int | None = None) -> Iterator[Step]:
     for number, step in enumerate(steps):
         lane, at = f"{location}[{number}]", number * _PACE if start is None else start
         if isinstance(step, Repeat):
-            yield from _steps(step.steps, f"{lane} #1", at)
+            yield from _convert_steps(step.steps, f"{lane} #1", at)
         elif isinstance(step, Pub | VectorRequest | Sub):
             yield as_trace_step(step, lane, at)
         elif isinstance(step, VectorRestart | Stop) and getattr(step, "config", None) is None:
@@ -62,15 +62,15 @@ def _steps(steps: Sequence[VectorStep], location: str, start: int | None = None)
 def as_trace_step(step: Pub | VectorRequest | Sub, lane: str = "", at: int = 0) -> Step:
     """Convert one vector step that publishes or subscribes."""
     if isinstance(step, Sub):
-        return Subscribe(at=at, lane=step.sub, subject=_plain(step.subject), queue=step.queue)
-    text = _plain(step.text or "") * min(step.repeat, _REPEATS)
+        return Subscribe(at=at, lane=step.sub, subject=_to_trace_prefix(step.subject), queue=step.queue)
+    text = _to_trace_prefix(step.text or "") * min(step.repeat, _REPEATS)
     if step.subject.startswith("{{") and not step.subject.startswith("{{u}}") and text.startswith(_ACKS):
         return Ack(at=at, lane=lane, consumer="", nth=0, text=text)
     headers = {name: str(value) for name, value in step.headers.items()}
     headers |= {name: values[0] for name, values in headers_of(bytes_of(step.header_block or "")).items()}
     body = None if step.json is ABSENT else step.json
-    return Request(at=at, lane=lane, subject=_plain(step.subject), headers=headers, json=body, text=text)
+    return Request(at=at, lane=lane, subject=_to_trace_prefix(step.subject), headers=headers, json=body, text=text)
 
 
-def _plain(text: str) -> str:
+def _to_trace_prefix(text: str) -> str:
     return text.replace("{{u}}", MARK)

@@ -25,19 +25,19 @@ _SEQ_AT: Final = 5
 def without_gaps(observations: Observations) -> Observations:
     """Round each ack floor and ``reset_seq`` in the recorded responses down to the nearest delivered message."""
     delivered: dict[str, list[int]] = {}
-    for consumer, seq in _deliveries(observations):
+    for consumer, seq in _find_deliveries(observations):
         delivered.setdefault(consumer, []).append(seq)
     known = {consumer: sorted(seqs) for consumer, seqs in delivered.items()}
     bodies = (body_of(each) for heard in observations.values() for each in heard)
-    reset = {_name_of(body) for body in bodies if _RESET in body}
-    return {lane: [_lowered(each, known, reset) for each in heard] for lane, heard in observations.items()}
+    reset = {_consumer_key(body) for body in bodies if _RESET in body}
+    return {lane: [_round_down_ack_floor(each, known, reset) for each in heard] for lane, heard in observations.items()}
 
 
-def _name_of(value: dict[str, Json]) -> str:
+def _consumer_key(value: dict[str, Json]) -> str:
     return f"{value.get('stream_name')}.{value.get('name')}"
 
 
-def _deliveries(observations: Observations) -> Iterator[tuple[str, int]]:
+def _find_deliveries(observations: Observations) -> Iterator[tuple[str, int]]:
     for heard in observations.values():
         for each in heard:
             reply = str(each.get("reply", "")) if isinstance(each, dict) else ""
@@ -46,23 +46,23 @@ def _deliveries(observations: Observations) -> Iterator[tuple[str, int]]:
                 yield ".".join(tokens[2:4]), int(tokens[_SEQ_AT])
 
 
-def _lowered(described: Json, delivered: dict[str, list[int]], reset: Container[str]) -> Json:
+def _round_down_ack_floor(described: Json, delivered: dict[str, list[int]], reset: Container[str]) -> Json:
     value = body_of(described)
     config, floor = value.get("config"), value.get("ack_floor")
     if not isinstance(described, dict) or not isinstance(floor, dict) or not isinstance(config, dict):
         return described
-    name = _name_of(value)
+    name = _consumer_key(value)
     if name not in reset and not any(key in config for key in _FILTERS):
         return described
     seqs = delivered.get(name, [])
-    value = {**value, "ack_floor": {**floor, "stream_seq": _below(seqs, floor.get("stream_seq"))}}
+    value = {**value, "ack_floor": {**floor, "stream_seq": _largest_seq_up_to(seqs, floor.get("stream_seq"))}}
     begin = value.get(_RESET)
     if isinstance(begin, int) and begin:
-        value[_RESET] = _below(seqs, begin - 1) + 1
+        value[_RESET] = _largest_seq_up_to(seqs, begin - 1) + 1
     return {**described, "json": value}
 
 
-def _below(seqs: Sequence[int], location: Json) -> int:
+def _largest_seq_up_to(seqs: Sequence[int], location: Json) -> int:
     """Return the largest element of ``seqs`` that does not exceed ``location``, or 0 if there is none."""
     at = bisect_right(seqs, location) if isinstance(location, int) else 0
     return seqs[at - 1] if at else 0

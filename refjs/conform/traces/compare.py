@@ -91,7 +91,7 @@ def observe(recording: Recording) -> Observations:
     lanes: dict[str, list[Json]] = {}
     for lane, heard in recording.lanes.items():
         name = f"{lane.partition(MEMBER)[0]}{MEMBER}0" if MEMBER in lane else lane
-        lanes.setdefault(name, []).extend([_describe(each, recording) for each in heard])
+        lanes.setdefault(name, []).extend([_describe_message(each, recording) for each in heard])
     for lane, described in lanes.items():
         if lane.startswith(UNORDERED):
             described.sort(key=without_times)
@@ -102,7 +102,7 @@ def observe(recording: Recording) -> Observations:
 
 def agrees(recording: Recording, lane: str, expected: Sequence[Json]) -> bool:
     """Return whether the request or subscription ``lane`` received the ``expected`` messages, ignoring all times."""
-    heard = [_describe(each, recording) for each in recording.lanes.get(lane, ())]
+    heard = [_describe_message(each, recording) for each in recording.lanes.get(lane, ())]
     return _compare(list(expected), heard, "", ANY_TIME, strict=False) is None
 
 
@@ -143,13 +143,13 @@ def is_creation_time(mismatch: Mismatch) -> bool:
 
 def without(lanes: Observations, prefix: str) -> Observations:
     """Return the recorded messages without the JSON fields whose names start with ``prefix``."""
-    return {lane: [_without(each, prefix) for each in heard] for lane, heard in lanes.items()}
+    return {lane: [_drop_prefixed_fields(each, prefix) for each in heard] for lane, heard in lanes.items()}
 
 
-def _without(value: Json, prefix: str) -> Json:
+def _drop_prefixed_fields(value: Json, prefix: str) -> Json:
     if not isinstance(value, dict):
         return value
-    kept = {name: _without(each, prefix) for name, each in value.items() if not name.startswith(prefix)}
+    kept = {name: _drop_prefixed_fields(each, prefix) for name, each in value.items() if not name.startswith(prefix)}
     return {name: each for name, each in kept.items() if name != "metadata" or each}
 
 
@@ -190,25 +190,29 @@ def compare_as(
     mismatch = compare(ours, theirs, tolerance, strict=strict)
     if mismatch is None or profile.api_level == DEFAULT.api_level:
         return mismatch
-    return compare(_without_words(ours), _without_words(theirs), tolerance, strict=strict)
+    return compare(_strip_error_texts(ours), _strip_error_texts(theirs), tolerance, strict=strict)
 
 
-def _without_words(lanes: Observations) -> Observations:
-    return {lane: [_coded(each) for each in heard] for lane, heard in lanes.items()}
+def _strip_error_texts(lanes: Observations) -> Observations:
+    return {lane: [_strip_error_text(each) for each in heard] for lane, heard in lanes.items()}
 
 
-def _coded(value: Json) -> Json:
+def _strip_error_text(value: Json) -> Json:
     if isinstance(value, list):
-        return [_coded(each) for each in value]
+        return [_strip_error_text(each) for each in value]
     if isinstance(value, dict):
-        return {name: _coded(each) for name, each in value.items() if name != "description" or "err_code" not in value}
+        return {
+            name: _strip_error_text(each)
+            for name, each in value.items()
+            if name != "description" or "err_code" not in value
+        }
     return value
 
 
 # -- normalising
 
 
-def _describe(heard: Heard, recording: Recording) -> Json:
+def _describe_message(heard: Heard, recording: Recording) -> Json:
     message = heard.message
     described: dict[str, Json] = {"at": f"@{heard.at // MILLISECOND}"}
     subject = _neutral(text_of(message.subject), recording)
@@ -218,10 +222,10 @@ def _describe(heard: Heard, recording: Recording) -> Json:
         described["reply"] = _neutral(text_of(message.reply), recording)
     if message.headers:
         described["headers"] = _ERROR_TEXT.sub("~", _neutral(text_of(message.headers), recording))
-    return {**described, **_payload(message, recording)}
+    return {**described, **_normalize_payload(message, recording)}
 
 
-def _payload(message: MsgReceived, recording: Recording) -> dict[str, Json]:
+def _normalize_payload(message: MsgReceived, recording: Recording) -> dict[str, Json]:
     text = _neutral(text_of(message.payload), recording)
     if not text.startswith("{"):
         return {"text": text}
@@ -232,11 +236,11 @@ def _payload(message: MsgReceived, recording: Recording) -> dict[str, Json]:
     for noise in NOISE:
         noise(value)
     _account_usage(value, is_shared=not recording.has_accounts)
-    _read_message(value, recording)
+    _decode_msg_get(value, recording)
     return {"json": value}
 
 
-def _read_message(value: dict[str, Json], recording: Recording) -> None:
+def _decode_msg_get(value: dict[str, Json], recording: Recording) -> None:
     """Decode the base64 fields of a MSG.GET response, so that the trace-specific names in them can be normalised."""
     message = value.get("message")
     if isinstance(message, dict):
@@ -255,16 +259,16 @@ def _neutral(text: str, recording: Recording) -> str:
     if recording.release:
         text = text.replace(f'"{recording.release}"', '"RELEASE"')
     if "Z" in text:
-        text = _TIME.sub(lambda match: _moment(_nanos(match), recording.began, match[0]), text)
+        text = _TIME.sub(lambda match: _format_relative_time(_parse_timestamp(match), recording.began, match[0]), text)
     if "Nats-Stream-Source" in text:
         text = _IDENTITY.sub(r"\1 ~\r", text)
     if "$JS." not in text:
         return text
     text = _TOKEN.sub(r"\1.~", text)
-    return _ACK_TIME.sub(lambda match: match[1] + _moment(int(match[2]), recording.began, match[2]), text)
+    return _ACK_TIME.sub(lambda match: match[1] + _format_relative_time(int(match[2]), recording.began, match[2]), text)
 
 
-def _nanos(match: re.Match[str]) -> Nanos | None:
+def _parse_timestamp(match: re.Match[str]) -> Nanos | None:
     """Parse a timestamp that the server generated, and return it in nanoseconds.
 
     Returns None for Go's time layout string and for timestamps at exactly midnight. Midnight timestamps come from the
@@ -272,15 +276,15 @@ def _nanos(match: re.Match[str]) -> Nanos | None:
     """
     if match[0].endswith(_MIDNIGHT) or match[0] == _LAYOUT:
         return None
-    return _seconds(match[1]) * SECOND + int((match[2] or "").ljust(9, "0"))
+    return _parse_epoch_seconds(match[1]) * SECOND + int((match[2] or "").ljust(9, "0"))
 
 
 @lru_cache(1024)
-def _seconds(text: str) -> int:
+def _parse_epoch_seconds(text: str) -> int:
     return timegm(strptime(text, "%Y-%m-%dT%H:%M:%S"))
 
 
-def _moment(time: Nanos | None, began: Nanos, text: str) -> str:
+def _format_relative_time(time: Nanos | None, began: Nanos, text: str) -> str:
     return text if time is None else f"@{(time - began) // MILLISECOND}"
 
 
@@ -292,7 +296,7 @@ def _account_usage(value: dict[str, Json], *, is_shared: bool) -> None:
         value.pop("api", None)
 
 
-def _advisory_id(value: dict[str, Json]) -> None:
+def _drop_advisory_id(value: dict[str, Json]) -> None:
     """Remove an advisory's ID, which is unique to each advisory (EVT-GEN-001)."""
     if str(value.get("type")).startswith(_EVENTS):
         value.pop("id", None)
@@ -337,7 +341,7 @@ def _decoder_words(value: dict[str, Json]) -> None:
         error["description"] = _ERROR_TEXT.sub("~", str(error["description"]))
 
 
-def _pause_remaining(value: dict[str, Json]) -> None:
+def _mark_pause_remaining(value: dict[str, Json]) -> None:
     """Mark ``pause_remaining`` for comparison with a tolerance, because its value depends on the request time."""
     consumers = value.get("consumers")
     for each in [value, *(consumers if isinstance(consumers, list) else [])]:
@@ -345,13 +349,13 @@ def _pause_remaining(value: dict[str, Json]) -> None:
             each["pause_remaining"] = f"@{each['pause_remaining'] // MILLISECOND}"
 
 
-def _ack_time(value: dict[str, Json]) -> None:
+def _mark_ack_time(value: dict[str, Json]) -> None:
     """Mark the ``ack_time`` field of an ack metric (EVT-MET-001) for comparison with a tolerance."""
     if isinstance(value.get("ack_time"), int):
         value["ack_time"] = f"@{int(str(value['ack_time'])) // MILLISECOND}"
 
 
-NOISE: Final = (_advisory_id, _phantom, _sources, _pause_remaining, _decoder_words, _ack_time)
+NOISE: Final = (_drop_advisory_id, _phantom, _sources, _mark_pause_remaining, _decoder_words, _mark_ack_time)
 """The functions that normalise JSON responses before comparison. docs/reference/divergences.md explains why each
 normalisation is needed.
 """
@@ -371,7 +375,7 @@ def _compare(ours: Json, theirs: Json, location: str, tolerance: int, *, strict:
     elif isinstance(ours, list) and isinstance(theirs, list):
         pairs = [(f"{location}[{index}]", *pair) for index, pair in enumerate(zip(ours, theirs, strict=False))]
     elif isinstance(ours, str) and isinstance(theirs, str):
-        same = _same_text(ours, theirs, tolerance) or (not strict and _is_reworded(ours, theirs, location))
+        same = _is_same_text(ours, theirs, tolerance) or (not strict and _is_reworded(ours, theirs, location))
         return None if same else (location, ours, theirs)
     else:
         return None if ours == theirs and type(ours) is type(theirs) else (location, ours, theirs)
@@ -415,7 +419,7 @@ def _is_same_instant(ours: str, theirs: str) -> bool:
         return False
 
 
-def _same_text(ours: str, theirs: str, tolerance: int) -> bool:
+def _is_same_text(ours: str, theirs: str, tolerance: int) -> bool:
     if ours == theirs:
         return True
     if "@" not in ours or _MOMENT.sub("@", ours) != _MOMENT.sub("@", theirs):

@@ -52,7 +52,7 @@ def find_all(  # noqa: PLR0913 (independent options)
     """
     if compare_as(profile, ours, theirs, tolerance, strict=strict) is None:
         return []
-    ours, theirs = _settled(ours), _settled(theirs)
+    ours, theirs = _drop_unsettled_values(ours), _drop_unsettled_values(theirs)
     found = (
         compare_as(profile, {lane: ours.get(lane, [])}, {lane: theirs.get(lane, [])}, tolerance, strict=strict)
         for lane in dict.fromkeys([*ours, *theirs])
@@ -81,7 +81,7 @@ def _without_fields(lanes: Observations, names: Collection[str]) -> Observations
     return {lane: [*map(strip, heard)] for lane, heard in lanes.items()}
 
 
-def _settled(lanes: Observations) -> Observations:
+def _drop_unsettled_values(lanes: Observations) -> Observations:
     """Remove the values that a server may still be changing from the responses in ``UNSETTLED`` lanes."""
     return {lane: _without_progress(heard) if lane.startswith(UNSETTLED) else heard for lane, heard in lanes.items()}
 

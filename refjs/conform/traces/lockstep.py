@@ -69,28 +69,28 @@ class Pace(Performer):
         self._timeout = timeout
 
     def turn(self, now: Nanos) -> bytes:
-        return self._go_on(now) if self._may_go_on(now) else self._ask_again(now)
+        return self._go_on(now) if self._can_advance(now) else self._poll_again(now)
 
-    def _may_go_on(self, now: Nanos) -> bool:
+    def _can_advance(self, now: Nanos) -> bool:
         """Return whether the previous step has received its responses or has timed out."""
         timeout = self._timeout if self._asks else self._longest
         if now >= self._since + (timeout if self._is_waiting() else self._silence):
             return True
-        hurries = bool(self._awaited) and 0 < self._next < len(self._lanes) and not self._rests_next()
+        hurries = bool(self._awaited) and 0 < self._next < len(self._lanes) and not self._next_step_needs_idle()
         if not hurries or self._is_waiting():
             return False
         self._answered = self._answered or now
         return now >= self._answered + self._pause
 
-    def _rests_next(self) -> bool:
+    def _next_step_needs_idle(self) -> bool:
         """Return whether the next step waits for the server to become idle, and so must not be sent early."""
         return self._lanes[self._next].startswith(REST)
 
     def _is_waiting(self) -> bool:
-        is_unsettled = bool(self._asks) and not self._is_at_rest()
+        is_unsettled = bool(self._asks) and not self._is_server_settled()
         return bool(self._lagging_lanes()) or is_unsettled or self.player.pending_answers > 0
 
-    def _is_at_rest(self) -> bool:
+    def _is_server_settled(self) -> bool:
         """Return whether the response to the latest polling request matches the response of refjs.
 
         The result is cached, so each response is compared only once.
@@ -99,7 +99,7 @@ class Pace(Performer):
             self._rests = agrees(self.player.recording, self._asks, self._expected.get(self._asks, ()))
         return self._rests is True
 
-    def _ask_again(self, now: Nanos) -> bytes:
+    def _poll_again(self, now: Nanos) -> bytes:
         """Return the bytes that repeat the polling request if a retry is due, or else empty bytes."""
         if not self._asks or now < self._asked + self._gap or not self.player.recording.lanes[self._asks]:
             return b""
@@ -124,14 +124,14 @@ class Pace(Performer):
             self.player.finished = True
             return b""
         self._missed |= self._lagging_lanes()
-        self._awaited = self._answers_to(self._next)
+        self._awaited = self._expected_counts(self._next)
         lane = self._lanes[self._next]
         self._next += 1
         if lane.startswith(REST):
             self._asks = lane
         return self.player.act(now)
 
-    def _answers_to(self, location: int) -> dict[str, int]:
+    def _expected_counts(self, location: int) -> dict[str, int]:
         """Return how many messages each request or subscription must have received by the end of a step.
 
         ``location`` is the index of the step. The result includes only the requests and subscriptions to which refjs

@@ -21,14 +21,16 @@ def moved(step: Step, move: Callable[[int], int]) -> Step:
     """Apply ``move`` to each timestamp placeholder in a step's body and headers. The step's own time is unchanged."""
     if not isinstance(step, Request) or (step.json is None and not step.headers):
         return step
-    return msgspec.structs.replace(step, json=_moved(step.json, move), headers=_moved(dict(step.headers), move))
+    return msgspec.structs.replace(
+        step, json=_shift_timestamps(step.json, move), headers=_shift_timestamps(dict(step.headers), move)
+    )
 
 
-def _moved(value: Json, move: Callable[[int], int]) -> Json:
+def _shift_timestamps(value: Json, move: Callable[[int], int]) -> Json:
     if isinstance(value, dict):
-        return {key: _moved(each, move) for key, each in value.items()}
+        return {key: _shift_timestamps(each, move) for key, each in value.items()}
     if isinstance(value, list):
-        return [_moved(each, move) for each in value]
+        return [_shift_timestamps(each, move) for each in value]
     if isinstance(value, str):
         return MOMENT.sub(lambda found: f"{{@{move(int(found[1]))}}}", value)
     return value

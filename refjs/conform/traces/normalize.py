@@ -34,10 +34,10 @@ def said(observations: Observations, *, restarts: bool = False) -> Observations:
     """
     observations = without_gaps(observations)
     return {
-        lane: _without_echoes(
+        lane: _dedupe_heartbeats(
             [
-                _said(each, restarts=restarts)
-                for each in _once(heard)
+                _normalize_message(each, restarts=restarts)
+                for each in _dedupe_advisories(heard)
                 if not _is_never_pinned(each) and not (restarts and _is_heartbeat(each))
             ]
         )
@@ -61,7 +61,7 @@ def without_tied_heartbeats(observations: Observations) -> Observations:
     }
 
 
-def _once(heard: Sequence[Json]) -> list[Json]:
+def _dedupe_advisories(heard: Sequence[Json]) -> list[Json]:
     """Remove duplicate advisories about the deletion of a consumer's pending message."""
     described: set[tuple[str, str]] = set()
     left: list[Json] = []
@@ -81,7 +81,7 @@ def _is_never_pinned(described: Json) -> bool:
     return value.get("type") == _PINNED and not str(value.get("pinned_id")).startswith("{")
 
 
-def _without_echoes(heard: Sequence[Json]) -> list[Json]:
+def _dedupe_heartbeats(heard: Sequence[Json]) -> list[Json]:
     return [
         each for index, each in enumerate(heard) if not index or each != heard[index - 1] or not _is_heartbeat(each)
     ]
@@ -91,7 +91,7 @@ def _is_heartbeat(described: Json) -> bool:
     return isinstance(described, dict) and _HEARTBEAT in str(described.get("headers"))
 
 
-def _said(described: Json, *, restarts: bool) -> Json:
+def _normalize_message(described: Json, *, restarts: bool) -> Json:
     if not isinstance(described, dict):
         return described
     if "headers" in described:

@@ -81,12 +81,12 @@ def play(  # noqa: PLR0913 (independent options)
 _TAKEN: Final = -1
 
 
-def _connection(player: str, key: str) -> str:
+def _connection_name(player: str, key: str) -> str:
     return f"{player} {key}" if key else player
 
 
-def _dial(link: Link, name: str, player: Player, key: str, login: Login) -> None:
-    conn, user = _connection(name, key), player.setup.user_of(player.account_of(key), key.partition("/")[2])
+def _connect_client(link: Link, name: str, player: Player, key: str, login: Login) -> None:
+    conn, user = _connection_name(name, key), player.setup.user_of(player.account_of(key), key.partition("/")[2])
     link.open(conn)
     link.send(conn, player.greeting(login(player.setup, user) if user else link.credentials(conn), key))
 
@@ -94,18 +94,18 @@ def _dial(link: Link, name: str, player: Player, key: str, login: Login) -> None
 def hang_up(link: Link, name: str, player: Player) -> None:
     """Close all connections of the player ``name``."""
     for key in player.open_keys():
-        link.close(_connection(name, key))
+        link.close(_connection_name(name, key))
 
 
 def transmit(link: Link, name: str, player: Player, data: bytes, login: Login = password_login) -> None:
     """Send the bytes of a player's latest step, after closing or opening its connection if the step needs that."""
     if player.must_close:
-        link.close(_connection(name, player.key))
+        link.close(_connection_name(name, player.key))
     if player.must_open:
-        _dial(link, name, player, player.key, login)
+        _connect_client(link, name, player, player.key, login)
     player.must_close = player.must_open = False
     if data:
-        link.send(_connection(name, player.key), data)
+        link.send(_connection_name(name, player.key), data)
 
 
 @final
@@ -133,22 +133,22 @@ class _PlayerGroup:
                 if self._due.get(name) == due:
                     # Mark the queue entry as used, because the trace's next step may be due at the same time.
                     self._due[name] = _TAKEN
-                    self._act(name)
+                    self._play_next_step(name)
             if self._due:
                 for name in hear(self._link, self._players, self._queue[0][0]):
                     if name in self._due:
-                        self._note(name)
+                        self._schedule_next_step(name)
 
-    def _act(self, name: str) -> None:
+    def _play_next_step(self, name: str) -> None:
         player = self._players[name]
         if player.awaits_restart():
             del self._due[name]
             self._held[name] = None
             return
         transmit(self._link, name, player, player.act(self._link.now()), self._login)
-        self._note(name)
+        self._schedule_next_step(name)
 
-    def _note(self, name: str) -> None:
+    def _schedule_next_step(self, name: str) -> None:
         """Schedule a trace's next step, which supersedes any earlier queue entry for that trace."""
         player = self._players[name]
         if player.finished:
@@ -162,7 +162,7 @@ class _PlayerGroup:
         held, self._held = self._held, {}
         restart_server(self._link, self._players, held, self._restart, self._login)
         for name in held:
-            self._note(name)
+            self._schedule_next_step(name)
 
 
 def restart_server(
@@ -183,7 +183,7 @@ def restart_server(
         player.note_restart(left, now)
         if not player.finished or not player.setup.accounts:  # The accounts of a finished trace may be gone.
             for key in player.open_keys():
-                _dial(link, name, player, key, login)
+                _connect_client(link, name, player, key, login)
     await_pongs(link, players, _GREETING_TIMEOUT)
 
 

@@ -173,7 +173,7 @@ class Player:
         self._delay: Nanos = 0
         self._next = 0
         self._is_patient = checks and has_restarts(trace)
-        self._is_acked = self._is_patient and not any("no_ack" in _fields(step) for step in trace.steps)
+        self._is_acked = self._is_patient and not any("no_ack" in _request_fields(step) for step in trace.steps)
         """Whether a publish normally gets a response, so that a longer wait for it rarely delays a batch."""
         self._timeout = _TIMEOUT
         self._timeouts_left = timeouts
@@ -209,17 +209,17 @@ class Player:
 
     def due(self) -> Nanos:
         """Return when the next step is due, which is later than scheduled if a response is still outstanding."""
-        timeout = _TIMEOUT if self.pending_answers else self._timeout if self._awaited else self._distance()
+        timeout = _TIMEOUT if self.pending_answers else self._timeout if self._awaited else self._min_step_interval()
         if self._timeouts_left <= 0 and timeout == _TIMEOUT:
             timeout = _PATIENCE
-        return max(self._scheduled(), self._acted + timeout)
+        return max(self._scheduled_time(), self._acted + timeout)
 
-    def _scheduled(self) -> Nanos:
+    def _scheduled_time(self) -> Nanos:
         steps = self._trace.steps
         at = steps[self._next].at if self._next < len(steps) else self._trace.end
         return self._start + self._delay + at * MILLISECOND
 
-    def _distance(self) -> Nanos:
+    def _min_step_interval(self) -> Nanos:
         """Return the minimum time between the previous step and the next step or the end of the trace.
 
         The minimum gap applies even if the previous step was sent late.
@@ -241,7 +241,7 @@ class Player:
             self.recording.ended = max(now - self._start, 0) // MILLISECOND
             return b""
         self.recording.times.append(max(now - self._start, 0) // MILLISECOND)
-        self.recording.late = max(self.recording.late, now - self._scheduled())
+        self.recording.late = max(self.recording.late, now - self._scheduled_time())
         if self._checks and (self._awaited or self.pending_answers) and now >= self._acted + _TIMEOUT:
             self._timeouts_left -= 1
         self._awaited = ""
@@ -254,7 +254,7 @@ class Player:
         if isinstance(step, Connect | Disconnect) or self.key not in self._connections:
             self._reconnect(step)
         connection = self._connections[self.key]
-        data = self._send(step) if connection.is_open else b""
+        data = self._encode_step(step) if connection.is_open else b""
         if data and self._pings:
             connection.pings += 1
             data += client.PING
@@ -277,27 +277,27 @@ class Player:
         self.recording.lanes.pop(lane, None)
         return client.unsub(self._sids[lane]) if self._open_lanes.pop(lane, None) else b""
 
-    def _send(self, step: Step) -> bytes:
+    def _encode_step(self, step: Step) -> bytes:
         match step:
             case Request():
-                return self._request(step)
+                return self._encode_request(step)
             case Subscribe():
-                return self._open(step.lane, self._fill(step.subject), bytes_of(step.queue))
+                return self._open_subscription(step.lane, self._fill_bytes(step.subject), bytes_of(step.queue))
             case Unsubscribe():
                 self._open_lanes.pop(step.lane, None)
                 return client.unsub(self._sids[step.lane], step.max) if step.lane in self._sids else b""
             case Send():
                 self._connections[self.key].lane = step.lane
                 self._connections[self.key].pings += len(_PINGS.findall(step.text))
-                return self._fill(step.text)
+                return self._fill_bytes(step.text)
             case Upload():
-                return self._upload(step)
+                return self._encode_upload(step)
             case Connect() | Disconnect():
                 return b""
             case Ack():
-                return self._ack(step)
+                return self._encode_ack(step)
             case Confirm():
-                return self._confirm(step)
+                return self._encode_flow_reply(step)
             case Restart():
                 raise AssertionError("a restart must be performed by the player group")
             case _:
@@ -308,31 +308,31 @@ class Player:
         step = self._trace.steps[self._next - 1]
         assert isinstance(step, Request)
         self.recording.lanes[step.lane].clear()
-        reply = self._inbox(step.lane)
-        return client.pub(self._fill(step.subject), self._fill(_body_of(step)), reply)
+        reply = self._reply_subject(step.lane)
+        return client.pub(self._fill_bytes(step.subject), self._fill_bytes(_body_of(step)), reply)
 
-    def _request(self, step: Request) -> bytes:
-        subject = self._fill(step.subject)
-        block = _block_of({name: self._fill_text(value) for name, value in step.headers.items()})
+    def _encode_request(self, step: Request) -> bytes:
+        subject = self._fill_bytes(step.subject)
+        block = _build_header_block({name: self._fill_text(value) for name, value in step.headers.items()})
         if step.lane and is_prompt(step.subject):
             self._awaited, self._timeout = step.lane, _TIMEOUT
         elif self._is_patient and step.lane.startswith(_PATIENT):
             is_acked = self._is_acked and not step.subject.startswith("$JS.") and "Nats-Batch-Id" not in step.headers
             self._awaited, self._timeout = step.lane, SECOND if is_acked else _PATIENCE
-        payload = self._fill(_body_of(step)) * step.repeat
-        earlier = self._publish(subject, "", block, payload) * (step.copies - 1) if step.copies > 1 else b""
-        return earlier + self._publish(subject, step.lane, block, payload)
+        payload = self._fill_bytes(_body_of(step)) * step.repeat
+        earlier = self._encode_publish(subject, "", block, payload) * (step.copies - 1) if step.copies > 1 else b""
+        return earlier + self._encode_publish(subject, step.lane, block, payload)
 
-    def _upload(self, step: Upload) -> bytes:
-        subject = self._reply(step.restore).get("deliver_subject")
+    def _encode_upload(self, step: Upload) -> bytes:
+        subject = self._first_reply_json(step.restore).get("deliver_subject")
         if not isinstance(subject, str):
             return b""
         self._awaited, self._timeout = step.lane, _TIMEOUT
-        chunks, unheard = self._archives.get(step.archive, ()), self._inbox(f"{step.lane} chunk")
+        chunks, unheard = self._archives.get(step.archive, ()), self._reply_subject(f"{step.lane} chunk")
         data = b"".join([client.pub(bytes_of(subject), chunk, unheard) for chunk in chunks])
-        return data + self._publish(bytes_of(subject), step.lane, b"", b"")
+        return data + self._encode_publish(bytes_of(subject), step.lane, b"", b"")
 
-    def _reply(self, lane: str) -> Mapping[str, Json]:
+    def _first_reply_json(self, lane: str) -> Mapping[str, Json]:
         """Return the JSON object in the first reply to a request, or an empty object."""
         try:
             body = json.loads(self.recording.lanes[lane][0].message.payload)
@@ -344,15 +344,15 @@ class Player:
         """Return the ack subjects of a consumer's deliveries, in the order in which ``Ack.nth`` counts them."""
         return sorted(self._deliveries.get((account, self._fill_text(consumer)), {}), key=_consumer_seq)
 
-    def _ack(self, step: Ack) -> bytes:
+    def _encode_ack(self, step: Ack) -> bytes:
         delivered = self.deliveries(step.account, step.consumer)
         if not delivered:
             return b""
         if self._is_patient and step.lane and step.text in {"+ACK", "+TERM"}:
             self._awaited, self._timeout = step.lane, _PATIENCE
-        return self._publish(delivered[step.nth % len(delivered)], step.lane, b"", self._fill(step.text))
+        return self._encode_publish(delivered[step.nth % len(delivered)], step.lane, b"", self._fill_bytes(step.text))
 
-    def _confirm(self, step: Confirm) -> bytes:
+    def _encode_flow_reply(self, step: Confirm) -> bytes:
         if step.lane not in self._flows:
             return b""
         consumer_seq, seq = self._last.get(step.lane, ("0", "0"))
@@ -360,22 +360,22 @@ class Player:
             name: value.replace("{consumer}", consumer_seq).replace("{stream}", seq)
             for name, value in step.headers.items()
         }
-        return self._publish(self._flows[step.lane], "", _block_of(described), b"")
+        return self._encode_publish(self._flows[step.lane], "", _build_header_block(described), b"")
 
-    def _publish(self, subject: bytes, lane: str, block: bytes, payload: bytes) -> bytes:
+    def _encode_publish(self, subject: bytes, lane: str, block: bytes, payload: bytes) -> bytes:
         data, reply = b"", b""
         if lane:
-            reply = self._inbox(lane)
-            data = self._open(lane, reply)
+            reply = self._reply_subject(lane)
+            data = self._open_subscription(lane, reply)
         if block:
             return data + client.hpub(subject, block, payload, reply)
         return data + client.pub(subject, payload, reply)
 
-    def _inbox(self, lane: str) -> bytes:
+    def _reply_subject(self, lane: str) -> bytes:
         """Return the reply subject for the request named ``lane``, with spaces replaced by underscores."""
         return bytes_of(f"_INBOX.{self.recording.prefix}.{lane.replace(' ', '_')}")
 
-    def _open(self, lane: str, subject: bytes, queue: bytes = b"") -> bytes:
+    def _open_subscription(self, lane: str, subject: bytes, queue: bytes = b"") -> bytes:
         sid = b"%d" % (len(self._lanes) + 1)
         self._lanes[sid] = lane
         self._sids[lane] = sid
@@ -384,7 +384,7 @@ class Player:
         self._open_lanes[lane] = self.key, data
         return data
 
-    def _fill(self, text: str) -> bytes:
+    def _fill_bytes(self, text: str) -> bytes:
         return bytes_of(self._fill_text(text))
 
     def _fill_text(self, text: str) -> str:
@@ -392,19 +392,19 @@ class Player:
             return text.replace(MARK, self.recording.prefix)
         for lane, name in self.recording.names.items():
             text = text.replace(f"{{{lane}}}", name)
-        text = MOMENT.sub(self._moment, text.replace("{pin}", self._pin or "{pin}"))
-        text = _STAMP.sub(self._stamp, text)
+        text = MOMENT.sub(self._resolve_timestamp, text.replace("{pin}", self._pin or "{pin}"))
+        text = _STAMP.sub(self._stored_message_time, text)
         return text.replace(MARK, self.recording.prefix).replace(PERCENT, "%")
 
-    def _moment(self, match: re.Match[str]) -> str:
+    def _resolve_timestamp(self, match: re.Match[str]) -> str:
         at = int(match[1])
         if self._sent is not None:
             sent = (time for step, time in zip(self._trace.steps, self._sent, strict=False) if step.at >= at)
-            return _in_full(self.recording.began + next(sent, at * MILLISECOND))
-        return _in_full(self.recording.began + after(self.recording.delays, at) * MILLISECOND)
+            return _format_full_time(self.recording.began + next(sent, at * MILLISECOND))
+        return _format_full_time(self.recording.began + after(self.recording.delays, at) * MILLISECOND)
 
-    def _stamp(self, match: re.Match[str]) -> str:
-        message = self._reply(match[1]).get("message")
+    def _stored_message_time(self, match: re.Match[str]) -> str:
+        message = self._first_reply_json(match[1]).get("message")
         return str(message.get("time")) if isinstance(message, dict) else _LONG_AGO
 
     def awaits_restart(self) -> bool:
@@ -417,20 +417,20 @@ class Player:
         assert isinstance(step, Restart)
         return step
 
-    def _accounts(self) -> Mapping[str, str]:
+    def _account_names(self) -> Mapping[str, str]:
         """Map the name that steps use for each account to the server's name, which is empty without accounts."""
         names = [account.name for account in self.setup.accounts] or [""]
         return {"": names[0], **{name.removeprefix(self.recording.prefix): name for name in names[1:]}}
 
     def open_keys(self) -> list[str]:
         """Return the key of each account's main connection, and of each other connection that is open."""
-        accounts = self._accounts()
+        accounts = self._account_names()
         others = (key for key, each in self._connections.items() if each.is_open and each.account in accounts)
         return [*dict.fromkeys([*accounts, *others])]
 
     def account_of(self, key: str) -> str:
         """Return the server's name for the account of a connection, which is empty without accounts."""
-        return self._accounts()[key.partition("/")[0]]
+        return self._account_names()[key.partition("/")[0]]
 
     def note_restart(self, left: Nanos, now: Nanos) -> None:
         """Record the server's downtime and its new set-up. ``left`` is the time at which the server went down."""
@@ -461,7 +461,7 @@ class Player:
         """Return the bytes that delete the trace's streams."""
         created = [step.subject for step in self._trace.steps if isinstance(step, Request)]
         streams = dict.fromkeys(subject.split(".", 4)[4] for subject in created if subject.startswith(_CREATES))
-        deletions = [client.pub(self._fill(f"$JS.API.STREAM.DELETE.{name}"), b"") for name in streams]
+        deletions = [client.pub(self._fill_bytes(f"$JS.API.STREAM.DELETE.{name}"), b"") for name in streams]
         self._connections[""].pings += 1
         return b"".join(deletions) + client.PING
 
@@ -474,12 +474,12 @@ class Player:
             match event:
                 case MsgReceived():
                     if not self.finished:
-                        answer += self._note(event, now - self._start, connection)
+                        answer += self._record_message(event, now - self._start, connection)
                 case PingReceived():
                     answer += client.PONG
                 case PongReceived():
                     connection.pings = max(connection.pings - 1, 0)
-                    self._note_response(now)
+                    self._record_response_time(now)
                 case ErrReceived() if not connection.lane:
                     self.recording.errors.append(event.text)
                 case ErrReceived():
@@ -499,7 +499,7 @@ class Player:
             event = MsgReceived(b"_INBOX.", b"", b"", 0, bytes_of(text))
             self.recording.lanes.setdefault(connection.lane, []).append(Heard(now - self._start, event))
 
-    def _note(self, message: MsgReceived, at: Nanos, connection: _Connection) -> bytes:
+    def _record_message(self, message: MsgReceived, at: Nanos, connection: _Connection) -> bytes:
         """Record a message, and return the bytes to send in reply."""
         lane = self._lanes.get(message.sid, connection.lane)
         if not lane:
@@ -521,11 +521,11 @@ class Player:
             self._flows[lane] = message.reply
         if lane == self._awaited:
             self._awaited = ""
-            self._note_response(self._start + at)
-            self._note_name(lane, message.payload)
+            self._record_response_time(self._start + at)
+            self._record_consumer_name(lane, message.payload)
         return b""
 
-    def _note_response(self, now: Nanos) -> None:
+    def _record_response_time(self, now: Nanos) -> None:
         """If ``checks`` is enabled, record the last step as having happened when the server responded to it."""
         done = self._trace.steps[: self._next]
         if self._checks and done and not self.finished and not isinstance(done[-1], Restart):
@@ -541,17 +541,19 @@ class Player:
                 lane += "+"
             self.recording.names[lane] = text_of(pin)
 
-    def _note_name(self, lane: str, payload: bytes) -> None:
+    def _record_consumer_name(self, lane: str, payload: bytes) -> None:
         """Record the name that the server assigned to a consumer that was created without a name."""
         try:
             answer = json.loads(payload)
         except (ValueError, RecursionError):
             return
         match answer:
-            case {"name": str(name), "config": dict(config)} if "name" not in config and not self._asked_for(name):
+            case {"name": str(name), "config": dict(config)} if (
+                "name" not in config and not self._is_client_chosen_name(name)
+            ):
                 self.recording.names[lane] = name
 
-    def _asked_for(self, name: str) -> bool:
+    def _is_client_chosen_name(self, name: str) -> bool:
         """Return whether the client chose the consumer's name in its last request.
 
         The response alone does not show who chose the name, because some nats-server releases omit the name from the
@@ -571,13 +573,13 @@ class Player:
             self.finished = self._lost = True
 
 
-def _in_full(time: Nanos) -> str:
+def _format_full_time(time: Nanos) -> str:
     """Format a time with all nine decimals, so that the size of a stored header does not depend on the clock."""
     seconds, _, decimals = format_time(time).removesuffix("Z").partition(".")
     return f"{seconds}.{decimals:0<9}Z"
 
 
-def _fields(step: Step) -> Mapping[str, Json]:
+def _request_fields(step: Step) -> Mapping[str, Json]:
     return step.json if isinstance(step, Request) and isinstance(step.json, dict) else {}
 
 
@@ -585,7 +587,7 @@ def _body_of(step: Request) -> str:
     return step.text if step.json is None else json.dumps(step.json, separators=(",", ":"))
 
 
-def _block_of(pairs: dict[str, str]) -> bytes:
+def _build_header_block(pairs: dict[str, str]) -> bytes:
     return header_block_of({name: [value] for name, value in pairs.items()}) if pairs else b""
 
 

@@ -25,7 +25,7 @@ def corrected(ours: Observations, theirs: Observations, tolerance: int, *, kille
     the largest allowed difference between two timestamps, in ms.
     """
     return {
-        lane: [_corrected(*pair, tolerance, killed=killed) for pair in zip(ours[lane], heard, strict=True)]
+        lane: [_mask_restart_errors(*pair, tolerance, killed=killed) for pair in zip(ours[lane], heard, strict=True)]
         if lane in ours and len(ours[lane]) == len(heard)
         else heard
         for lane, heard in theirs.items()
@@ -57,15 +57,15 @@ def after_conversion(trace: Trace, lanes: Observations) -> Observations:
     return without({lane: heard for lane, heard in lanes.items() if lane not in earlier}, "_nats.")
 
 
-def _corrected(mine: Json, described: Json, tolerance: int, *, killed: bool) -> Json:
-    created, said = _created(mine), _created(described)
+def _mask_restart_errors(mine: Json, described: Json, tolerance: int, *, killed: bool) -> Json:
+    created, said = _creation_time(mine), _creation_time(described)
     if created is not None and said is not None and said > created + tolerance:
         return mine
-    described = _reconnected(mine, described)
-    return _recovered(mine, described) if killed else described
+    described = _mask_pending_reconnect(mine, described)
+    return _mask_state_after_kill(mine, described) if killed else described
 
 
-def _reconnected(mine: Json, described: Json) -> Json:
+def _mask_pending_reconnect(mine: Json, described: Json) -> Json:
     """Accept a mirror or source that has not contacted its origin yet. The stream's state shows if it never does."""
     known, value = body_of(mine), body_of(described)
     for name in ("mirror", "sources"):
@@ -77,12 +77,12 @@ def _reconnected(mine: Json, described: Json) -> Json:
     return described
 
 
-def _created(described: Json) -> int | None:
+def _creation_time(described: Json) -> int | None:
     value = body_of(described)
     return int(str(value["created"])[1:]) if value.get("type") == _CREATED and "created" in value else None
 
 
-def _recovered(mine: Json, described: Json) -> Json:
+def _mask_state_after_kill(mine: Json, described: Json) -> Json:
     """Correct the stream state that nats-server reports wrongly after it was killed.
 
     After a kill, nats-server reports consumed or deleted messages as lost. A killed nats-server also forgets that an

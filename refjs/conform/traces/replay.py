@@ -64,7 +64,7 @@ def find(  # noqa: PLR0913 (independent options)
     if not mismatches:
         return None
     others = chain(
-        (_shifted_from(played, mismatches[0].lane, ms) for ms in (-_LATE, _LATE)),
+        (_shift_steps_from(played, mismatches[0].lane, ms) for ms in (-_LATE, _LATE)),
         (shifted_earlier(played, time) for time in _LATE_TIMERS),
         (shifted(played, number, _EARLY, _LATE) for number in range(_SHIFTS)),
     )
@@ -75,7 +75,7 @@ def find(  # noqa: PLR0913 (independent options)
     return Finding(trace, first, expected, actual, later=later, nats_release=recording.nats_release)
 
 
-def _shifted_from(trace: Trace, lane: str, ms: int) -> Trace:
+def _shift_steps_from(trace: Trace, lane: str, ms: int) -> Trace:
     """Move the step ``lane`` and all later ones by ``ms``, in case a timer fires just as that step arrives."""
     steps = list(trace.steps)
     first = next((n for n, step in enumerate(steps) if getattr(step, "lane", None) == lane), 0)

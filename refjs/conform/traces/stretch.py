@@ -35,10 +35,10 @@ _DELAY: Final = re.compile(r'(?:(?<="delay":)|(?<="delay": ))\d+')
 
 def stretched(trace: Trace, factor: int) -> Trace:
     """Return ``trace`` with all times and durations multiplied by ``factor``."""
-    return Trace(steps=[_stretch(step, factor) for step in trace.steps], end=trace.end * factor)
+    return Trace(steps=[_stretch_step(step, factor) for step in trace.steps], end=trace.end * factor)
 
 
-def _stretch(step: Step, factor: int) -> Step:
+def _stretch_step(step: Step, factor: int) -> Step:
     step = moved(msgspec.structs.replace(step, at=step.at * factor), lambda at: at * factor)
     match step:
         case Request():

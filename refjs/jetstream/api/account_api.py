@@ -25,9 +25,11 @@ class AccountApi:
     def info(self, request: ApiRequest) -> None:
         """Collect the usage of each stream from its leader, and then reply with the account info."""
         streams = self._streams
-        gather(self._engine, streams, USAGE, list(streams.configs), lambda known: self._answer(request, known))
+        gather(
+            self._engine, streams, USAGE, list(streams.configs), lambda known: self._send_account_info(request, known)
+        )
 
-    def _answer(self, request: ApiRequest, known: dict[str, bytes]) -> None:
+    def _send_account_info(self, request: ApiRequest, known: dict[str, bytes]) -> None:
         """Reply with the account info, using the usage that each stream leader reported."""
         streams = self._streams
         info = AccountInfo(

@@ -30,7 +30,7 @@ class AccountStreams:
     def __init__(self, account: Account, server: ServerQuota) -> None:
         self.account = account
         self.assignments: dict[str, AssignStream] = {}
-        self.quota = AccountQuota(account, self._hosted, server)
+        self.quota = AccountQuota(account, self._find_local_stream, server)
         self.configs = self.quota.assigned.configs
         self.updates: dict[str, deque[Callable[[], None]]] = {}
         """The update requests that are waiting for an earlier change to the same stream to be committed, by stream
@@ -61,13 +61,13 @@ class AccountStreams:
 
     def assign(self, assignment: AssignStream, config: StreamConfig) -> None:
         """Record a new or updated stream assignment and its configuration."""
-        self._release(assignment.name, _origin(config))
+        self._unindex_stream(assignment.name, _mirror_origin_name(config))
         self.assignments[assignment.name] = self.by_group[assignment.group] = assignment
         self.quota.assign(config)
         if assignment.name in self.hosts:
             self.hosted.put(config)
-        if _origin(config):
-            self._mirrors.setdefault(_origin(config), {})[assignment.name] = None
+        if _mirror_origin_name(config):
+            self._mirrors.setdefault(_mirror_origin_name(config), {})[assignment.name] = None
         for subject in config.subjects:
             self._captured.insert(subject.encode(), assignment.name)
 
@@ -90,14 +90,14 @@ class AccountStreams:
 
     def remove(self, name: str) -> AssignStream | None:
         """Remove a stream from the account and return its assignment, or None if the stream is unknown."""
-        self._release(name, "")
+        self._unindex_stream(name, "")
         self.offline.pop(name, None)
         for key in [key for key in self.offline_consumers if key[0] == name]:
             del self.offline_consumers[key]
         self.quota.remove(name)
         return self.assignments.pop(name, None)
 
-    def _release(self, name: str, new_origin: str) -> None:
+    def _unindex_stream(self, name: str, new_origin: str) -> None:
         """Remove a stream from the indexes. A mirror keeps its position if it continues to mirror ``new_origin``."""
         config = self.configs.get(name)
         if config is None:
@@ -105,7 +105,7 @@ class AccountStreams:
         del self.by_group[self.assignments[name].group]
         for subject in config.subjects:
             self._captured.remove(subject.encode(), name)
-        origin = _origin(config)
+        origin = _mirror_origin_name(config)
         if origin and origin != new_origin:
             del self._mirrors[origin][name]
             if not self._mirrors[origin]:
@@ -155,7 +155,7 @@ class AccountStreams:
         mirrors = self._mirrors.get(name)
         return [name, *mirrors] if mirrors else []
 
-    def _hosted(self, name: str) -> Stream | None:
+    def _find_local_stream(self, name: str) -> Stream | None:
         """Return the local replica of a stream, unless it is still being restored from a backup."""
         host = self.hosts.get(name)
         return None if host is None or host.restoring is not None else host.replica.stream
@@ -165,6 +165,6 @@ class AccountStreams:
         return sum(len(host.replica.consumers) for host in self.hosts.values())
 
 
-def _origin(config: StreamConfig) -> str:
+def _mirror_origin_name(config: StreamConfig) -> str:
     """Return the name of the stream in the same account that ``config`` mirrors, or an empty string."""
     return config.mirror.name if config.mirror is not None and config.mirror.external is None else ""

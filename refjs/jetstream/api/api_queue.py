@@ -34,7 +34,7 @@ class ApiQueue(Worker):
 
         If the API queue is full, the request is counted as dropped.
         """
-        return self._admits(waiting + self.late, self._engine.options.bounds.request_queue_limit)
+        return self._admit_request(waiting + self.late, self._engine.options.bounds.request_queue_limit)
 
     def postpone(self, again: Callable[[], None], late: deque[Callable[[], None]], waiting: int) -> None:
         """Append a stream update to the queue ``late``, unless the API queue limit has been reached.
@@ -55,9 +55,9 @@ class ApiQueue(Worker):
         If the API queue is full, the request is counted as dropped.
         """
         bounds = self._engine.options.bounds
-        return self._admits(waiting, bounds.info_queue_limit or bounds.request_queue_limit)
+        return self._admit_request(waiting, bounds.info_queue_limit or bounds.request_queue_limit)
 
-    def _admits(self, waiting: int, limit: int) -> bool:
+    def _admit_request(self, waiting: int, limit: int) -> bool:
         if waiting < limit:
             return True
         self._dropped += 1

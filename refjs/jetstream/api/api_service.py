@@ -149,18 +149,18 @@ class ApiService:
         self._for_stream: _Endpoints = ()
         if streams.account is not engine.accounts.system:  # The system account supports only the INFO request.
             newer = engine.profile.newer_requests
-            self._for_meta = _without(newer, _FOR_META_ONLY if self._is_standalone else _FOR_META)
-            self._for_stream = _without(newer, _FOR_STREAM_ONLY if self._is_standalone else _FOR_STREAM)
+            self._for_meta = _exclude_endpoints(newer, _FOR_META_ONLY if self._is_standalone else _FOR_META)
+            self._for_stream = _exclude_endpoints(newer, _FOR_STREAM_ONLY if self._is_standalone else _FOR_STREAM)
         self._subscriptions: list[Subscription] = []
-        self._subscribe(Subscription(_WHOLE, sink=self.receive, local=True))
-        self._was_borrowed = not enabled and self._is_borrowed()
+        self._add_subscription(Subscription(_WHOLE, sink=self.receive, local=True))
+        self._was_borrowed = not enabled and self._is_api_imported()
         if not self._is_standalone and not self._was_borrowed:
-            self._attract()
+            self._advertise_api_interest()
         if engine.options.domain:
             domain = f"$JS.{engine.options.domain}.API.>".encode()
-            self._subscribe(Subscription(domain, sink=self._receive_in_domain, local=True))
+            self._add_subscription(Subscription(domain, sink=self._receive_in_domain, local=True))
 
-    def _subscribe(self, subscription: Subscription) -> None:
+    def _add_subscription(self, subscription: Subscription) -> None:
         self._subscriptions.append(subscription)
         self._streams.account.subscribe(subscription)
 
@@ -172,17 +172,17 @@ class ApiService:
 
     def is_outdated(self) -> bool:
         """Return whether an account without JetStream has added or removed its import of another account's API."""
-        return not self._enabled and self._is_borrowed() is not self._was_borrowed
+        return not self._enabled and self._is_api_imported() is not self._was_borrowed
 
-    def _attract(self) -> None:
+    def _advertise_api_interest(self) -> None:
         """Subscribe to the API subjects so that other servers route API requests to this server.
 
         The API service does not subscribe to pull requests or direct get requests (``_UNSERVED``). Other servers can
         therefore detect that a pull request or a direct get request has no responder.
         """
         served = [endpoint.words for endpoint in [*self._for_meta, *self._for_stream]]
-        for subject in dict.fromkeys([_attracted(words) for words in served]):
-            self._subscribe(Subscription(subject, sink=_leave))
+        for subject in dict.fromkeys([_endpoint_subject(words) for words in served]):
+            self._add_subscription(Subscription(subject, sink=_ignore_request))
 
     def _receive_in_domain(self, message: Message) -> bool:
         """Handle an API request with a domain prefix that did not come directly from a client (STR-API-019).
@@ -201,26 +201,26 @@ class ApiService:
         """Dispatch a message on ``$JS.API.>`` to its handler if this server is responsible for replying."""
         if message.subject.startswith(_UNSERVED):
             return self._hears_all
-        return self._dispatch(message, self._engine.router.find_decider(message))
+        return self._dispatch_request(message, self._engine.router.find_decider(message))
 
-    def _dispatch(self, message: Message, decider: Decider | None) -> bool:
+    def _dispatch_request(self, message: Message, decider: Decider | None) -> bool:
         """Handle a request. If ``decider`` is None, this server may still name one in the copies that it routes."""
         subject = message.subject
-        if not self._enabled and self._is_borrowed():
+        if not self._enabled and self._is_api_imported():
             return False
         if self._streams.request_order.holds(
-            self._engine.router, message, partial(self._dispatch, decider=decider or ANY_LEADER)
+            self._engine.router, message, partial(self._dispatch_request, decider=decider or ANY_LEADER)
         ):
             return True
         tokens = subject.decode("utf-8", "replace").split(".")[_PREFIX_TOKENS:]
         if self._streams.account is self._engine.accounts.system and tokens != ["INFO"]:
             return self._refuse_system(tokens, message)
         for endpoint in self._for_meta:
-            if _fits(endpoint, tokens):
+            if _matches_endpoint(endpoint, tokens):
                 self._serve_for_meta(endpoint, tokens, message, decider)
                 return True
         for endpoint in self._for_stream:
-            if _fits(endpoint, tokens):
+            if _matches_endpoint(endpoint, tokens):
                 self._serve_for_stream(endpoint, tokens, message, decider)
                 break
         return True
@@ -233,12 +233,12 @@ class ApiService:
         is_allowed = decider.server in ("", self._engine.options.server_name)
         # Any server replies if the cluster has had no metadata leader for a long time (CLU-MET-005).
         if is_allowed and (self._meta.leads() or self._engine.cluster_view.without_leader()):
-            self._serve(endpoint, tokens, message, None if self._meta.leads() else table.CLUSTER_NOT_AVAIL)
+            self._serve_request(endpoint, tokens, message, None if self._meta.leads() else table.CLUSTER_NOT_AVAIL)
             return
         if endpoint.kind in _ANSWERED_BY_STREAM_LEADER:
             self._record_for_audit(tokens, message)
         if is_allowed and decider.server:
-            self._pass_on(message, decider, find)
+            self._forward_request(message, decider, find)
 
     def _serve_for_stream(
         self, endpoint: _Endpoint, tokens: list[str], message: Message, decider: Decider | None
@@ -249,11 +249,11 @@ class ApiService:
         if decider.server not in ("", self._engine.options.server_name):
             return
         if decider.server and (refusal := owner.why_offline(words, stream)):
-            self._serve(endpoint, tokens, message, refusal)
+            self._serve_request(endpoint, tokens, message, refusal)
         elif owner.answers_for(stream):
-            self._serve(endpoint, tokens, message, owner.why_unable(words, stream, tokens[-1]))
+            self._serve_request(endpoint, tokens, message, owner.why_unable(words, stream, tokens[-1]))
         elif decider.server:
-            self._pass_on(message, decider, find)
+            self._forward_request(message, decider, find)
 
     def _name_decider(self, endpoint: _Endpoint, message: Message, find: Callable[[], str]) -> Decider:
         # Error 10039 describes only this server. Any other refusal must keep the others from serving the request.
@@ -265,7 +265,7 @@ class ApiService:
             self._engine.router.address(message, decider)
         return decider
 
-    def _pass_on(self, message: Message, decider: Decider, find: Callable[[], str]) -> None:
+    def _forward_request(self, message: Message, decider: Decider, find: Callable[[], str]) -> None:
         """Pass on a request that this server cannot decide. The second server to do so names no decider."""
         self._engine.router.pass_on(
             self._streams.account, message, "" if decider.is_passed_on or not self._enabled else find()
@@ -280,7 +280,7 @@ class ApiService:
             request.refuse(table.NOT_ENABLED_FOR_ACCOUNT)
         return True
 
-    def _is_borrowed(self) -> bool:
+    def _is_api_imported(self) -> bool:
         """Return whether the account imports the JetStream API of another account (PRO-ACC-004)."""
         imports = self._streams.account.config.service_imports
         return any(matches(service_name(item), _INFO_REQUEST) for item in imports)
@@ -305,7 +305,9 @@ class ApiService:
         """Return whether a request fails with 10039, and not with another error, in an account without JetStream."""
         return endpoint not in _OF_CLUSTERS or not (self._is_standalone or endpoint.words[-1] == "STEPDOWN")
 
-    def _serve(self, endpoint: _Endpoint, tokens: list[str], message: Message, refusal: ApiError | None) -> None:
+    def _serve_request(
+        self, endpoint: _Endpoint, tokens: list[str], message: Message, refusal: ApiError | None
+    ) -> None:
         rest = tokens[len(endpoint.words) :]
         self._record_for_audit(tokens, message)
         from refjs.jetstream.api.request import ApiRequest  # noqa: PLC0415 - loaded on first use
@@ -329,16 +331,16 @@ class ApiService:
             endpoint.handler(self._handlers)(request)
 
 
-def _without(names: frozenset[str], endpoints: _Endpoints) -> _Endpoints:
+def _exclude_endpoints(names: frozenset[str], endpoints: _Endpoints) -> _Endpoints:
     return tuple(each for each in endpoints if ".".join(each.words) not in names) if names else endpoints
 
 
-def _leave(_message: Message) -> bool:
+def _ignore_request(_message: Message) -> bool:
     """Ignore an API request, because ``ApiService.receive`` handles the same request through another subscription."""
     return False
 
 
-def _attracted(words: list[str]) -> Subject:
+def _endpoint_subject(words: list[str]) -> Subject:
     """Return the subject to subscribe to for an endpoint.
 
     All stream endpoints share one wildcard subject. Each consumer endpoint has its own subject, because one wildcard
@@ -350,7 +352,7 @@ def _attracted(words: list[str]) -> Subject:
     return b"$JS.API.%b.>" % ".".join(shared).encode()
 
 
-def _fits(endpoint: _Endpoint, tokens: list[str]) -> bool:
+def _matches_endpoint(endpoint: _Endpoint, tokens: list[str]) -> bool:
     words = endpoint.words
     if tokens[: len(words)] != words:
         return False

@@ -71,7 +71,7 @@ class BackupApi:
         # In a cluster, add the stream to the metadata log before the upload starts. The stream's Raft group has no
         # members to store the backup until the metadata log assigns servers to the group.
         if not self._engine.cluster_view.is_standalone:
-            self._assign(request, config, Upload(request.reply, subject, client))
+            self._assign_stream(request, config, Upload(request.reply, subject, client))
             return
         restore_target = LocalRestore(self._engine, self._meta, self._streams, config)
         quota = self._streams.quota
@@ -88,7 +88,7 @@ class BackupApi:
         Advisories(self._engine, request.account, config.name).restore_create(client)
         restore.start()
 
-    def _assign(self, request: ApiRequest, config: StreamConfig, upload: Upload) -> None:
+    def _assign_stream(self, request: ApiRequest, config: StreamConfig, upload: Upload) -> None:
         """Assign the stream to a new Raft group, whose leader receives the backup from the client (STR-RST-004)."""
         streams, engine = self._streams, self._engine
         refused = streams.quota.check_new(config)

@@ -62,7 +62,7 @@ class BackupSender(Worker):
         self._begun = False
         self._timer = Timer(self._on_timeout)
         self._prefix = b"$JS.SNAPSHOT.ACK.%b.%b.%d." % (host.name.encode(), engine.rng.token(_ID_SIZE), self._chunk)
-        self._acks = Subscription(self._prefix + b"*", sink=self._acknowledged)
+        self._acks = Subscription(self._prefix + b"*", sink=self._on_chunk_ack)
 
     def start(self) -> None:
         """Wait briefly for the client to subscribe to the backup's deliver subject, and then start sending the backup.
@@ -90,7 +90,7 @@ class BackupSender(Worker):
         elif self._slots:
             self._send()
 
-    def _acknowledged(self, _message: Message) -> bool:
+    def _on_chunk_ack(self, _message: Message) -> bool:
         self._slots += 1
         # Send chunks only once per event loop turn, even if several acks arrive in the same turn.
         if self._engine.incremental:
@@ -114,7 +114,7 @@ class BackupSender(Worker):
             return
         left = self._per_turn
         while self._slots and left > 0:
-            self._fill()
+            self._fill_buffer()
             if self._read_all and len(self._buffer) < self._chunk:
                 self._finish()
                 return
@@ -123,12 +123,12 @@ class BackupSender(Worker):
             self._sent += 1
             self._slots -= 1
             left -= self._chunk
-            self._post(self._prefix + b"%d" % self._sent, bytes(self._buffer[: self._chunk]))
+            self._send_message(self._prefix + b"%d" % self._sent, bytes(self._buffer[: self._chunk]))
             del self._buffer[: self._chunk]
         wait = _FLOW_WAIT if self._slots == 0 else 1
         self._engine.timers.set(self._timer, self._engine.now + wait)
 
-    def _fill(self) -> None:
+    def _fill_buffer(self) -> None:
         """Read backup data until the buffer holds a full chunk or the byte limit for one event loop turn is reached."""
         left = self._per_turn
         while not self._read_all and len(self._buffer) < self._chunk and left > 0:
@@ -142,29 +142,29 @@ class BackupSender(Worker):
     def _finish(self) -> None:
         """Send the final partial chunk, which needs no ack, followed by the end-of-backup message."""
         if self._buffer:
-            self._post(b"", bytes(self._buffer))
+            self._send_message(b"", bytes(self._buffer))
         if self._sent:
-            self._status(b"204")
+            self._send_status(b"204")
         else:
-            self._post(b"", b"")
+            self._send_message(b"", b"")
         took = format_duration(self._engine.now - self._started)
         size = friendly_size(self._size)
         self._engine.log(Level.INFO, f"Completed snapshot of {size} for stream {self._label} in {took}")
-        self._close("")
+        self._close_transfer("")
 
     def _end(self, status: str) -> None:
-        self._status(status.encode())
-        self._close(status.partition(" ")[2].lower())
+        self._send_status(status.encode())
+        self._close_transfer(status.partition(" ")[2].lower())
 
-    def _close(self, error: str) -> None:
+    def _close_transfer(self, error: str) -> None:
         self._engine.timers.drop(self._timer)
         self._engine.stop_listening(self._target, self)
         self._account.unsubscribe(self._acks)
         self._advisories.snapshot_complete(self._started, self._client, error)
 
-    def _post(self, reply: Subject, body: bytes) -> None:
+    def _send_message(self, reply: Subject, body: bytes) -> None:
         self._engine.router.post(self._account, self._target, reply, 0, body)
 
-    def _status(self, status: bytes) -> None:
+    def _send_status(self, status: bytes) -> None:
         block = headers.build(status, [])
         self._engine.router.post(self._account, self._target, b"", len(block), block)

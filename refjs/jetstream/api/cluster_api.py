@@ -43,7 +43,7 @@ class ClusterApi:
         elif isinstance(priority_options, ApiError):
             request.refuse(priority_options)
         else:
-            _answer(request, self._cluster_view.hand_over(host.assignment.group, priority_options))
+            _send_response(request, self._cluster_view.hand_over(host.assignment.group, priority_options))
 
     # -- peer sets and moves --------------------------------------------------------------------------------------
 
@@ -68,7 +68,7 @@ class ClusterApi:
             request.refuse(table.PEER_REMAP)
         else:
             entry = moved(known, known.config, chosen, self._engine.now)
-            self._meta.propose(entry, lambda refused: _answer(request, refused))
+            self._meta.propose(entry, lambda refused: _send_response(request, refused))
 
     def remove_consumer_peer(self, request: ApiRequest) -> None:
         """Replace one server in a consumer's peer set with another server of its stream (CLU-CHG-010)."""
@@ -84,9 +84,9 @@ class ClusterApi:
             request.refuse(table.CONSUMER_NOT_FOUND)
         else:
             size = replicas_of(consumer.config, host.replica.stream.config)
-            _answer(request, self._exclude(host.assignment, size, self._cluster_view.find(peer)))
+            _send_response(request, self._exclude_consumer_peer(host.assignment, size, self._cluster_view.find(peer)))
 
-    def _exclude(self, assignment: AssignStream, size: int, gone: str) -> ApiError | None:
+    def _exclude_consumer_peer(self, assignment: AssignStream, size: int, gone: str) -> ApiError | None:
         """Choose a stream leader under which a consumer with ``size`` replicas is not served by the server ``gone``.
 
         A consumer's peers are the stream leader and the servers whose names follow the leader's name.
@@ -124,7 +124,7 @@ class ClusterApi:
             self._moves.cancel(self._streams, request.tokens[1], request.answer)
 
 
-def _answer(request: ApiRequest, refused: ApiError | None) -> None:
+def _send_response(request: ApiRequest, refused: ApiError | None) -> None:
     if refused is None:
         request.answer(answers.success(request.kind))
     else:

@@ -54,13 +54,13 @@ class ConsumerApi:
 
     def create(self, request: ApiRequest) -> None:
         """Create or update a consumer for a ``CONSUMER.CREATE.<stream>[.<name>[.<filter>]]`` request (CON-API-001)."""
-        self._create(request, durable=False)
+        self._create_consumer(request, durable=False)
 
     def create_durable(self, request: ApiRequest) -> None:
         """Create or update a consumer for a ``CONSUMER.DURABLE.CREATE.<stream>.<durable>`` request."""
-        self._create(request, durable=True)
+        self._create_consumer(request, durable=True)
 
-    def _create(self, request: ApiRequest, *, durable: bool) -> None:
+    def _create_consumer(self, request: ApiRequest, *, durable: bool) -> None:
         profile = self._engine.profile
         asked = decode_consumer_create(request.body, profile)
         if isinstance(asked, ApiError):
@@ -71,13 +71,13 @@ class ConsumerApi:
         if error is not None:
             request.refuse(error)
             return
-        stream = self._led_stream(request)
+        stream = self._find_stream_as_leader(request)
         if stream is None:
             return
-        if self._comes_too_soon(stream, asked.config):
-            stream.pending_changes.wait(lambda: self._create(request, durable=durable))
+        if self._must_wait_for_commit(stream, asked.config):
+            stream.pending_changes.wait(lambda: self._create_consumer(request, durable=durable))
             return
-        refusal = self._adapt(request, stream, asked.config)
+        refusal = self._adapt_sourcing_config(request, stream, asked.config)
         if refusal is not None:
             request.refuse(refusal)
             return
@@ -97,28 +97,32 @@ class ConsumerApi:
         if batch_max and not config.max_batch and not config.deliver_subject:
             config.max_batch = batch_max
         name = config.name or self._engine.rng.token(_EPHEMERAL_NAME).decode()
-        refusal = self._refusal(stream, name, config, asked)
+        refusal = self._check_create_or_update(stream, name, config, asked)
         if refusal is not None:
             request.refuse(refusal)
         elif known is not None and asked.action is Action.CREATE:
-            self._propose(request, stream, name, known)  # An identical create request changes nothing (CON-API-009).
+            self._propose_consumer(
+                request, stream, name, known
+            )  # An identical create request changes nothing (CON-API-009).
         else:
-            self._propose(request, stream, name, config)
+            self._propose_consumer(request, stream, name, config)
 
-    def _comes_too_soon(self, stream: StreamHost, config: ConsumerConfig) -> bool:
+    def _must_wait_for_commit(self, stream: StreamHost, config: ConsumerConfig) -> bool:
         """Return whether a request to create a consumer must wait for uncommitted consumer changes (CLU-CON-004)."""
         if not stream.pending_changes.busy():
             return False
         if stream.replica.stream.config.retention is Retention.WORK_QUEUE:  # The filters must not overlap.
             return True
-        limit = self._limit(stream)
+        limit = self._consumer_limit(stream)
         # The store keeps only a few incremental counts of pending messages, so such counts run one after the other.
         if limit > 0 and may_count_ahead(stream, config):
             return True
         room = limit - len(stream.replica.consumers) if limit > 0 else _UNLIMITED
         return stream.pending_changes.blocks(config.name or config.durable_name, room)
 
-    def _adapt(self, request: ApiRequest, stream: StreamHost, config: ConsumerConfig) -> ApiError | None:
+    def _adapt_sourcing_config(
+        self, request: ApiRequest, stream: StreamHost, config: ConsumerConfig
+    ) -> ApiError | None:
         """Adapt the configuration of a consumer that feeds a mirror or source to the stream being copied (CON-SRC).
 
         Return an error if the create request was meant for a deleted stream that had the same name as the current
@@ -132,7 +136,7 @@ class ConsumerApi:
             sourcing.keep_start(config, known.config)
         return stream_identity.check(request.block, stream.assignment)
 
-    def _refusal(
+    def _check_create_or_update(
         self, stream: StreamHost, name: str, config: ConsumerConfig, asked: ConsumerCreateRequest
     ) -> ApiError | None:
         """Return an error if the consumer cannot be created or updated (CON-API-004, CON-API-009, CON-API-010)."""
@@ -163,42 +167,42 @@ class ConsumerApi:
         if known is None:
             if asked.action is Action.UPDATE:
                 return table.CONSUMER_DOES_NOT_EXIST
-            if not sourcing.is_for_servers(config) and self._is_full(stream):
+            if not sourcing.is_for_servers(config) and self._is_at_consumer_limit(stream):
                 return table.MAXIMUM_CONSUMERS_LIMIT
             return rules.check_new(config, stream_config, others)
         if asked.action is Action.CREATE and (
-            not rules.is_same(known.config, config) or _leaves_threshold_out(asked.config, profile)
+            not rules.is_same(known.config, config) or _omits_inactive_threshold(asked.config, profile)
         ):
             return table.CONSUMER_ALREADY_EXISTS
         if known.config == config:
             return None
         refused = rules.check_unique(config, stream_config, others, profile) or rules.check_update(known.config, config)
-        return refused or self._check_target(known.config, config)
+        return refused or self._check_deliver_subject(known.config, config)
 
-    def _check_target(self, old: ConsumerConfig, new: ConsumerConfig) -> ApiError | None:
+    def _check_deliver_subject(self, old: ConsumerConfig, new: ConsumerConfig) -> ApiError | None:
         """Reject a change of the deliver subject while the current deliver subject has a subscriber (CON-CFG-037)."""
         target = old.deliver_subject
         if target in ("", new.deliver_subject) or not self._streams.account.has_interest(target.encode()):
             return None
         return table.CONSUMER_NAME_EXIST
 
-    def _is_full(self, stream: StreamHost) -> bool:
+    def _is_at_consumer_limit(self, stream: StreamHost) -> bool:
         """Return whether the stream has reached its consumer limit (STR-RET-009).
 
         The internal consumers that feed mirrors and sources do not count toward a stream's consumer limit.
         """
-        limit = self._limit(stream)
+        limit = self._consumer_limit(stream)
         consumers = stream.replica.consumers
         if limit <= 0 or len(consumers) < limit:
             return False
         return sum(not sourcing.is_for_servers(each.config) for each in consumers.values()) >= limit
 
-    def _limit(self, stream: StreamHost) -> int:
+    def _consumer_limit(self, stream: StreamHost) -> int:
         """Return the maximum number of consumers for a stream, or a value of 0 or less if there is no limit."""
         default = self._engine.profile.default_max_consumers
         return self._streams.quota.consumers_max(stream.replica.stream.config, default)
 
-    def _propose(self, request: ApiRequest, stream: StreamHost, name: str, config: ConsumerConfig) -> None:
+    def _propose_consumer(self, request: ApiRequest, stream: StreamHost, name: str, config: ConsumerConfig) -> None:
         known = stream.replica.consumers.get(name)
         is_moved = known is not None and known.config.deliver_subject != config.deliver_subject
 
@@ -242,7 +246,7 @@ class ConsumerApi:
         """Return the sorted names of a stream's consumers, or reply with "stream not found" and return None."""
         stream = self._streams.hosts.get(request.tokens[0])
         if stream is not None and stream.leading:
-            return _listed(stream)
+            return _listed_consumer_names(stream)
         names = offline_consumers.find_names(self._engine, self._streams, request.tokens[0])
         if names is None:
             request.refuse(table.STREAM_NOT_FOUND)
@@ -266,13 +270,13 @@ class ConsumerApi:
 
     def info(self, request: ApiRequest) -> None:
         """Reply with a consumer's configuration and state (CON-API-012)."""
-        host = self._consumer(request)
+        host = self._find_consumer(request)
         if host is not None:
             request.answer(answers.consumer(request.kind, host.info(), self._engine.profile))
 
     def delete(self, request: ApiRequest) -> None:
         """Delete a consumer (CON-API-013)."""
-        host = self._consumer(request)
+        host = self._find_consumer(request)
         if host is None:
             return
 
@@ -287,7 +291,7 @@ class ConsumerApi:
         if isinstance(until, ApiError):
             request.refuse(until)
             return
-        stream = self._led_stream(request)
+        stream = self._find_stream_as_leader(request)
         if stream is None:
             return
         if stream.pending_changes.busy(request.tokens[1]):
@@ -313,7 +317,7 @@ class ConsumerApi:
 
     # -- lookup ---------------------------------------------------------------------------------------------------
 
-    def _led_stream(self, request: ApiRequest) -> StreamHost | None:
+    def _find_stream_as_leader(self, request: ApiRequest) -> StreamHost | None:
         """Return the request's stream, or refuse a request that was queued until this server lost the leadership."""
         name = request.tokens[0]
         stream = self._streams.hosts.get(name)
@@ -322,7 +326,7 @@ class ConsumerApi:
         request.refuse(table.CLUSTER_NOT_AVAIL if name in self._streams.assignments else table.STREAM_NOT_FOUND)
         return None
 
-    def _consumer(self, request: ApiRequest) -> ConsumerHost | None:
+    def _find_consumer(self, request: ApiRequest) -> ConsumerHost | None:
         if not is_empty_request(request.body):
             request.refuse(table.NOT_EMPTY_REQUEST)
             return None
@@ -335,12 +339,12 @@ class ConsumerApi:
         return host
 
 
-def _listed(stream: StreamHost) -> list[str]:
+def _listed_consumer_names(stream: StreamHost) -> list[str]:
     """Return the sorted consumer names for list responses, excluding direct consumers (CON-API-016)."""
     return sorted(name for name, host in stream.consumers.items() if not host.consumer.config.direct)
 
 
-def _leaves_threshold_out(asked: ConsumerConfig, profile: Profile) -> bool:
+def _omits_inactive_threshold(asked: ConsumerConfig, profile: Profile) -> bool:
     """Return whether a request describes an ephemeral consumer without an inactive threshold.
 
     Releases that set the default threshold after they compare configurations never treat such a create request as

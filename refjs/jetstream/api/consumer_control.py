@@ -61,7 +61,7 @@ class ConsumerControl:
             request.ignore()  # A reset request for a consumer that does not exist gets no reply, not even an error.
             return
         seq = decode_consumer_reset(request.body)
-        refused = seq if isinstance(seq, ApiError) else _refusal(stream, host, seq)
+        refused = seq if isinstance(seq, ApiError) else _check_reset(stream, host, seq)
         if refused is not None or isinstance(seq, ApiError):
             request.refuse(refused or table.CONSUMER_NOT_FOUND)
             return
@@ -82,7 +82,7 @@ class ConsumerControl:
         return Reset(seq, stream.timestamp())
 
 
-def _refusal(stream: StreamHost, host: ConsumerHost, seq: Seq) -> ApiError | None:
+def _check_reset(stream: StreamHost, host: ConsumerHost, seq: Seq) -> ApiError | None:
     """Return an error if the consumer's deliver policy does not allow a reset to ``seq`` (CON-RST-002).
 
     A sequence of 0 resets the consumer to its ack floor, which is always allowed.

@@ -49,7 +49,7 @@ class InfoDetails:
         # The caller has already collected the subjects, which counts toward the work budget of the first event loop
         # turn.
         self._spent = 0 if subjects is None else len(subjects)
-        self._parts = self._write(subjects, shown, missing)
+        self._parts = self._write_details(subjects, shown, missing)
         self._timer = Timer(self._on_timeout)
 
     def go_on(self) -> None:
@@ -65,7 +65,9 @@ class InfoDetails:
     def _on_timeout(self, _now: Nanos) -> None:
         self.go_on()
 
-    def _write(self, subjects: SubjectCounts | None, shown: range, missing: MissingSeqs | None) -> Iterator[int]:
+    def _write_details(
+        self, subjects: SubjectCounts | None, shown: range, missing: MissingSeqs | None
+    ) -> Iterator[int]:
         """Encode the subject counts and the deleted sequences in steps, yielding the amount of work in each step."""
         if subjects is not None:
             yield 0

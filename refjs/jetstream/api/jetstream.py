@@ -73,7 +73,7 @@ class JetStream(AccountWatcher):
         self.meta, held = engine.logs.open_meta()
         engine.accounts.watch(self)
         for _, entry in held:
-            self._recover(entry)
+            self._replay_entry(entry)
         self._keeper = MetadataCompaction(engine, self.meta, self.snapshot)
         self.follow_meta()
         self._keeper.look()
@@ -88,7 +88,7 @@ class JetStream(AccountWatcher):
     def account_added(self, account: Account) -> None:
         account.observers.append(self._interest_changed)
         if account.config.jetstream is not None:
-            self._enable(account)
+            self._enable_account(account)
         else:
             self._refuse(account)
 
@@ -98,11 +98,11 @@ class JetStream(AccountWatcher):
         if known is not None and enabled:
             known.quota.refresh()
         elif known is not None:
-            self._disable(account)
+            self._disable_account(account)
             self._refuse(account)
         elif enabled:
             self._services.pop(account.name).close()
-            self._enable(account)
+            self._enable_account(account)
         elif account.name in self._services and self._services[account.name].is_outdated():
             self._services.pop(account.name).close()
             self._refuse(account)
@@ -110,7 +110,7 @@ class JetStream(AccountWatcher):
     def account_removed(self, account: Account) -> None:
         account.observers.remove(self._interest_changed)
         if account.name in self.streams:
-            self._disable(account)
+            self._disable_account(account)
         elif account.name in self._services:
             self._services.pop(account.name).close()
 
@@ -118,7 +118,7 @@ class JetStream(AccountWatcher):
         """Stop serving JetStream in all accounts, leaving the stored data unchanged (PRO-LIV-003)."""
         self.ended, self.fault = True, fault
         for name in list(self.streams):
-            self._disable(self.streams[name].account)
+            self._disable_account(self.streams[name].account)
 
     def notify_shutdown(self) -> None:
         """Notify clients with waiting pull requests that the server is shutting down (CON-PUL-021)."""
@@ -147,7 +147,7 @@ class JetStream(AccountWatcher):
                 self._engine, self, AccountStreams(account, self._quota), enabled=False
             )
 
-    def _enable(self, account: Account) -> None:
+    def _enable_account(self, account: Account) -> None:
         """Enable JetStream for an account and resume serving the account's stored streams."""
         streams = AccountStreams(account, self._quota)
         self._quota.join(streams.quota)
@@ -158,7 +158,7 @@ class JetStream(AccountWatcher):
                 self._apply(self._dormant.pop((name, stream)))
         self._taken.pop(account.name, None)
 
-    def _disable(self, account: Account) -> None:
+    def _disable_account(self, account: Account) -> None:
         """Disable JetStream for an account, keeping its streams in case JetStream is enabled again."""
         streams = self.streams.pop(account.name)
         self.queue.late -= streams.forget_proposals()
@@ -175,7 +175,7 @@ class JetStream(AccountWatcher):
         """Make push consumers check again whether their deliver subject has a subscriber (CON-PSH-002)."""
         self._engine.interest_changed(subscription.subject)
 
-    def _recover(self, entry: MetaEntry) -> None:
+    def _replay_entry(self, entry: MetaEntry) -> None:
         """Replay a metadata log entry at startup, skipping memory streams, which a restart discards (STR-SEQ-004)."""
         if isinstance(entry, AssignStream | ReassignStream):
             entry.reply = b""
@@ -264,21 +264,23 @@ class JetStream(AccountWatcher):
                     self._remove(RemoveStream(known.account, known.name))
         for known in [each for each in self._dormant.values() if each.group not in wanted]:
             self._delete_dormant(known)
-        # Also delete unserved replicas that have no entry in ``_dormant``. A replica lacks that entry if ``_take_up``
-        # skipped the stream because the disk was unreadable.
+        # Also delete unserved replicas that have no entry in ``_dormant``. A replica lacks that entry if
+        # ``_open_replica_if_needed`` skipped the stream because the disk was unreadable.
         for group in [group for group in self._asleep if group not in wanted]:
             self._asleep.pop(group).delete()
         self._engine.logs.drop_deleted(set(wanted))
         self._dormant, self._taken = {}, {}
         for entry in wanted.values():
             if entry.account not in self.streams:
-                self._keep_dormant(entry)
+                self._apply_dormant_entry(entry)
                 continue
             streams = self.streams[entry.account]
             if entry.name not in streams.assignments:
-                self._assign(entry)
+                self._assign_stream(entry)
             elif streams.assignments[entry.name].revision < entry.revision:
-                self._change(streams, entry, decode_stream_config(entry.config), b"", "stream_update_response")
+                self._replace_assignment(
+                    streams, entry, decode_stream_config(entry.config), b"", "stream_update_response"
+                )
             elif entry.move is None:
                 self._finish_assignment(
                     FinalizeStream(entry.account, entry.name, entry.group, entry.revision, entry.term)
@@ -297,12 +299,12 @@ class JetStream(AccountWatcher):
     def _apply(self, entry: MetaEntry) -> ApiError | None:
         """Apply a committed metadata entry, or return an error if an earlier entry has made the entry invalid."""
         if entry.account not in self.streams:
-            return self._keep_dormant(entry)
+            return self._apply_dormant_entry(entry)
         match entry:
             case AssignStream():
-                return self._assign(entry)
+                return self._assign_stream(entry)
             case ReassignStream():
-                return self._reassign(entry)
+                return self._reassign_stream(entry)
             case FinalizeStream():
                 return self._finish_assignment(entry)
             case RemoveStream():
@@ -310,7 +312,7 @@ class JetStream(AccountWatcher):
             case _:
                 assert_never(entry)
 
-    def _keep_dormant(self, entry: MetaEntry) -> ApiError | None:
+    def _apply_dormant_entry(self, entry: MetaEntry) -> ApiError | None:
         """Apply a metadata entry for an account that has JetStream disabled on this server."""
         key = (entry.account, entry.name)
         known = self._dormant.get(key)
@@ -320,7 +322,11 @@ class JetStream(AccountWatcher):
                     self._make_dormant(entry)
                     self._remove_dormant_replica(entry)
             case ReassignStream():
-                if known is not None and not self._why_unchanged(known, entry) and not self._overlaps_dormant(entry):
+                if (
+                    known is not None
+                    and not self._check_update_conflict(known, entry)
+                    and not self._overlaps_dormant(entry)
+                ):
                     self._forget_subjects(known)
                     self._make_dormant(entry.applied_to(known))
             case FinalizeStream():
@@ -375,7 +381,7 @@ class JetStream(AccountWatcher):
         for subject in _subjects_of(assignment.config):
             self._taken[assignment.account].remove(subject, assignment.name)
 
-    def _why_unchanged(self, known: AssignStream | None, entry: ReassignStream) -> ApiError | None:
+    def _check_update_conflict(self, known: AssignStream | None, entry: ReassignStream) -> ApiError | None:
         """Return an error if a metadata entry that updates a stream conflicts with the stream's current assignment.
 
         The caller checks separately whether the new subjects overlap with another stream.
@@ -397,24 +403,24 @@ class JetStream(AccountWatcher):
         # earlier update changed the stream's placement or replica count.
         return table.STREAM_RECONFIGURE_IN_PROGRESS
 
-    def _assign(self, entry: AssignStream) -> ApiError | None:
+    def _assign_stream(self, entry: AssignStream) -> ApiError | None:
         streams = self.streams[entry.account]
         config = decode_stream_config(entry.config)
         known = streams.assignments.get(entry.name)
         if known is not None and entry.upload is not None:
             return table.STREAM_NAME_EXIST_RESTORE_FAILED
         if known is not None:
-            return self._reassign(
+            return self._reassign_stream(
                 ReassignStream(entry.account, entry.name, entry.config, known.group, entry.reply, update=False)
             )
         if streams.overlaps(config):
             return table.STREAM_SUBJECT_OVERLAP
         streams.assign(entry, config)
         self._engine.logs.count_assignment(entry, 1)
-        self._take_up(streams, entry, config)
+        self._open_replica_if_needed(streams, entry, config)
         return None
 
-    def _take_up(self, streams: AccountStreams, assignment: AssignStream, config: StreamConfig) -> None:
+    def _open_replica_if_needed(self, streams: AccountStreams, assignment: AssignStream, config: StreamConfig) -> None:
         """Open a replica if the stream is assigned to this server, or if an old replica is still on disk.
 
         The server opens an old replica before removing it, because the replica's log may show that the stream's
@@ -422,12 +428,12 @@ class JetStream(AccountWatcher):
         """
         logs = self._engine.logs
         if logs.keeps(assignment) or logs.has_kept(assignment):
-            self._host(streams, assignment, config)
+            self._host_replica(streams, assignment, config)
             host = streams.hosts.get(assignment.name)
             if host is not None and not logs.keeps(assignment, host.replica.revision):
-                self._forget(streams, host)
+                self._remove_moved_replica(streams, host)
 
-    def _host(self, streams: AccountStreams, assignment: AssignStream, config: StreamConfig) -> None:
+    def _host_replica(self, streams: AccountStreams, assignment: AssignStream, config: StreamConfig) -> None:
         """Start hosting a replica of the stream on this server."""
         host = self._asleep.pop(assignment.group, None) or streams.restored.pop(assignment.group, None)
         if host is None:
@@ -440,7 +446,7 @@ class JetStream(AccountWatcher):
             self._engine.logs.follow(assignment)
         streams.add_host(host)
         self._groups[assignment.group] = host
-        reason = self._why_offline(streams, config, host)
+        reason = self._offline_reason(streams, config, host)
         if host.log.fault:
             if len(assignment.holders()) <= 1:  # A replicated stream is still served by its other replicas.
                 streams.offline[config.name] = host.log.fault
@@ -451,7 +457,7 @@ class JetStream(AccountWatcher):
         else:
             host.follow_log()
 
-    def _why_offline(self, streams: AccountStreams, config: StreamConfig, host: StreamHost) -> str:
+    def _offline_reason(self, streams: AccountStreams, config: StreamConfig, host: StreamHost) -> str:
         """Return why the emulated nats-server version cannot serve a stream or its consumers, or an empty string."""
         profile = self._engine.profile
         reason = why_unsupported(config.metadata, profile)
@@ -462,16 +468,18 @@ class JetStream(AccountWatcher):
                 reason = reason or f'stopped - unsupported consumer "{name}"'
         return reason
 
-    def _reassign(self, entry: ReassignStream) -> ApiError | None:
+    def _reassign_stream(self, entry: ReassignStream) -> ApiError | None:
         streams = self.streams[entry.account]
         known = streams.assignments.get(entry.name)
-        refused = self._why_unchanged(known, entry)
+        refused = self._check_update_conflict(known, entry)
         if refused is not None or known is None:
             return refused
         config = decode_stream_config(entry.config)
         if entry.update and streams.overlaps(config):
             return table.STREAM_SUBJECT_OVERLAP
-        self._change(streams, entry.applied_to(known), config, entry.reply, entry.kind if entry.update else "")
+        self._replace_assignment(
+            streams, entry.applied_to(known), config, entry.reply, entry.kind if entry.update else ""
+        )
         return None
 
     def _finish_assignment(self, entry: FinalizeStream) -> ApiError | None:
@@ -488,17 +496,17 @@ class JetStream(AccountWatcher):
             if self._engine.logs.keeps(final, host.replica.revision):
                 self._engine.logs.follow(final)
             else:
-                self._forget(streams, host)
+                self._remove_moved_replica(streams, host)
         return None
 
-    def _forget(self, streams: AccountStreams, host: StreamHost) -> None:
+    def _remove_moved_replica(self, streams: AccountStreams, host: StreamHost) -> None:
         """Remove the local replica of a stream that has moved to other servers."""
         streams.drop_host(host.name)
         del self._groups[host.assignment.group]
         streams.offline.pop(host.name, None)
         host.leave()
 
-    def _change(
+    def _replace_assignment(
         self, streams: AccountStreams, assignment: AssignStream, config: StreamConfig, reply: Subject, kind: str
     ) -> None:
         """Replace the current assignment of a stream.
@@ -511,13 +519,13 @@ class JetStream(AccountWatcher):
         streams.assign(assignment, config)
         host = streams.hosts.get(assignment.name)
         if host is None:
-            self._take_up(streams, assignment, config)
+            self._open_replica_if_needed(streams, assignment, config)
         elif self._engine.logs.keeps(assignment, host.replica.revision):
             self._engine.logs.follow(assignment)
             host.reassign(assignment, reply, kind)
         else:
             host.assignment = assignment
-            self._forget(streams, host)
+            self._remove_moved_replica(streams, host)
 
     def _remove(self, entry: RemoveStream) -> ApiError | None:
         streams = self.streams[entry.account]

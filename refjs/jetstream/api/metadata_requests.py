@@ -55,15 +55,15 @@ class MetadataRequests:
         self._cluster_view = engine.cluster_view
         self._streams = streams
         self._moves = StreamMoves(engine, meta)
-        self._serve("$JS.API.META.LEADER.STEPDOWN", "meta_leader_stepdown_response", self._step_down)
-        self._serve("$JS.API.SERVER.REMOVE", "meta_server_remove_response", self._remove)
-        self._serve("$JS.API.SERVER.EVACUATE", "meta_server_evacuate_response", self._evacuate)
-        self._serve_moves("MOVE", leader_info.MOVED, self._move)
-        self._serve_moves("CANCEL_MOVE", leader_info.MOVED_BACK, self._cancel)
-        quorum_override = Subscription(b"$JS.API.META.RESCUE", sink=self._quorum_override)
+        self._register_endpoint("$JS.API.META.LEADER.STEPDOWN", "meta_leader_stepdown_response", self._step_down)
+        self._register_endpoint("$JS.API.SERVER.REMOVE", "meta_server_remove_response", self._remove_server)
+        self._register_endpoint("$JS.API.SERVER.EVACUATE", "meta_server_evacuate_response", self._evacuate_server)
+        self._serve_moves("MOVE", leader_info.MOVED, self._move_stream)
+        self._serve_moves("CANCEL_MOVE", leader_info.MOVED_BACK, self._cancel_move)
+        quorum_override = Subscription(b"$JS.API.META.RESCUE", sink=self._handle_rescue)
         engine.accounts.system.subscribe(quorum_override)
 
-    def _serve(self, subject: str, kind: str, asked: _Asked) -> None:
+    def _register_endpoint(self, subject: str, kind: str, asked: _Asked) -> None:
         system = self._engine.accounts.system
 
         def receive(message: Message) -> bool:
@@ -72,7 +72,7 @@ class MetadataRequests:
                 if message.reply:
                     self._engine.router.post(system, message.reply, b"", 0, text)
 
-            if self._meta.leads() and self._demands_too_much(message):
+            if self._meta.leads() and self._needs_higher_api_level(message):
                 answer(table.REQUIRED_API_LEVEL)
             elif self._meta.leads():
                 asked(message.payload(), answer)
@@ -80,7 +80,7 @@ class MetadataRequests:
 
         system.subscribe(Subscription(subject.encode(), sink=receive))
 
-    def _demands_too_much(self, message: Message) -> bool:
+    def _needs_higher_api_level(self, message: Message) -> bool:
         return demands_too_much(message.headers(), self._engine.profile)
 
     def _serve_moves(self, action: str, kind: str, act: _Moved) -> None:
@@ -95,7 +95,7 @@ class MetadataRequests:
                 def post(text: bytes) -> None:
                     self._engine.router.post(system, message.reply, b"", 0, text)
 
-                if self._demands_too_much(message):
+                if self._needs_higher_api_level(message):
                     post(answers.refusal(kind, table.REQUIRED_API_LEVEL))
                 elif streams is not None:
                     act(streams, stream, message.payload(), post)
@@ -106,24 +106,24 @@ class MetadataRequests:
 
         system.subscribe(Subscription(f"$JS.API.ACCOUNT.STREAM.{action}.*.*".encode(), sink=receive))
 
-    def _move(self, streams: AccountStreams, stream: str, body: bytes, post: Post) -> None:
+    def _move_stream(self, streams: AccountStreams, stream: str, body: bytes, post: Post) -> None:
         self._moves.move(streams, stream, decode_move(body, self._engine.profile), post)
 
-    def _cancel(self, streams: AccountStreams, stream: str, _body: bytes, post: Post) -> None:
+    def _cancel_move(self, streams: AccountStreams, stream: str, _body: bytes, post: Post) -> None:
         self._moves.cancel(streams, stream, post)
 
-    def _quorum_override(self, message: Message) -> bool:
+    def _handle_rescue(self, message: Message) -> bool:
         """Handle a META.RESCUE request, to which every reachable server replies (CLU-MET-010)."""
         if message.reply:
-            text = self._rescued(message)
+            text = self._lower_quorum(message)
             self._engine.router.post(self._engine.accounts.system, message.reply, b"", 0, text)
         return True
 
-    def _rescued(self, message: Message) -> bytes:
+    def _lower_quorum(self, message: Message) -> bytes:
         """Lower the metadata quorum if the cluster cannot otherwise make progress, and return the encoded response."""
         engine, name = self._engine, self._engine.options.server_name
         server_id = engine.options.server_id or name
-        if self._demands_too_much(message):
+        if self._needs_higher_api_level(message):
             return answers.rescue_refusal(table.REQUIRED_API_LEVEL, name, server_id)
         quorum = decode_rescue(message.payload(), engine.profile)
         if isinstance(quorum, ApiError):
@@ -143,7 +143,7 @@ class MetadataRequests:
             else self._cluster_view.hand_over_meta(priority_options)
         )
 
-    def _remove(self, body: bytes, answer: _Answer) -> None:
+    def _remove_server(self, body: bytes, answer: _Answer) -> None:
         """Remove a server from the cluster, and reply after the removal is committed (CLU-MET-007)."""
         server = decode_server(body, self._engine.profile)
         member = "" if isinstance(server, ApiError) else self._cluster_view.find(server)
@@ -151,16 +151,16 @@ class MetadataRequests:
             answer(server)
         elif not member:
             answer(table.CLUSTER_SERVER_NOT_MEMBER)
-        elif refusal := self._cluster_view.dismiss(member, partial(self._removed, member, answer)):
+        elif refusal := self._cluster_view.dismiss(member, partial(self._on_server_removed, member, answer)):
             answer(refusal)
 
-    def _removed(self, server: str, answer: _Answer) -> None:
+    def _on_server_removed(self, server: str, answer: _Answer) -> None:
         answer(None)
         server_id = self._id_of(server)
         if server_id:
             publish_server_removed(self._engine, server, server_id)
 
-    def _evacuate(self, body: bytes, answer: _Answer) -> None:
+    def _evacuate_server(self, body: bytes, answer: _Answer) -> None:
         server = decode_evacuated(body, self._engine.profile)
         if isinstance(server, ApiError):
             answer(server)

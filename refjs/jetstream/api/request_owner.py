@@ -52,13 +52,13 @@ class RequestOwner:
             if is_joining(host):  # It has no messages yet, so it leaves the reply to any server that has.
                 origin = [] if known.move is None else known.move.origin
                 return cluster_view.leaderless(known) and not any(cluster_view.is_online(each) for each in origin)
-            return cluster_view.leaderless(known) or self._answers_for_unusable(stream)
+            return cluster_view.leaderless(known) or self._owns_unusable_stream(stream)
         speaks_for_all = self._meta.leads() or cluster_view.without_leader()
         return speaks_for_all and (known is None or cluster_view.all_offline(known))
 
     def find_meta_decider(self) -> str:
         """Return the server that can decide a request about the metadata, or an empty string if none is known."""
-        return self._confirmed(self._engine.cluster_view.meta_leader(), is_ours=self._meta.leads())
+        return self._confirm_decider(self._engine.cluster_view.meta_leader(), is_ours=self._meta.leads())
 
     def find_decider(self, stream: str) -> str:
         """Return the server that can decide a request about ``stream``, or an empty string if none is known."""
@@ -66,9 +66,9 @@ class RequestOwner:
         if known is None:
             return self.find_meta_decider()
         is_ours = (host is not None and host.leading) or self._is_offline(known)
-        return self._confirmed("" if is_ours else self._find_leader(known), is_ours=is_ours)
+        return self._confirm_decider("" if is_ours else self._find_leader(known), is_ours=is_ours)
 
-    def _confirmed(self, leader: str, *, is_ours: bool) -> str:
+    def _confirm_decider(self, leader: str, *, is_ours: bool) -> str:
         view, me = self._engine.cluster_view, self._engine.options.server_name
         if not view.honours_deciders():
             return ""
@@ -90,9 +90,9 @@ class RequestOwner:
     def why_offline(self, words: str, stream: str) -> ApiError | None:
         """Return the error with which its decider refuses a request about an offline stream, or None."""
         known = self._streams.assignments.get(stream)
-        return _why_offline(words) if known is not None and self._is_offline(known) else None
+        return _offline_error(words) if known is not None and self._is_offline(known) else None
 
-    def _answers_for_unusable(self, stream: str) -> bool:
+    def _owns_unusable_stream(self, stream: str) -> bool:
         """Return whether this server is the leader or only replica of a stream that it cannot serve (STR-INF-015)."""
         leader = self._engine.cluster_view.leader_of(self._streams.assignments[stream])
         is_ours = self._streams.is_hidden(stream) or leader == self._engine.options.server_name
@@ -108,7 +108,7 @@ class RequestOwner:
         if words in _LISTS and (host is None or not host.leading) and self._can_list(stream):
             return None
         if host is None:
-            return self._why_not_here(words, stream)
+            return self._not_hosted_error(words, stream)
         lacking = self._streams.offline_consumers.get((stream, last))
         if lacking is not None:
             return table.CONSUMER_OFFLINE_REASON.filled(lacking)
@@ -117,7 +117,7 @@ class RequestOwner:
             return None if host.restoring is None else table.STREAM_NOT_FOUND
         reason = self._streams.offline.get(stream)
         if reason is None and is_joining(host):
-            return _why_offline(words) if words in _READS else table.CLUSTER_NOT_AVAIL
+            return _offline_error(words) if words in _READS else table.CLUSTER_NOT_AVAIL
         if reason is None and not self._engine.cluster_view.damaged(host.assignment):
             return None if words == _SHOWN else table.CLUSTER_NOT_AVAIL
         return table.STREAM_OFFLINE_REASON.filled(reason or "its log is damaged")
@@ -128,11 +128,11 @@ class RequestOwner:
             return False
         return offline_consumers.find_names(self._engine, self._streams, stream) is not None
 
-    def _why_not_here(self, words: str, stream: str) -> ApiError | None:
+    def _not_hosted_error(self, words: str, stream: str) -> ApiError | None:
         if not self._meta.leads():
             return table.CLUSTER_NOT_AVAIL
         if stream in self._streams.assignments:
-            return _why_offline(words) if words in _READS else table.CLUSTER_NOT_AVAIL
+            return _offline_error(words) if words in _READS else table.CLUSTER_NOT_AVAIL
         return (
             table.STREAM_NOT_FOUND
             if words in _LOOKED_UP_FIRST and not self._engine.cluster_view.is_standalone
@@ -140,7 +140,7 @@ class RequestOwner:
         )
 
 
-def _why_offline(words: str) -> ApiError:
+def _offline_error(words: str) -> ApiError:
     return _GONE.get(words, table.STREAM_OFFLINE)
 
 

@@ -66,7 +66,7 @@ class StreamApi:
         known = self._streams.assignments.get(config.name)
         refused = self._check_create(config, known)
         if refused is None:
-            self._assign(request, config, known)
+            self._propose_assignment(request, config, known)
         else:
             request.refuse(refused)
 
@@ -102,7 +102,7 @@ class StreamApi:
         elif refused := self._check_size_and_scale(config):
             request.refuse(refused)
         elif violators is None and config.consumer_limits != ConsumerLimits():
-            self._ask_for_violators(request, config)
+            self._query_consumers_over_limits(request, config)
         elif violators:
             request.refuse(table.STREAM_UPDATE.filled(f"change to limits violates consumers: {violators.decode()}"))
         elif self._streams.overlaps(config):
@@ -110,7 +110,7 @@ class StreamApi:
         elif refused := self._engine.cluster_view.check_servers(self._streams.assignments[config.name], config):
             request.refuse(refused)
         else:
-            self._assign(request, config, self._streams.assignments[config.name])
+            self._propose_assignment(request, config, self._streams.assignments[config.name])
 
     def _check_size_and_scale(self, config: StreamConfig) -> ApiError | None:
         """Return the first error that nats-server gives if the limits or a change in progress rule out an update."""
@@ -121,7 +121,7 @@ class StreamApi:
             or quota.check_tier_change(config)
         )
 
-    def _ask_for_violators(self, request: ApiRequest, config: StreamConfig) -> None:
+    def _query_consumers_over_limits(self, request: ApiRequest, config: StreamConfig) -> None:
         """Ask the stream leader which consumers exceed the new limits, and then resume the update (STR-CFG-028)."""
 
         def on_leader_reply(known: dict[str, bytes]) -> None:
@@ -173,7 +173,7 @@ class StreamApi:
         chosen = self._engine.logs.choose(config, [])
         return chosen if isinstance(chosen, ApiError) else None
 
-    def _assign(self, request: ApiRequest, config: StreamConfig, known: AssignStream | None) -> None:
+    def _propose_assignment(self, request: ApiRequest, config: StreamConfig, known: AssignStream | None) -> None:
         entry: MetaEntry
         account, name, reply, encoded = self._streams.account.name, config.name, request.reply, encode_config(config)
         if known is not None:
@@ -276,7 +276,7 @@ class StreamApi:
         if host is None:
             return
         info = host.info()
-        page, subjects = _subjects(host, asked) if asked.subjects_filter else (answers.NO_PAGE, None)
+        page, subjects = _select_subject_page(host, asked) if asked.subjects_filter else (answers.NO_PAGE, None)
         if not self._engine.cluster_view.is_standalone:  # nats-server reports alternates only in a cluster.
             info.alternates = self._streams.alternates(info.config.name)
         order, client, options = self._streams.request_order, request.client, self._engine.options
@@ -364,7 +364,7 @@ class StreamApi:
         host.propose(DeleteMessage(asked.seq, host.timestamp(), erases=erases, conceals_id=conceals_id), answer)
 
 
-def _subjects(host: StreamHost, asked: StreamInfoRequest) -> tuple[answers.Page, SubjectCounts | None]:
+def _select_subject_page(host: StreamHost, asked: StreamInfoRequest) -> tuple[answers.Page, SubjectCounts | None]:
     """Return the paging fields of a STREAM.INFO response and the subjects that match the request's filter.
 
     The subjects are None if the requested page is empty (STR-INF-004).

@@ -84,14 +84,14 @@ class StreamMoves:
         if isinstance(priority_options, ApiError):
             found = priority_options
         elif known is not None:
-            found = self._elsewhere(known, priority_options)
-        self._carry_out(streams, name, found, leader_info.MOVED, post)
+            found = self._plan_move(known, priority_options)
+        self._propose_move(streams, name, found, leader_info.MOVED, post)
 
     def cancel(self, streams: AccountStreams, name: str, post: Post) -> None:
         """Cancel a stream move and return the stream to its original servers."""
         known = streams.assignments.get(name)
         found = table.STREAM_NOT_FOUND if known is None else moved_back(known, self._engine.now)
-        self._carry_out(streams, name, found, leader_info.MOVED_BACK, post)
+        self._propose_move(streams, name, found, leader_info.MOVED_BACK, post)
 
     def evacuate(self, streams: AccountStreams, server: str) -> None:
         """Move all of an account's stream replicas from ``server`` to other servers (CLU-CHG-007).
@@ -100,9 +100,9 @@ class StreamMoves:
         is never removed.
         """
         for name in list(streams.assignments):
-            self._take_from(streams, name, server)
+            self._move_replica_off(streams, name, server)
 
-    def _take_from(self, streams: AccountStreams, name: str, server: str) -> None:
+    def _move_replica_off(self, streams: AccountStreams, name: str, server: str) -> None:
         """Move a stream's replica off ``server``, retrying if the stream's assignment changes concurrently."""
         known = streams.assignments.get(name)
         if known is None or server not in known.peers:
@@ -118,18 +118,20 @@ class StreamMoves:
 
         def done(refused: ApiError | None) -> None:
             if refused is table.STREAM_RECONFIGURE_IN_PROGRESS and streams.assignments.get(name) is not known:
-                self._take_from(streams, name, server)
+                self._move_replica_off(streams, name, server)
 
         if peers:
             self._meta.propose(moved(known, known.config, peers, self._engine.now), done)
 
-    def _elsewhere(self, known: AssignStream, priority_options: MoveRequest) -> ReassignStream | ApiError:
+    def _plan_move(self, known: AssignStream, priority_options: MoveRequest) -> ReassignStream | ApiError:
         config = decode_stream_config(known.config)
         if known.move is not None:
             scales = decode_stream_config(known.move.config).num_replicas != config.num_replicas
             return table.STREAM_RECONFIGURE_IN_PROGRESS if scales else table.STREAM_MOVE_IN_PROGRESS
         gone = (
-            self._cluster_view.find(priority_options.server) if priority_options.server else self._least_needed(known)
+            self._cluster_view.find(priority_options.server)
+            if priority_options.server
+            else self._pick_peer_to_replace(known)
         )
         if not gone:
             return table.CLUSTER_SERVER_NOT_MEMBER
@@ -137,18 +139,18 @@ class StreamMoves:
             return table.CLUSTER_PEER_NOT_MEMBER
         left = [peer for peer in known.peers if peer != gone]
         chosen = self._engine.logs.choose(
-            _one_more(config, priority_options.tags), [], without=known.peers, beside=left
+            _config_for_extra_peer(config, priority_options.tags), [], without=known.peers, beside=left
         )
         if isinstance(chosen, ApiError):
             return chosen
         return moved(known, known.config, left + chosen, self._engine.now)
 
-    def _least_needed(self, known: AssignStream) -> str:
+    def _pick_peer_to_replace(self, known: AssignStream) -> str:
         """Return one of the stream's peers, preferring a server that is not the leader."""
         leader = self._cluster_view.leader_of(known)
         return next((peer for peer in known.peers if peer != leader), known.peers[0])
 
-    def _carry_out(
+    def _propose_move(
         self, streams: AccountStreams, name: str, found: ReassignStream | ApiError, kind: str, post: Post
     ) -> None:
         """Propose a stream move, and then reply with the stream info from the stream leader."""
@@ -169,7 +171,7 @@ class StreamMoves:
             self._meta.propose(found, done)
 
 
-def _one_more(config: StreamConfig, tags: list[str]) -> StreamConfig:
+def _config_for_extra_peer(config: StreamConfig, tags: list[str]) -> StreamConfig:
     """Return a stream configuration for selecting one additional server that has ``tags``.
 
     The additional server must have both the requested tags and the stream's placement tags. The servers that already

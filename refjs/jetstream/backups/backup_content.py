@@ -84,9 +84,9 @@ class BackupWriter:
                 archive.write_record(message.subject, message.ts, message.seq, message.header_size, message.body)
             )
             size += len(pieces[-1])
-        return self._framed(b"".join(pieces))
+        return self._encode_s2_blocks(b"".join(pieces))
 
-    def _framed(self, data: bytes) -> bytes:
+    def _encode_s2_blocks(self, data: bytes) -> bytes:
         mark = b"" if self._marked else s2.MARK
         self._marked = True
         blocks = [s2.block(data[at : at + s2.BLOCK_MAX]) for at in range(0, len(data), s2.BLOCK_MAX)]
@@ -136,7 +136,7 @@ class BackupReader:
             return
         try:
             for record in self._archive.feed(self._frames.feed(data)):
-                self._take(record)
+                self._read_record(record)
         except CorruptData as error:
             self.fault = str(error)
 
@@ -149,22 +149,22 @@ class BackupReader:
         except CorruptData as error:
             self.fault = str(error)
 
-    def _take(self, record: ArchiveRecord) -> None:
+    def _read_record(self, record: ArchiveRecord) -> None:
         if self._last_seq < 0:
             seq = read_last_seq(record.data) if record.name == _STATE else "expected state.json first"
             if isinstance(seq, str):
                 raise CorruptData(seq)
-            _check_reach(seq)
+            _check_seq_limit(seq)
             self._last_seq = seq
         elif record.seq:
-            self._take_message(record)
+            self._read_message(record)
         else:
-            self._take_consumer(record)
+            self._read_consumer(record)
 
-    def _take_message(self, record: ArchiveRecord) -> None:
+    def _read_message(self, record: ArchiveRecord) -> None:
         if record.seq <= self._last_taken:
             raise CorruptData(f"message sequence {record.seq} out of order")
-        _check_reach(record.seq)
+        _check_seq_limit(record.seq)
         if not record.name or any(byte in record.name for byte in _NOT_IN_SUBJECT):
             raise CorruptData(f"message sequence {record.seq} has an invalid subject")
         body = record.headers + record.data
@@ -174,7 +174,7 @@ class BackupReader:
         self.bytes += len(record.name) + len(body)
         self._size += len(body)
 
-    def _take_consumer(self, record: ArchiveRecord) -> None:
+    def _read_consumer(self, record: ArchiveRecord) -> None:
         if not record.name.startswith(_CONSUMERS):
             raise CorruptData("expected message sequence")
         name = record.name[len(_CONSUMERS) :].decode(errors="replace")
@@ -184,8 +184,8 @@ class BackupReader:
         if isinstance(backup, str):
             raise CorruptData(f"consumer {name}: {backup}")
         for position in (backup.delivered, backup.ack_floor):
-            _check_reach(max(position.consumer_seq, position.stream_seq))
-        _check_reach(max(backup.redelivered.values(), default=0))
+            _check_seq_limit(max(position.consumer_seq, position.stream_seq))
+        _check_seq_limit(max(backup.redelivered.values(), default=0))
         # The consumer's replica count may not suit the stream if the stream was scaled or is being restored with a
         # different replica count. In that case, the consumer inherits the stream's replica count.
         if not rules.may_have_replicas(backup.config, self._config):
@@ -211,16 +211,16 @@ class BackupReader:
         ``store`` must already contain the messages from all earlier log entries of the restore.
         """
         stored = {message.seq for message in self._messages}
-        consumers = [_encoded(name, backup, store, stored, now) for name, backup in self._consumers]
+        consumers = [_encode_consumer(name, backup, store, stored, now) for name, backup in self._consumers]
         return RestorePart(self._messages, self._last_seq, consumers, now, more=False)
 
 
-def _check_reach(seq: Seq) -> None:
+def _check_seq_limit(seq: Seq) -> None:
     if seq > LAST_COPIED:
         raise CorruptData(COPIED_TOO_FAR)
 
 
-def _encoded(name: str, backup: ConsumerBackup, store: MessageStore, more: set[Seq], now: Nanos) -> bytes:
+def _encode_consumer(name: str, backup: ConsumerBackup, store: MessageStore, more: set[Seq], now: Nanos) -> bytes:
     """Serialize a consumer from a backup, dropping pending acks for messages that are not in the restored stream."""
     consumer = Consumer(name, backup.config, now, Start(backup.delivered.stream_seq + 1, 0, []))
     consumer.delivered = backup.delivered

@@ -144,7 +144,7 @@ class Restore:
         elif body:
             self._received += len(body)
             self._replies.append(reply)
-            self._take(body)
+            self._store_chunk(body)
             self._go_on()
         else:
             self.close()
@@ -152,7 +152,7 @@ class Restore:
             self._go_on()
         return True
 
-    def _take(self, chunk: bytes) -> None:
+    def _store_chunk(self, chunk: bytes) -> None:
         """Parse and store a chunk, and reject the restore if it exceeds the account's or the server's storage limit."""
         if self._refused is not None:
             return
@@ -165,7 +165,7 @@ class Restore:
                 return
             self._engine.logs.disk.accepted += size
             self._open += 1
-            self._restore_target.take(part, self._kept)
+            self._restore_target.take(part, self._on_stored)
             part = self._backup.take_part(self._engine.now)
         if not self._quota.has_room(self._config, self._backup.bytes):
             in_memory = self._config.storage is StorageKind.MEMORY
@@ -176,7 +176,7 @@ class Restore:
         self._refused = error
         self._backup = BackupReader(self._config, self._engine.profile)
 
-    def _kept(self) -> None:
+    def _on_stored(self) -> None:
         self._open -= 1
         self._go_on()
 
@@ -198,7 +198,7 @@ class Restore:
         self._backup.end()
         refused = self._refused or self._restore_target.why_not(self._backup.fault)
         if refused is not None:
-            self._restore_target.drop(lambda: self._answer(reply, refused))
+            self._restore_target.drop(lambda: self._send_response(reply, refused))
             return
         store, limit = self._restore_target.store(), self._config.max_msgs_per_subject
         last = self._backup.last_part(store, self._engine.now)
@@ -207,9 +207,9 @@ class Restore:
         if limit > 0 and _exceeds_subject_limit(store, last, limit):
             first = store.first_seq if len(store) else last.messages[0].seq
             entries.append(TrimPerSubject(first, LAST_COPIED + 1, limit, last.timestamp))
-        self._restore_target.finish(entries, lambda error: self._answer(reply, error))
+        self._restore_target.finish(entries, lambda error: self._send_response(reply, error))
 
-    def _answer(self, reply: Subject, refused: ApiError | None) -> None:
+    def _send_response(self, reply: Subject, refused: ApiError | None) -> None:
         self._report_end(done=refused is None)
         if refused is not None:
             text = answers.refusal(_KIND, refused)

@@ -48,32 +48,34 @@ class Advisories:
         """Announce that the stream was created, modified or deleted (EVT-ADV-002)."""
         word = {"create": "CREATED", "modify": "UPDATED", "delete": "DELETED"}[action]
         self._engine.cluster_view.note_consumer(self._account.name, self._stream, "")
-        self._advise(f"STREAM.{word}.{self._stream}", "stream_action", [("stream", self._stream), ("action", action)])
+        self._publish_advisory(
+            f"STREAM.{word}.{self._stream}", "stream_action", [("stream", self._stream), ("action", action)]
+        )
 
     def snapshot_create(self, state: StreamState, client: str) -> None:
         """Announce that a backup has started. ``client`` describes the requester as JSON (EVT-ADV-010)."""
         members: list[Member] = [("stream", self._stream), ("state", Raw(state_json(state))), ("client", Raw(client))]
-        self._advise(f"STREAM.SNAPSHOT_CREATE.{self._stream}", "snapshot_create", members)
+        self._publish_advisory(f"STREAM.SNAPSHOT_CREATE.{self._stream}", "snapshot_create", members)
 
     def snapshot_complete(self, start: Nanos, client: str, error: str) -> None:
         """Announce that a backup has ended, and include the error if it failed (EVT-ADV-010)."""
-        members = self._period(start)
+        members = self._period_fields(start)
         if error:
             members.append(("error", error))
         members.append(("client", Raw(client)))
-        self._advise(f"STREAM.SNAPSHOT_COMPLETE.{self._stream}", "snapshot_complete", members)
+        self._publish_advisory(f"STREAM.SNAPSHOT_COMPLETE.{self._stream}", "snapshot_complete", members)
 
     def restore_create(self, client: str) -> None:
         """Announce that a restore has started (EVT-ADV-011)."""
         members: list[Member] = [("stream", self._stream), ("client", Raw(client))]
-        self._advise(f"STREAM.RESTORE_CREATE.{self._stream}", "restore_create", members)
+        self._publish_advisory(f"STREAM.RESTORE_CREATE.{self._stream}", "restore_create", members)
 
     def restore_complete(self, start: Nanos, size: int, client: str) -> None:
         """Announce that a restore has ended after ``size`` bytes, whether or not it succeeded (EVT-ADV-011)."""
-        members = [*self._period(start), ("bytes", size), ("client", Raw(client))]
-        self._advise(f"STREAM.RESTORE_COMPLETE.{self._stream}", "restore_complete", members)
+        members = [*self._period_fields(start), ("bytes", size), ("client", Raw(client))]
+        self._publish_advisory(f"STREAM.RESTORE_COMPLETE.{self._stream}", "restore_complete", members)
 
-    def _period(self, start: Nanos) -> list[Member]:
+    def _period_fields(self, start: Nanos) -> list[Member]:
         return [("stream", self._stream), ("start", format_time(start)), ("end", format_time(self._engine.now))]
 
     def consumer_action(self, consumer: str, action: str) -> None:
@@ -81,12 +83,12 @@ class Advisories:
         self._engine.cluster_view.note_consumer(self._account.name, self._stream, consumer)
         word = {"create": "CREATED", "delete": "DELETED"}[action]
         members: list[Member] = [("stream", self._stream), ("consumer", consumer), ("action", action)]
-        self._advise(f"CONSUMER.{word}.{self._stream}.{consumer}", "consumer_action", members)
+        self._publish_advisory(f"CONSUMER.{word}.{self._stream}.{consumer}", "consumer_action", members)
 
     def batch_abandoned(self, batch: str, reason: str) -> None:
         """Announce that an atomic batch was abandoned (EVT-ADV-009)."""
         members: list[Member] = [("stream", self._stream), ("batch", batch), ("reason", reason)]
-        self._advise(f"STREAM.BATCH_ABANDONED.{self._stream}", "stream_batch_abandoned", members)
+        self._publish_advisory(f"STREAM.BATCH_ABANDONED.{self._stream}", "stream_batch_abandoned", members)
 
     def pause(self, consumer: str, until: Nanos | None, *, paused: bool) -> None:
         """Announce that a consumer was paused or resumed (EVT-ADV-004)."""
@@ -96,19 +98,19 @@ class Advisories:
             ("paused", paused),
             ("pause_until", format_time(NEVER if until is None else until)),
         ]
-        self._advise(f"CONSUMER.PAUSE.{self._stream}.{consumer}", "consumer_pause", members)
+        self._publish_advisory(f"CONSUMER.PAUSE.{self._stream}.{consumer}", "consumer_pause", members)
 
     def pinned(self, consumer: str, group: str, pin: str) -> None:
         """Announce that a client was pinned with the ID ``pin`` (EVT-ADV-008)."""
-        members = [*self._group(consumer, group), ("pinned_id", pin)]
-        self._advise(f"CONSUMER.PINNED.{self._stream}.{consumer}", "consumer_group_pinned", members)
+        members = [*self._priority_group_fields(consumer, group), ("pinned_id", pin)]
+        self._publish_advisory(f"CONSUMER.PINNED.{self._stream}.{consumer}", "consumer_group_pinned", members)
 
     def unpinned(self, consumer: str, group: str, reason: str) -> None:
         """Announce that the pinned client was unpinned (EVT-ADV-008)."""
-        members = [*self._group(consumer, group), ("reason", reason)]
-        self._advise(f"CONSUMER.UNPINNED.{self._stream}.{consumer}", "consumer_group_unpinned", members)
+        members = [*self._priority_group_fields(consumer, group), ("reason", reason)]
+        self._publish_advisory(f"CONSUMER.UNPINNED.{self._stream}.{consumer}", "consumer_group_unpinned", members)
 
-    def _group(self, consumer: str, group: str) -> list[Member]:
+    def _priority_group_fields(self, consumer: str, group: str) -> list[Member]:
         return [("account", self._account.name), ("stream", self._stream), ("consumer", consumer), ("group", group)]
 
     def max_deliver(self, consumer: str, seq: Seq, deliveries: int) -> None:
@@ -119,19 +121,19 @@ class Advisories:
             ("stream_seq", seq),
             ("deliveries", deliveries),
         ]
-        self._advise(f"CONSUMER.MAX_DELIVERIES.{self._stream}.{consumer}", "max_deliver", members)
+        self._publish_advisory(f"CONSUMER.MAX_DELIVERIES.{self._stream}.{consumer}", "max_deliver", members)
 
     def nak(self, consumer: str, seq: Seq, consumer_seq: Seq, deliveries: int) -> None:
         """Announce that a client sent a nak for a message (EVT-ADV-006)."""
-        members = self._delivery(consumer, seq, consumer_seq, deliveries)
-        self._advise(f"CONSUMER.MSG_NAKED.{self._stream}.{consumer}", "nak", members)
+        members = self._delivery_fields(consumer, seq, consumer_seq, deliveries)
+        self._publish_advisory(f"CONSUMER.MSG_NAKED.{self._stream}.{consumer}", "nak", members)
 
     def terminated(self, consumer: str, seq: Seq, consumer_seq: Seq, deliveries: int, reason: str) -> None:
         """Announce that the delivery of a message was terminated. ``reason`` can be empty (EVT-ADV-007)."""
-        members = self._delivery(consumer, seq, consumer_seq, deliveries)
+        members = self._delivery_fields(consumer, seq, consumer_seq, deliveries)
         if reason:
             members.append(("reason", reason))
-        self._advise(f"CONSUMER.MSG_TERMINATED.{self._stream}.{consumer}", "terminated", members)
+        self._publish_advisory(f"CONSUMER.MSG_TERMINATED.{self._stream}.{consumer}", "terminated", members)
 
     def deleted(self, consumer: str, seq: Seq, consumer_seq: Seq, deliveries: int) -> None:
         """Announce that an unacknowledged message was removed from the stream (CON-PRG-004)."""
@@ -152,13 +154,13 @@ class Advisories:
             ("ack_time", ack_time),
             ("deliveries", deliveries),
         ]
-        self._say(
+        self._publish_event(
             f"$JS.EVENT.METRIC.CONSUMER.ACK.{self._stream}.{consumer}",
             "io.nats.jetstream.metric.v1.consumer_ack",
             members,
         )
 
-    def _delivery(self, consumer: str, seq: Seq, consumer_seq: Seq, deliveries: int) -> list[Member]:
+    def _delivery_fields(self, consumer: str, seq: Seq, consumer_seq: Seq, deliveries: int) -> list[Member]:
         return [
             ("stream", self._stream),
             ("consumer", consumer),
@@ -167,21 +169,21 @@ class Advisories:
             ("deliveries", deliveries),
         ]
 
-    def _advise(self, subject: str, kind: str, members: list[Member]) -> None:
-        self._say(f"$JS.EVENT.ADVISORY.{subject}", f"io.nats.jetstream.advisory.v1.{kind}", members)
+    def _publish_advisory(self, subject: str, kind: str, members: list[Member]) -> None:
+        self._publish_event(f"$JS.EVENT.ADVISORY.{subject}", f"io.nats.jetstream.advisory.v1.{kind}", members)
 
-    def _say(self, subject: str, kind: str, members: list[Member]) -> None:
+    def _publish_event(self, subject: str, kind: str, members: list[Member]) -> None:
         target = subject.encode()
         if not self._account.has_interest(target):
             return
         event = begin_event(kind, self._engine.rng, self._engine.now)
         for name, value in members:
-            _add(event, name, value)
+            _add_field(event, name, value)
         event.some_text("domain", self._engine.options.domain)
         self._engine.router.post(self._account, target, b"", 0, event.done().encode())
 
 
-def _add(event: Members, name: str, value: str | int | Raw) -> None:
+def _add_field(event: Members, name: str, value: str | int | Raw) -> None:
     if isinstance(value, Raw):
         event.some_raw(name, value.text)
     elif isinstance(value, str):

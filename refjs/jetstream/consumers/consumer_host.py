@@ -223,12 +223,12 @@ class ConsumerHost(Worker):
         self._subscriptions = [Subscription(pull_subject(stream, name), sink=self._receive_request)]
         if self.consumer.config.flow_control:
             for prefix in (old_form(FLOW, stream, name), new_form(FLOW, options, account, stream, name)):
-                self._subscriptions.append(Subscription(prefix + b"*", sink=self._receive_flow))
+                self._subscriptions.append(Subscription(prefix + b"*", sink=self._receive_flow_reply))
         # Only the ack policies "explicit" and "all" need a subscription for acks (CON-DLV-004).
         if self.consumer.config.ack_policy in _ACKNOWLEDGED:
             old, new = old_form(ACK, stream, name), new_form(ACK, options, account, stream, name)
             self._subscriptions.append(Subscription(old + b">", sink=self._receive_ack, defers=True))
-            self._subscriptions.append(Subscription(new + b">", sink=self._receive_new_ack, defers=True))
+            self._subscriptions.append(Subscription(new + b">", sink=self._receive_v2_ack, defers=True))
         self.account.subscribe_all(self._subscriptions)
 
     def _watch(self, target: Subject) -> None:
@@ -284,17 +284,17 @@ class ConsumerHost(Worker):
             return is_whole(subject)
         self._idle.since = self.engine.now
         self._changes.anything = True
-        if not reply and acks.is_plain(payload) and self._may_hold(index.seq):
+        if not reply and acks.is_plain(payload) and self._can_batch_ack(index.seq):
             if not self._acked:
                 self.engine.router.defer(self._propose_acks)
             self._acked.append(index.seq)
             return True
         self.engine.router.propose_deferred()
-        if payload.startswith(acks.NAK) and not self._may_refuse(index.consumer_seq):
+        if payload.startswith(acks.NAK) and not self._is_nak_valid(index.consumer_seq):
             self._confirm(reply)
             return True
-        self._advise(subject, index, payload)
-        if self._is_ahead(index.seq):
+        self._publish_ack_advisory(subject, index, payload)
+        if self._is_undelivered(index.seq):
             if payload.startswith(acks.NEXT):
                 self._ask(reply, payload[len(acks.NEXT) :].strip())
             elif not acks.is_final_ack(payload):
@@ -310,19 +310,19 @@ class ConsumerHost(Worker):
         self.wake()
         return True
 
-    def _receive_new_ack(self, message: Message) -> bool:
+    def _receive_v2_ack(self, message: Message) -> bool:
         """Handle an ack whose subject includes the domain and the account hash (CON-DLV-002)."""
         old_form = in_old_form(message.subject)
         return old_form != b"" and self._take_ack(old_form, message.reply, message.payload())
 
-    def _may_refuse(self, consumer_seq: Seq) -> bool:
+    def _is_nak_valid(self, consumer_seq: Seq) -> bool:
         """Return whether a nak refers to an outstanding delivery.
 
         The server ignores a nak at or below the ack floor, and a nak from before a reset (CON-ACK-005).
         """
         return self.consumer.ack_floor.consumer_seq < consumer_seq <= self.consumer.delivered.consumer_seq + 1
 
-    def _is_ahead(self, seq: Seq) -> bool:
+    def _is_undelivered(self, seq: Seq) -> bool:
         """Return whether an ack refers to a message that has not been delivered yet (CON-ACK-003).
 
         Always return False for a consumer with flow control, because flow control consumers accept acks for undelivered
@@ -331,7 +331,7 @@ class ConsumerHost(Worker):
         position = max(self.consumer.next_seq, self.service.scanned + 1)
         return seq >= position and seq not in self.consumer.pending and not self.consumer.config.flow_control
 
-    def _may_hold(self, seq: Seq) -> bool:
+    def _can_batch_ack(self, seq: Seq) -> bool:
         """Return whether a plain ack for ``seq`` can be batched with other acks into one log entry."""
         config = self.consumer.config
         return config.ack_policy is AckPolicy.EXPLICIT and not config.sample_freq and seq in self.consumer.pending
@@ -343,7 +343,7 @@ class ConsumerHost(Worker):
             self._propose(AcknowledgeEach(acked, self.group.timestamp()))
             self.wake()
 
-    def _advise(self, subject: Subject, index: AckPosition, payload: bytes) -> None:
+    def _publish_ack_advisory(self, subject: Subject, index: AckPosition, payload: bytes) -> None:
         """Publish the advisory or metric for an ack.
 
         If a client sends ``+TERM`` twice for a message, the advisory is published twice (EVT-ADV-007).
@@ -371,12 +371,12 @@ class ConsumerHost(Worker):
 
     def _receive_request(self, message: Message) -> bool:
         if message.reply and message.header_size:
-            self._ask_with_headers(message)
+            self._handle_pull_with_headers(message)
         elif message.reply:
             self._ask(message.reply, message.payload())
         return True
 
-    def _ask_with_headers(self, message: Message) -> None:
+    def _handle_pull_with_headers(self, message: Message) -> None:
         service = self.service
         if isinstance(service, PullRequests) and demands_too_much(message.headers(), self.engine.profile):
             self.engine.router.post(self.account, message.reply, b"", len(_API_LEVEL), _API_LEVEL)
@@ -399,7 +399,7 @@ class ConsumerHost(Worker):
         else:
             self.engine.router.post(self.account, reply, b"", len(_PUSH_BASED), _PUSH_BASED)
 
-    def _receive_flow(self, message: Message) -> bool:
+    def _receive_flow_reply(self, message: Message) -> bool:
         service = self.service
         if isinstance(service, PushDelivery) and service.confirmed(message.subject):
             index = acks.flow_control_position(message.headers())
@@ -427,28 +427,28 @@ class ConsumerHost(Worker):
         """Deliver the messages that clients are waiting for, and set the timer for the next deadline."""
         if not self._subscriptions:
             return  # This host no longer serves the consumer.
-        if not self._changes.anything and self.service.is_idle() and not self._is_late():
+        if not self._changes.anything and self.service.is_idle() and not self._is_timer_due():
             # The next pull request may again advance the consumer past messages that do not match its filters.
             self._searches = True
             return
         if self._watched and self.consumer.config.inactive_threshold:
             self._idle.note_listeners(self.engine.now, heard=self.service.active())
         if self._in_flight is None:
-            self._pass_time()
+            self._advance_time_if_due()
             try:
-                decision = self._look()
+                decision = self._plan_deliveries()
             except LostBodyError as error:
                 if not self.group.replaces_index(error):
                     raise
                 return
-            self._carry_out(decision)
+            self._propose_deliveries(decision)
         self._set_timer()
 
-    def _is_late(self) -> bool:
+    def _is_timer_due(self) -> bool:
         """Return whether the deadline of this host's timer has been reached."""
         return self._timer.deadline is not None and self._timer.deadline <= self.engine.now
 
-    def _look(self) -> Decision:
+    def _plan_deliveries(self) -> Decision:
         """Decide which messages and statuses to send now."""
         if self._pause.ends(self.engine.now):
             self._changes.retry = True
@@ -457,7 +457,7 @@ class ConsumerHost(Worker):
         self._changes.forget(store.last_seq)
         return decision
 
-    def _carry_out(self, decision: Decision) -> None:
+    def _propose_deliveries(self, decision: Decision) -> None:
         """Propose the log entries for a batch of deliveries.
 
         Messages are sent to clients only after the entry commits.
@@ -474,11 +474,11 @@ class ConsumerHost(Worker):
             self._propose(Deliver(seqs, self.group.timestamp(), self.consumer.revision))
         else:
             self._finish(decision)
-            self._skip(order.scanned, dismissed=decision.dismissed)
+            self._skip_filtered_messages(order.scanned, dismissed=decision.dismissed)
         if decision.put_back:
             self._propose(Requeue(decision.put_back, self.group.timestamp()))
 
-    def _skip(self, scanned: Seq, *, dismissed: bool) -> None:
+    def _skip_filtered_messages(self, scanned: Seq, *, dismissed: bool) -> None:
         """Advance a consumer with no deliveries past the messages that its filters exclude (CON-POS-014)."""
         if self.consumer.delivered.consumer_seq or self.consumer.ack_floor.stream_seq:
             return
@@ -489,7 +489,7 @@ class ConsumerHost(Worker):
             if scanned > self.consumer.delivered.stream_seq:
                 self._propose(Skip(scanned + 1, self.group.timestamp(), self.consumer.revision))
 
-    def _pass_time(self) -> None:
+    def _advance_time_if_due(self) -> None:
         due = self._next_passing()
         if due is not None and due <= self.engine.now:
             self._time_passes = True

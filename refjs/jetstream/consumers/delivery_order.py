@@ -106,7 +106,7 @@ class DeliveryOrder:
         if self.paused or self._awaits_repair:
             return None
         while self._candidate is None:
-            message = self._next_due()
+            message = self._next_redelivery()
             self._is_new = message is None
             if message is None:
                 message = self._next_new()
@@ -166,7 +166,7 @@ class DeliveryOrder:
         acks = 0 if consumer.config.ack_policy is AckPolicy.NONE else len(consumer.pending) + new
         return consumer.num_pending - new + (not self._is_new), acks
 
-    def _next_due(self) -> StoredMessage | None:
+    def _next_redelivery(self) -> StoredMessage | None:
         for seq in self._due:
             if self.consumer.is_exhausted(seq):
                 self.exhausted.append(seq)

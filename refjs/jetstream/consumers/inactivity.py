@@ -51,10 +51,10 @@ class Inactivity:
             return False
         if not self._consumer.config.deliver_subject:
             # A pull consumer is idle only after its last ack deadline has passed.
-            self.since = max(self.since, self._awaited_until())
+            self.since = max(self.since, self._latest_ack_deadline())
         return now - self.since >= threshold
 
-    def _awaited_until(self) -> Nanos:
+    def _latest_ack_deadline(self) -> Nanos:
         """Return the latest ack deadline of the consumer's messages, or 0 if no message is unacknowledged."""
         pending = self._consumer.pending
         return max(self._expected if pending.count_due() else 0, pending.last_deadline())

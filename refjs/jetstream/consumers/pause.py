@@ -17,7 +17,7 @@ class ConsumerPause:
     def __init__(self, consumer: Consumer, advisories: Advisories) -> None:
         self._consumer = consumer
         self._advisories = advisories
-        self._until = self._end()
+        self._until = self._pause_until()
         """The value of ``pause_until`` when the configuration was last read."""
         self._is_on = False
 
@@ -27,8 +27,8 @@ class ConsumerPause:
         A pause advisory is published if the consumer is paused, if the consumer was paused before the update, or if
         ``pause_until`` has changed.
         """
-        changed = self._end() != self._until
-        self._until = self._end()
+        changed = self._pause_until() != self._until
+        self._until = self._pause_until()
         was_on, self._is_on = self._is_on, self._consumer.is_paused(now)
         if self._is_on or was_on or changed:
             self._advisories.pause(self._consumer.name, self._until, paused=self._is_on)
@@ -46,7 +46,7 @@ class ConsumerPause:
         """Return the time at which the pause ends, or None if the consumer is not paused."""
         return self._until if self._is_on else None
 
-    def _end(self) -> Nanos | None:
+    def _pause_until(self) -> Nanos | None:
         """Return the configured ``pause_until``, or None if it is unset or is Go's zero time."""
         until = self._consumer.config.pause_until
         return None if until == NEVER else until

@@ -84,10 +84,10 @@ class PriorityGroups:
             return False
         if demand.id != self._pinned.pin:
             return True
-        self._keep(now)
+        self._renew_pin(now)
         return False
 
-    def _keep(self, now: Nanos) -> None:
+    def _renew_pin(self, now: Nanos) -> None:
         """Keep the pinned client pinned for another ``priority_timeout`` period."""
         self._pin.until = now + self._consumer.config.priority_timeout
 
@@ -108,18 +108,18 @@ class PriorityGroups:
     def choose_pinned(self, head: PullRequest, now: Nanos) -> PinnedClient | None:
         """Pin the client that sent the request ``head``, if no client is pinned and the request specifies a group."""
         pinned = self._pinned
-        if pinned is None or pinned.pin or not head.priority_options.group or not self._pins():
+        if pinned is None or pinned.pin or not head.priority_options.group or not self._has_pinned_policy():
             return None
         pinned.choose(self._rng.token(_PIN_SIZE).decode())
         self._pin.name, self._pin.group, self._pin.since = pinned.pin, head.priority_options.group, now
-        self._keep(now)
+        self._renew_pin(now)
         return PinnedClient(self._pin.group, pinned.pin, now)
 
     def pinned_name(self) -> str | None:
         """Return the pin ID, an empty string if no client is pinned, or None if the policy does not pin clients."""
-        return self._pinned.pin if self._pinned is not None and self._pins() else None
+        return self._pinned.pin if self._pinned is not None and self._has_pinned_policy() else None
 
-    def _pins(self) -> bool:
+    def _has_pinned_policy(self) -> bool:
         return self._consumer.config.priority_policy is PriorityPolicy.PINNED_CLIENT
 
     def release(self) -> None:

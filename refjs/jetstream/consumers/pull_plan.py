@@ -107,9 +107,9 @@ def plan(order: DeliveryOrder, waiting: Waiting, changes: Changes) -> Decision:
         is_over = _serve(decision, order, waiting)
         if is_over and not order.will_go_on():
             _end_no_wait_requests(decision, order, waiting, changes)
-        if (changes.request_due or changes.request_joined) and _needs_room(order.consumer, queue):
+        if (changes.request_due or changes.request_joined) and _must_drop_dead_requests(order.consumer, queue):
             waiting.drop_abandoned()
-        if order.refused() and _goes_back(decision, order, queue, changes):
+        if order.refused() and _should_requeue(decision, order, queue, changes):
             decision.put_back = order.refused()
     return decision
 
@@ -124,7 +124,7 @@ def _serve(decision: Decision, order: DeliveryOrder, waiting: Waiting) -> bool:
     heard: PullRequest | None = None
     while True:
         message = order.peek() if len(queue) else None
-        request = None if message is None else _whose_turn(decision, order, waiting, heard)
+        request = None if message is None else _next_live_request(decision, order, waiting, heard)
         if message is None or request is None:
             return True
         if len(decision.messages) == _BATCH_MAX:
@@ -150,7 +150,7 @@ def _serve(decision: Decision, order: DeliveryOrder, waiting: Waiting) -> bool:
             queue.drop(request)
 
 
-def _whose_turn(
+def _next_live_request(
     decision: Decision, order: DeliveryOrder, waiting: Waiting, heard: PullRequest | None
 ) -> PullRequest | None:
     """Return the next pull request whose inbox has a subscriber (CON-PUL-013).
@@ -180,7 +180,7 @@ def _assign_pin(decision: Decision, groups: PriorityGroups, request: PullRequest
     decision.pins.append(groups.pinned_name())
 
 
-def _goes_back(decision: Decision, order: DeliveryOrder, queue: WaitQueue, changes: Changes) -> bool:
+def _should_requeue(decision: Decision, order: DeliveryOrder, queue: WaitQueue, changes: Changes) -> bool:
     """Return whether to move a message that no pull request can take to the back of the redelivery queue.
 
     CON-DLV-010 specifies when the redelivery queue is reordered.
@@ -215,7 +215,7 @@ def _end_no_wait_requests(decision: Decision, order: DeliveryOrder, waiting: Wai
         decision.after.append((request.reply, headers.build(b"404 No Messages", [])))
 
 
-def _needs_room(consumer: Consumer, queue: WaitQueue) -> bool:
+def _must_drop_dead_requests(consumer: Consumer, queue: WaitQueue) -> bool:
     """Return whether pull requests whose inbox has no subscriber must be dropped now.
 
     Abandoned pull requests count toward ``max_waiting`` and can therefore block new requests. An abandoned pull request

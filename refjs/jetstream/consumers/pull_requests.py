@@ -87,11 +87,11 @@ def refusal_of(demand: PullDemand, config: ConsumerConfig) -> bytes:
         return b"409 Exceeded MaxRequestExpires of %b" % format_duration(config.max_expires).encode()
     if 0 < config.max_bytes < demand.max_bytes:
         return b"409 Exceeded MaxRequestMaxBytes of %d" % config.max_bytes
-    reason = _contradiction(demand, config) if demand.is_json else ""
+    reason = _find_priority_conflict(demand, config) if demand.is_json else ""
     return b"400 Bad Request - %b" % reason.encode() if reason else b""
 
 
-def _contradiction(demand: PullDemand, config: ConsumerConfig) -> str:
+def _find_priority_conflict(demand: PullDemand, config: ConsumerConfig) -> str:
     """Return why a request conflicts with the consumer's priority policy, or an empty string (CON-PRI-001)."""
     policy = config.priority_policy
     if (demand.min_pending or demand.min_ack_pending) and policy is not PriorityPolicy.OVERFLOW:
@@ -139,23 +139,23 @@ class PullRequests(DeliveryService):
         """
         refusal = refusal_of(demand, self._consumer.config)
         if refusal:
-            self._post(reply, headers.build(refusal, []))
+            self._send_status(reply, headers.build(refusal, []))
             return False
         groups = self._waiting.follow_policy()
         if groups is not None and groups.has_wrong_pin(demand, self._engine.now):
-            self._post(reply, headers.build(b"423 Nats-Pin-Id mismatch", []))
+            self._send_status(reply, headers.build(b"423 Nats-Pin-Id mismatch", []))
             return False
         self.last_valid_request = self._engine.now
         if demand.no_wait:
             refusal = self._no_wait_status(demand)
             if refusal:
-                self._post(reply, headers.build(refusal, []))
+                self._send_status(reply, headers.build(refusal, []))
                 return False
         if len(self._queue) >= self._consumer.config.max_waiting and self._engine.now - self._last_move >= SECOND:
             self._waiting.drop_abandoned()
         if len(self._queue) >= self._consumer.config.max_waiting:
             if not (demand.idle_heartbeat and self._engine.profile.max_waiting_heartbeat_silent):
-                self._post(reply, headers.build(b"409 Exceeded MaxWaiting", []))
+                self._send_status(reply, headers.build(b"409 Exceeded MaxWaiting", []))
             return False
         now = self._last_move = self._engine.now
         is_ranked = self._consumer.config.priority_policy is PriorityPolicy.PRIORITIZED
@@ -182,7 +182,7 @@ class PullRequests(DeliveryService):
     def decide(self, order: DeliveryOrder) -> Decision:
         due = self._end_expired()
         if self.pin.name and self.pin.until <= self._engine.now:
-            self._release(self.pin.group, "timeout")
+            self._unpin_client(self.pin.group, "timeout")
             self._changes.pin_over = True
         self._waiting.follow_policy()
         decision = plan(order, self._waiting, self._changes)
@@ -190,7 +190,7 @@ class PullRequests(DeliveryService):
             if isinstance(said, PinnedClient):
                 self._advisories.pinned(self._consumer.name, said.group, said.pin)
             else:
-                self._post(*said)
+                self._send_status(*said)
         if decision.messages:
             self._last_move = self._engine.now
         if due:
@@ -203,7 +203,7 @@ class PullRequests(DeliveryService):
         for request in due:
             self._changes.request_due = True
             if not request.waiting:
-                self._post(request.reply, status(b"408 Request Timeout", request))
+                self._send_status(request.reply, status(b"408 Request Timeout", request))
         return due
 
     def _beat(self, due: list[PullRequest]) -> None:
@@ -235,9 +235,9 @@ class PullRequests(DeliveryService):
     def unpin(self, group: str) -> None:
         """Unpin the pinned client at an administrator's request (CON-PRI-004)."""
         if self._waiting.follow_policy() is not None:
-            self._release(group, "admin")
+            self._unpin_client(group, "admin")
 
-    def _release(self, group: str, reason: str) -> None:
+    def _unpin_client(self, group: str, reason: str) -> None:
         """Unpin the pinned client, and publish an advisory with the reason."""
         self._waiting.unpin()
         self._advisories.unpinned(self._consumer.name, group, reason)
@@ -266,16 +266,16 @@ class PullRequests(DeliveryService):
 
     def send_heartbeat(self, reply: Subject) -> None:
         """Send an idle heartbeat that is not due yet."""
-        self._post(reply, idle_heartbeat(self._consumer, self.scanned))
+        self._send_status(reply, idle_heartbeat(self._consumer, self.scanned))
 
     def notify_shutdown(self) -> None:
         last = {request.reply: request for request in self._queue.clear()}
         for reply, request in last.items():
-            self._post(reply, status(b"409 Server Shutdown", request))
+            self._send_status(reply, status(b"409 Server Shutdown", request))
 
     def close(self, reason: str) -> None:
         for request in self._queue.clear():
-            self._post(request.reply, headers.build(b"409 %b" % reason.encode(), []))
+            self._send_status(request.reply, headers.build(b"409 %b" % reason.encode(), []))
 
-    def _post(self, reply: Subject, block: bytes) -> None:
+    def _send_status(self, reply: Subject, block: bytes) -> None:
         self._engine.router.post(self._account, reply, b"", len(block), block)

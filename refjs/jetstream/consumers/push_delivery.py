@@ -80,14 +80,14 @@ class PushDelivery(DeliveryService):
             return decision
         if self._had_no_subscriber:
             self._had_no_subscriber = False
-            self._pass_beats()
+            self._skip_missed_heartbeats()
             if self._burst_ends_at < self._engine.now:
                 self._burst_ends_at = 0
         size, room = 0, None if self._flow_control is None else self._flow_control.credit()
         rate_limit = self._consumer.config.rate_limit_bps
         while (room is None or size < room) and self._next_at <= self._engine.now:
             message = order.peek()
-            if message is None or (rate_limit and not self._may_go(len(message.body), rate_limit)):
+            if message is None or (rate_limit and not self._is_within_rate_limit(len(message.body), rate_limit)):
                 break
             if len(decision.messages) == _BATCH_MAX or size > _BATCH_BYTES:
                 self._more = True
@@ -97,14 +97,14 @@ class PushDelivery(DeliveryService):
             size += delivered_size(message)
         decision.targets = [target] * len(decision.messages)
         if not decision.messages:
-            self._end_burst()
+            self._request_ack_for_burst()
             self._beat(target)
         if self._more:
             self._sent += len(decision.messages)
             self._sent_bytes += size
         return decision
 
-    def _may_go(self, size: int, rate_limit: int) -> bool:
+    def _is_within_rate_limit(self, size: int, rate_limit: int) -> bool:
         """Return whether the rate limit allows sending ``size`` bytes now.
 
         If the bytes may be sent, they are deducted from the token bucket. If the rate limit blocks the message, the
@@ -126,7 +126,7 @@ class PushDelivery(DeliveryService):
     def wake_up(self) -> None:
         self._sent = self._sent_bytes = 0
 
-    def _pass_beats(self) -> None:
+    def _skip_missed_heartbeats(self) -> None:
         """Skip the heartbeats that were due while the deliver subject had no subscriber (CON-PSH-003).
 
         Later heartbeats are still sent at their originally scheduled times.
@@ -135,12 +135,12 @@ class PushDelivery(DeliveryService):
         if interval:
             self._last_sent += (self._engine.now - self._last_sent) // interval * interval
 
-    def _end_burst(self) -> None:
+    def _request_ack_for_burst(self) -> None:
         """Ask the client to acknowledge the last deliveries, without waiting for a slow heartbeat (CON-PSH-007)."""
         if self._burst_ends_at and self._burst_ends_at <= self._engine.now:
             self._burst_ends_at = 0
             if len(self._consumer.pending) and self._flow_control is not None and not self._flow_control.asked:
-                self._ask_to_confirm()
+                self._send_flow_request()
                 self._last_sent = self._engine.now
 
     def _beat(self, target: Subject) -> None:
@@ -155,7 +155,7 @@ class PushDelivery(DeliveryService):
         self._engine.router.post(self._account, target, b"", len(block), block)
         self._last_sent = self._engine.now
         if self._consumer.config.ack_policy is AckPolicy.FLOW_CONTROL and len(self._consumer.pending):
-            self._ask_to_confirm()
+            self._send_flow_request()
 
     def sent(self, message: StoredMessage, target: Subject) -> None:
         self._last_sent = self._engine.now
@@ -165,7 +165,7 @@ class PushDelivery(DeliveryService):
         if config.ack_policy is AckPolicy.FLOW_CONTROL and config.idle_heartbeat > _BURST_ENDS_AFTER:
             self._burst_ends_at = self._engine.now + _BURST_ENDS_AFTER
         if self._flow_control.sent(delivered_size(message)):
-            self._ask_to_confirm()
+            self._send_flow_request()
 
     def finished(self) -> None:
         """Send a flow control request if ``max_ack_pending`` blocks delivery (CON-PSH-007).
@@ -176,9 +176,9 @@ class PushDelivery(DeliveryService):
         """
         config = self._consumer.config
         if config.ack_policy is AckPolicy.FLOW_CONTROL and len(self._consumer.pending) >= config.max_ack_pending:
-            self._ask_to_confirm()
+            self._send_flow_request()
 
-    def _ask_to_confirm(self) -> None:
+    def _send_flow_request(self) -> None:
         """Send a flow control request to the client, unless one is already outstanding."""
         if self._flow_control is not None and not self._flow_control.asked:
             block = headers.build(b"100 FlowControl Request", [])

@@ -47,18 +47,18 @@ def quota_error(
         return table.INSUFFICIENT_RESOURCES
     if not quota.exceeded_by(config, size):
         return None
-    text = f'JetStream {_name_of(config.storage)} resource limits exceeded for account: "{account.name}"'
+    text = f'JetStream {_storage_name(config.storage)} resource limits exceeded for account: "{account.name}"'
     engine.log_rate_limited(Level.WARN, text)
     return table.ACCOUNT_RESOURCES_EXCEEDED
 
 
 def log_server_limit(engine: Engine, storage: StorageKind) -> None:
     """Log that the server is over its limit for ``storage``. Repeated lines are rate limited."""
-    text = f"JetStream {_name_of(storage)} resource limits exceeded for server"
+    text = f"JetStream {_storage_name(storage)} resource limits exceeded for server"
     engine.log_rate_limited(Level.ERROR, text, "resource limits of the server")
 
 
-def _name_of(storage: StorageKind) -> str:
+def _storage_name(storage: StorageKind) -> str:
     return "memory" if storage is StorageKind.MEMORY else "file"
 
 

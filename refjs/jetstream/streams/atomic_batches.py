@@ -80,30 +80,30 @@ class AtomicBatches:
         """
         block = message.body[: message.header_size]
         batch_id = headers.get(block, ID) or b""
-        error = self._check(config, message, block, batch_id)
+        error = self._check_message(config, message, block, batch_id)
         if error is not None:
-            self._answer(reply, answers.pub_refusal(self._stream, error))
+            self._send_reply(reply, answers.pub_refusal(self._stream, error))
             return
         commit = headers.get(block, _COMMIT)
         batch = self._open.get(batch_id)
         if batch is None:
-            batch = self._begin(batch_id)
+            batch = self._open_batch(batch_id)
         if commit != _END:
             batch.messages.append(without_level(message))
         if commit is not None:
-            self._drop(batch_id)
-            self._commit(batch_id, _sealed(batch.messages, by_end=commit == _END), reply)
+            self._drop_batch(batch_id)
+            self._commit(batch_id, _add_commit_header(batch.messages, by_end=commit == _END), reply)
             return
         batch.deadline = self._engine.now + self._idle_max
         self._set_timer()
-        self._answer(reply, b"")
+        self._send_reply(reply, b"")
 
-    def _answer(self, reply: Subject, text: bytes) -> None:
+    def _send_reply(self, reply: Subject, text: bytes) -> None:
         """Reply to a batch message; an empty reply means that the message was accepted into the batch (STR-BAT-002)."""
         if reply:
             self._post(reply, text)
 
-    def _check(self, config: StreamConfig, message: Publish, block: bytes, batch_id: bytes) -> ApiError | None:
+    def _check_message(self, config: StreamConfig, message: Publish, block: bytes, batch_id: bytes) -> ApiError | None:
         if config.sealed:
             return table.STREAM_SEALED
         if 0 <= config.max_msg_size < len(message.body):
@@ -128,7 +128,7 @@ class AtomicBatches:
         A message whose batch sequence exceeds the batch size limit gets a "batch too large" error, even if the server
         has no earlier message of the batch (STR-BAT-016).
         """
-        if _count(sequence, commit) > self._messages_max:
+        if _batch_size(sequence, commit) > self._messages_max:
             return table.ATOMIC_PUBLISH_TOO_LARGE_BATCH.filled(self._messages_max)
         if sequence != 1:
             return table.ATOMIC_PUBLISH_INCOMPLETE_BATCH
@@ -139,34 +139,34 @@ class AtomicBatches:
     def _check_sequence(self, block: bytes, batch_id: bytes, sequence: int, commit: bytes | None) -> ApiError | None:
         """Validate a message against its batch, and discard the whole batch if the message is invalid."""
         if commit is not None and commit not in (_STORED, _END):
-            self._drop(batch_id)
+            self._drop_batch(batch_id)
             return table.ATOMIC_PUBLISH_INVALID_BATCH_COMMIT
         if demands_too_much(block, self._engine.profile):
-            self._abandon(batch_id, "unsupported")
+            self._abandon_batch(batch_id, "unsupported")
             return table.REQUIRED_API_LEVEL
         known = self._open.get(batch_id)
         taken = 0 if known is None else len(known.messages)
         if sequence != taken + 1 or (commit == _END and not taken):
-            self._abandon(batch_id, "incomplete")
+            self._abandon_batch(batch_id, "incomplete")
             return table.ATOMIC_PUBLISH_INCOMPLETE_BATCH
         if commit != _END and taken >= self._messages_max:
-            self._abandon(batch_id, "large")
+            self._abandon_batch(batch_id, "large")
             return table.ATOMIC_PUBLISH_TOO_LARGE_BATCH.filled(self._messages_max)
         return None
 
-    def _begin(self, batch_id: bytes) -> _Batch:
+    def _open_batch(self, batch_id: bytes) -> _Batch:
         batch = _Batch()
         self._open[batch_id] = batch
         self._engine.batches_open += 1
         return batch
 
-    def _drop(self, batch_id: bytes) -> None:
+    def _drop_batch(self, batch_id: bytes) -> None:
         if self._open.pop(batch_id, None) is not None:
             self._engine.batches_open -= 1
             self._set_timer()
 
-    def _abandon(self, batch_id: bytes, reason: str) -> None:
-        self._drop(batch_id)
+    def _abandon_batch(self, batch_id: bytes, reason: str) -> None:
+        self._drop_batch(batch_id)
         self._advisories.batch_abandoned(batch_id.decode(errors="replace"), reason)
 
     def _set_timer(self) -> None:
@@ -177,10 +177,10 @@ class AtomicBatches:
     def _on_timeout(self, now: Nanos) -> None:
         for batch_id, batch in list(self._open.items()):
             if batch.deadline <= now:
-                self._abandon(batch_id, "timeout")
+                self._abandon_batch(batch_id, "timeout")
 
 
-def _count(sequence: int, commit: bytes | None) -> int:
+def _batch_size(sequence: int, commit: bytes | None) -> int:
     """Return the number of messages in an atomic batch that ends at the batch sequence ``sequence``.
 
     An end-of-batch (``eob``) marker is not counted as a message. If an end-of-batch marker has the batch sequence 0,
@@ -191,7 +191,7 @@ def _count(sequence: int, commit: bytes | None) -> int:
     return sequence - 1 if sequence else U64_MAX
 
 
-def _sealed(messages: list[Publish], *, by_end: bool) -> list[Publish]:
+def _add_commit_header(messages: list[Publish], *, by_end: bool) -> list[Publish]:
     """Return the messages of a batch for storage, with the commit header set on the last message (STR-BAT-010)."""
     if not by_end:
         return messages

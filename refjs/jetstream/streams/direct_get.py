@@ -59,16 +59,16 @@ class DirectGet:
         tokens = message.subject.split(b".", _TOKENS)
         payload = message.payload()
         if demands_too_much(message.headers(), self._engine.profile):
-            self._status(reply, b"412 Required Api Level", [])
+            self._send_status(reply, b"412 Required Api Level", [])
         elif len(tokens) > _TOKENS:
-            self._answer(reply, decode_direct_last(payload, tokens[_TOKENS].decode("utf-8", "surrogateescape")))
+            self._answer_request(reply, decode_direct_last(payload, tokens[_TOKENS].decode("utf-8", "surrogateescape")))
         else:
-            self._answer(reply, decode_direct_get(payload))
+            self._answer_request(reply, decode_direct_get(payload))
         return True
 
-    def _answer(self, reply: Subject, request: DirectGetRequest) -> None:
+    def _answer_request(self, reply: Subject, request: DirectGetRequest) -> None:
         if request.refusal:
-            self._status(reply, request.refusal.encode(), [])
+            self._send_status(reply, request.refusal.encode(), [])
         elif request.multi_last or request.batch:
             if self._turn != self._engine.now:
                 self._turn, self._turn_bytes = self._engine.now, 0
@@ -79,18 +79,18 @@ class DirectGet:
             else:
                 self._answer_many(reply, request)
         else:
-            last_of, next_of = _bytes(request.last_by_subj), _bytes(request.next_by_subj)
+            last_of, next_of = _encode_subject(request.last_by_subj), _encode_subject(request.next_by_subj)
             message = select(self._stream.store, request.seq, last_of, next_of, request.start_time)
             if message is None:
-                self._status(reply, b"404 Message Not Found", [])
+                self._send_status(reply, b"404 Message Not Found", [])
             elif self._is_lost(message):
-                self._status(reply, b"500 Message Lost", [])
+                self._send_status(reply, b"500 Message Lost", [])
             else:
-                self._send(reply, message, request, [])
+                self._send_message(reply, message, request, [])
 
     def _answer_many(self, reply: Subject, request: DirectGetRequest) -> None:
         if request.multi_last:
-            self._answer_last_of_many(reply, request)
+            self._answer_multi_last(reply, request)
         else:
             self._answer_batch(reply, request)
 
@@ -115,38 +115,38 @@ class DirectGet:
         """Reply with a batch of messages, starting at the requested sequence or time (STR-DIR-006)."""
         store = self._stream.store
         start = request.seq if request.start_time is None else seq_at(store, request.start_time)
-        patterns = [_bytes(request.next_by_subj)] if request.next_by_subj else []
+        patterns = [_encode_subject(request.next_by_subj)] if request.next_by_subj else []
         pending = count_from(store, patterns, start)
         if pending == 0 and request.batch > 0:
-            self._status(reply, b"404 Message Not Found", [])
+            self._send_status(reply, b"404 Message Not Found", [])
             return
-        messages = self._from(patterns, start) if request.batch > 0 else iter([])
-        self._send_series(reply, request, messages, pending, [])
+        messages = self._messages_from(patterns, start) if request.batch > 0 else iter([])
+        self._send_batch(reply, request, messages, pending, [])
 
-    def _from(self, patterns: list[Subject], start: Seq) -> Iterator[StoredMessage]:
+    def _messages_from(self, patterns: list[Subject], start: Seq) -> Iterator[StoredMessage]:
         message = next_matching(self._stream.store, patterns, start)
         while message is not None:
             yield message
             message = next_matching(self._stream.store, patterns, message.seq + 1)
 
-    def _answer_last_of_many(self, reply: Subject, request: DirectGetRequest) -> None:
+    def _answer_multi_last(self, reply: Subject, request: DirectGetRequest) -> None:
         """Reply with the last message on each matching subject (STR-DIR-010)."""
         store = self._stream.store
         limit = request.up_to_seq or store.last_seq
         if request.up_to_time is not None:
             limit = seq_at(store, request.up_to_time) - 1
-        found = self._last_up_to([_bytes(pattern) for pattern in request.multi_last], limit)
+        found = self._last_per_subject([_encode_subject(pattern) for pattern in request.multi_last], limit)
         if not found:
-            self._status(reply, b"404 No Results", [])
+            self._send_status(reply, b"404 No Results", [])
         elif len(found) > _SUBJECTS_MAX:
-            self._status(reply, b"413 Too Many Results", [])
+            self._send_status(reply, b"413 Too Many Results", [])
         else:
             skipped = sum(1 for message in found if message.seq < request.seq)
             up_to = [(b"Nats-UpTo-Sequence", b"%d" % limit)]
             request.no_hdr = False  # A ``multi_last`` request ignores ``no_hdr``.
-            self._send_series(reply, request, iter(found[skipped:]), len(found) - skipped, up_to)
+            self._send_batch(reply, request, iter(found[skipped:]), len(found) - skipped, up_to)
 
-    def _last_up_to(self, patterns: list[Subject], limit: Seq) -> list[StoredMessage]:
+    def _last_per_subject(self, patterns: list[Subject], limit: Seq) -> list[StoredMessage]:
         found: dict[Seq, StoredMessage] = {}
         for pattern in dict.fromkeys(patterns):
             for _, chain in self._stream.store.subjects.items_matching(pattern):
@@ -160,7 +160,7 @@ class DirectGet:
                     return list(found.values())
         return [found[seq] for seq in sorted(found)]
 
-    def _send_series(
+    def _send_batch(
         self,
         reply: Subject,
         request: DirectGetRequest,
@@ -177,14 +177,14 @@ class DirectGet:
             pending -= 0 if request.no_hdr else 1
             if self._is_lost(message):
                 continue
-            self._send(reply, message, request, _progress(pending, last))
+            self._send_message(reply, message, request, _progress_headers(pending, last))
             last = message.seq
             left -= 1
             room -= len(message.subject) + len(message.body)
             self._turn_bytes += len(message.body)
             if left <= 0 or room <= 0:
                 break
-        self._status(reply, b"204 EOB", _progress(pending, last) + end)
+        self._send_status(reply, b"204 EOB", _progress_headers(pending, last) + end)
 
     def _is_lost(self, message: StoredMessage) -> bool:
         loss = message.find_loss()
@@ -194,7 +194,7 @@ class DirectGet:
 
     # -- sending --------------------------------------------------------------------------------------------------
 
-    def _send(
+    def _send_message(
         self, reply: Subject, message: StoredMessage, request: DirectGetRequest, more: list[tuple[bytes, bytes]]
     ) -> None:
         if request.no_hdr and self._engine.profile.direct_get_no_hdr:
@@ -209,15 +209,15 @@ class DirectGet:
         block = headers.with_headers(message.headers(), position + more)
         self._engine.router.post(self._account, reply, b"", len(block), block + message.payload())
 
-    def _status(self, reply: Subject, status: bytes, pairs: list[tuple[bytes, bytes]]) -> None:
+    def _send_status(self, reply: Subject, status: bytes, pairs: list[tuple[bytes, bytes]]) -> None:
         block = headers.build(status, pairs)
         self._engine.router.post(self._account, reply, b"", len(block), block)
 
 
-def _progress(pending: int, last: Seq) -> list[tuple[bytes, bytes]]:
+def _progress_headers(pending: int, last: Seq) -> list[tuple[bytes, bytes]]:
     """Return the headers with the number of remaining messages and the previous message's sequence (STR-DIR-006)."""
     return [(b"Nats-Num-Pending", b"%d" % pending), (b"Nats-Last-Sequence", b"%d" % last)]
 
 
-def _bytes(subject: str) -> Subject:
+def _encode_subject(subject: str) -> Subject:
     return subject.encode("utf-8", "surrogateescape")

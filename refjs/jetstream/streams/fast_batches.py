@@ -155,27 +155,27 @@ class FastBatches:
             if batch_id not in self._open:
                 self._open[batch_id] = batch
                 self._engine.fast_batches_open += 1
-                self._touch(batch)
+                self._extend_idle_deadline(batch)
 
     def receive(self, config: StreamConfig, message: Publish, reply: Subject, original_reply: Subject) -> None:
         """Handle a message of a fast batch. ``original_reply`` differs from ``reply`` after a service import."""
         step = read_step(original_reply)
-        error = self._check(config, message, step)
+        error = self._check_message(config, message, step)
         if error is not None or step is None:
             if not config.no_ack:
                 self._post(reply, answers.pub_refusal(self._stream, error or table.BATCH_PUBLISH_INVALID_PATTERN))
             return
         batch = self._open.get(step.batch_id)
         if batch is None:
-            batch = self._begin(step, reply, silent=config.no_ack)
-        self._touch(batch)
+            batch = self._open_batch(step, reply, silent=config.no_ack)
+        self._extend_idle_deadline(batch)
         if batch.end:
             if step.operation == _PING:
-                self._send_reply(reply, batch)
+                self._send_flow_ack(reply, batch)
         elif self._is_in_sequence(batch, step, reply):
-            self._take(batch, step, message, reply)
+            self._handle_operation(batch, step, message, reply)
 
-    def _check(self, config: StreamConfig, message: Publish, step: _Step | None) -> ApiError | None:
+    def _check_message(self, config: StreamConfig, message: Publish, step: _Step | None) -> ApiError | None:
         if config.sealed:
             return table.STREAM_SEALED
         if 0 <= config.max_msg_size < len(message.body):
@@ -194,13 +194,13 @@ class FastBatches:
                 return table.BATCH_PUBLISH_TOO_MANY_INFLIGHT
         if demands_too_much(message.body[: message.header_size], self._engine.profile):
             if batch is not None:
-                self._drop(batch)
+                self._drop_batch(batch)
             return table.REQUIRED_API_LEVEL
         return None
 
     # -- message handling -----------------------------------------------------------------------------------------
 
-    def _begin(self, step: _Step, reply: Subject, *, silent: bool) -> _Batch:
+    def _open_batch(self, step: _Step, reply: Subject, *, silent: bool) -> _Batch:
         """Open a fast batch and send the publisher the initial number of messages per ack (STR-FST-009).
 
         If the stream has ``no_ack`` set, the publisher gets no reply when the batch is opened.
@@ -209,7 +209,7 @@ class FastBatches:
         self._open[step.batch_id] = batch
         self._engine.fast_batches_open += 1
         if step.operation == _START and not silent:
-            self._send_reply(reply, batch)
+            self._send_flow_ack(reply, batch)
         return batch
 
     def _is_in_sequence(self, batch: _Batch, step: _Step, reply: Subject) -> bool:
@@ -224,24 +224,24 @@ class FastBatches:
             return True
         self._post(reply, b'{"type":"gap","last_seq":%d,"seq":%d}' % (expected, actual))
         if batch.fails or actual < expected:
-            self._end(batch, reply)
+            self._end_when_applied(batch, reply)
             return False
         return True
 
-    def _take(self, batch: _Batch, step: _Step, message: Publish, reply: Subject) -> None:
+    def _handle_operation(self, batch: _Batch, step: _Step, message: Publish, reply: Subject) -> None:
         if step.operation == _PING:
-            self._ping(batch, step.seq, reply)
+            self._answer_ping(batch, step.seq, reply)
         elif step.operation == _END:
             batch.seq = step.seq - 1
-            self._end(batch, reply)
+            self._end_when_applied(batch, reply)
         else:
             batch.seq = step.seq
             batch.undecided += 1
             if step.operation == _COMMIT:
                 batch.end = reply
-            self._propose(without_level(message), lambda outcome: self._decided(batch, step, reply, outcome))
+            self._propose(without_level(message), lambda outcome: self._on_store_outcome(batch, step, reply, outcome))
 
-    def _ping(self, batch: _Batch, seq: Seq, reply: Subject) -> None:
+    def _answer_ping(self, batch: _Batch, seq: Seq, reply: Subject) -> None:
         """Reply to a fast batch publisher's ping with the latest flow control ack (STR-FST-006).
 
         If a ping carries a higher batch sequence than the last received message, the batch skips ahead to the ping's
@@ -250,10 +250,10 @@ class FastBatches:
         if seq > batch.seq:
             batch.seq = batch.passed = seq
         if not batch.undecided:
-            self._advance(batch, batch.passed)
-        self._send_reply(reply, batch)
+            self._advance_ack_window(batch, batch.passed)
+        self._send_flow_ack(reply, batch)
 
-    def _decided(self, batch: _Batch, step: _Step, reply: Subject, outcome: GroupOutcome) -> None:
+    def _on_store_outcome(self, batch: _Batch, step: _Step, reply: Subject, outcome: GroupOutcome) -> None:
         """Process the result of storing a batch message, unless the batch has already been closed."""
         if self._open.get(batch.batch_id) is not batch:
             return
@@ -263,37 +263,37 @@ class FastBatches:
         elif isinstance(outcome, Skipped):
             batch.stored = outcome.seq
         elif isinstance(outcome, Refused):
-            self._failed(batch, step, reply, outcome.error)
+            self._send_store_error(batch, step, reply, outcome.error)
             return
         is_last = step.operation == _COMMIT
-        if (not is_last or isinstance(outcome, Duplicate)) and self._advance(batch, step.seq):
-            self._send_reply(reply, batch)
+        if (not is_last or isinstance(outcome, Duplicate)) and self._advance_ack_window(batch, step.seq):
+            self._send_flow_ack(reply, batch)
         if is_last and step.seq == 1 and batch.fails and isinstance(outcome, Duplicate):
-            self._drop(batch)
+            self._drop_batch(batch)
             self._acknowledge(reply, batch.batch_id, outcome.seq, batch.seq, True)  # noqa: FBT003 - a callback
         elif batch.end:
-            self._end(batch, batch.end)
+            self._end_when_applied(batch, batch.end)
 
-    def _failed(self, batch: _Batch, step: _Step, reply: Subject, error: ApiError) -> None:
+    def _send_store_error(self, batch: _Batch, step: _Step, reply: Subject, error: ApiError) -> None:
         """Send the publisher the error for a batch message that could not be stored (STR-FST-007).
 
         A rejected message ends a fast batch if the gap mode is ``fail`` or if the message was the last one in the
         batch.
         """
         if batch.fails and step.seq == 1:
-            self._drop(batch)
+            self._drop_batch(batch)
             self._post(reply, answers.pub_refusal(self._stream, error))
             return
         self._post(reply, b'{"type":"err","seq":%d,"error":%b}' % (step.seq, error.to_json().encode()))
         if batch.fails or step.operation == _COMMIT:
             batch.seq = step.seq - 1
-            self._finish(batch, reply)
+            self._finish_batch(batch, reply)
         elif batch.end:
-            self._end(batch, batch.end)
+            self._end_when_applied(batch, batch.end)
 
     # -- flow control ---------------------------------------------------------------------------------------------
 
-    def _advance(self, batch: _Batch, seq: Seq) -> bool:
+    def _advance_ack_window(self, batch: _Batch, seq: Seq) -> bool:
         """Return whether the publisher is due an ack at the batch sequence ``seq``.
 
         After each ack, the number of messages per ack doubles, up to the maximum that the publisher requested.
@@ -304,28 +304,28 @@ class FastBatches:
         batch.window = min(2 * batch.window, batch.flow)
         return True
 
-    def _send_reply(self, reply: Subject, batch: _Batch) -> None:
+    def _send_flow_ack(self, reply: Subject, batch: _Batch) -> None:
         self._post(reply, b'{"type":"ack","seq":%d,"msgs":%d}' % (batch.acked, batch.window))
 
-    def _end(self, batch: _Batch, reply: Subject) -> None:
+    def _end_when_applied(self, batch: _Batch, reply: Subject) -> None:
         """End a batch as soon as all of its proposed messages have been applied (STR-FST-010)."""
         batch.end = reply
         if not batch.undecided:
-            self._finish(batch, reply)
+            self._finish_batch(batch, reply)
 
-    def _finish(self, batch: _Batch, reply: Subject) -> None:
+    def _finish_batch(self, batch: _Batch, reply: Subject) -> None:
         """Send the final ack for a batch and discard the batch's state (STR-FST-005)."""
-        self._drop(batch)
+        self._drop_batch(batch)
         self._acknowledge(reply, batch.batch_id, batch.stored, batch.seq, False)  # noqa: FBT003 - a callback
 
-    def _drop(self, batch: _Batch) -> None:
+    def _drop_batch(self, batch: _Batch) -> None:
         del self._open[batch.batch_id]
         self._engine.fast_batches_open -= 1
         self._set_timer()
 
     # -- idle timeout ---------------------------------------------------------------------------------------------
 
-    def _touch(self, batch: _Batch) -> None:
+    def _extend_idle_deadline(self, batch: _Batch) -> None:
         """Extend the idle deadline of a batch, keeping the open batches sorted by deadline."""
         batch.deadline = self._engine.now + self._idle_max
         self._open[batch.batch_id] = self._open.pop(batch.batch_id)
@@ -338,4 +338,4 @@ class FastBatches:
     def _on_timeout(self, now: Nanos) -> None:
         for batch in list(self._open.values()):
             if batch.deadline <= now:
-                self._drop(batch)
+                self._drop_batch(batch)

@@ -56,7 +56,7 @@ class GroupRestore(RestoreTarget):
         self._account = account
         self._group = group
         self._upload = upload
-        self._timer = Timer(self._retry)
+        self._timer = Timer(self._retry_abandon)
         self._dropped: OnDone | None = None
         self._restore = Restore(
             engine,
@@ -80,10 +80,10 @@ class GroupRestore(RestoreTarget):
             self.drop(lambda: None)
         else:
             self._group.propose(
-                RestorePart([], 0, [], self._group.timestamp(), more=True), lambda _outcome: self._invite()
+                RestorePart([], 0, [], self._group.timestamp(), more=True), lambda _outcome: self._send_upload_subject()
             )
 
-    def _invite(self) -> None:
+    def _send_upload_subject(self) -> None:
         """Send the client the subject on which to upload the backup."""
         self._restore.start()
         text, reply = answers.stream_restore(self._upload.subject), self._upload.reply
@@ -123,9 +123,9 @@ class GroupRestore(RestoreTarget):
 
     def drop(self, dropped: OnDone) -> None:
         self._dropped = dropped
-        self._retry(self._engine.now)
+        self._retry_abandon(self._engine.now)
 
-    def _retry(self, now: Nanos) -> None:
+    def _retry_abandon(self, now: Nanos) -> None:
         self._engine.cluster_view.abandon(self._group.assignment)
         self._engine.timers.set(self._timer, now + _RETRY_INTERVAL)
 

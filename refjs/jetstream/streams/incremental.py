@@ -108,9 +108,9 @@ class Sweep:
             return
         self._next = min(end_of_step(store, start, min(left, self._part)), self._end)
         self._span = self._next - start
-        stream.propose(self._make(start, self._next), self._swept)
+        stream.propose(self._make(start, self._next), self._on_step_applied)
 
-    def _swept(self, outcome: GroupOutcome) -> None:
+    def _on_step_applied(self, outcome: GroupOutcome) -> None:
         if isinstance(outcome, Removed):
             self._count += outcome.count
             # Adjust the size of the next removal step only if this step covered enough sequences to be representative.
@@ -131,9 +131,9 @@ def purge(stream: SweptStream, entry: Purge, answer: Answer) -> None:
     store = stream.replica.stream.store
     is_filtered = entry.subject not in _EVERY_SUBJECT
     if stream.engine.incremental and is_filtered and not entry.seq and 0 < entry.keep <= FEW:
-        entry = _up_to_kept(store, entry)
+        entry = _resolve_purge_keep(store, entry)
     at_once = not stream.engine.incremental or stream.replica.stream.is_emptied_by(entry)
-    if at_once or _are_few(store, entry):
+    if at_once or _is_small_purge(store, entry):
         stream.propose(entry, answer)
         return
 
@@ -152,7 +152,7 @@ def purge(stream: SweptStream, entry: Purge, answer: Answer) -> None:
     Sweep(stream, make, lambda: len(store) - entry.keep, finish, entry.seq).step(stream.engine.now)
 
 
-def _up_to_kept(store: MessageStore, entry: Purge) -> Purge:
+def _resolve_purge_keep(store: MessageStore, entry: Purge) -> Purge:
     """Convert a filtered purge with ``keep`` into an equivalent purge that stops at the oldest retained message."""
     newest = nlargest(entry.keep, [chain.newest_seq for _, chain in store.subjects.items_matching(entry.subject)])
     ahead, seq = [-each for each in newest], 0
@@ -169,7 +169,7 @@ def _up_to_kept(store: MessageStore, entry: Purge) -> Purge:
     return Purge(entry.subject, seq, 0, entry.timestamp) if seq else entry
 
 
-def _are_few(store: MessageStore, entry: Purge) -> bool:
+def _is_small_purge(store: MessageStore, entry: Purge) -> bool:
     """Return whether a purge should use a single log entry instead of removing messages in steps.
 
     A small purge uses a single log entry. A purge that combines ``keep`` with a subject filter or a sequence also uses
@@ -231,18 +231,18 @@ def prepare_update(stream: SweptStream, config: StreamConfig, finish: Callable[[
     The ``finish`` callback proposes the stream update.
     """
     if stream.engine.incremental:
-        _trim(stream, config, list(ENFORCEMENT_ORDER), finish)
+        _trim_to_limits(stream, config, list(ENFORCEMENT_ORDER), finish)
     else:
         finish()
 
 
-def _trim(stream: SweptStream, config: StreamConfig, limits: list[Limit], finish: Callable[[], None]) -> None:
+def _trim_to_limits(stream: SweptStream, config: StreamConfig, limits: list[Limit], finish: Callable[[], None]) -> None:
     """Remove messages in steps to satisfy each new stream limit, and then the new retention policy.
 
     The limits are enforced in the same order that ``Replica`` uses when it applies a stream update.
     """
     if not limits:
-        _release_unneeded(stream, config, finish)
+        _remove_unneeded_backlog(stream, config, finish)
         return
     limit, store = limits[0], stream.replica.stream.store
 
@@ -252,18 +252,18 @@ def _trim(stream: SweptStream, config: StreamConfig, limits: list[Limit], finish
         return TrimRange(start, end, stream.timestamp())
 
     def left() -> int:  # Messages that exceed the per-subject limit can be anywhere in the stream.
-        return len(store) if limit is Limit.PER_SUBJECT else _excess(stream, config, limit, PART)
+        return len(store) if limit is Limit.PER_SUBJECT else _count_excess(stream, config, limit, PART)
 
     def next_limit(_count: int) -> None:
-        _trim(stream, config, limits[1:], finish)
+        _trim_to_limits(stream, config, limits[1:], finish)
 
-    if is_enforced(limit, stream.replica.stream.config, config) and _excess(stream, config, limit, FEW + 1) > FEW:
+    if is_enforced(limit, stream.replica.stream.config, config) and _count_excess(stream, config, limit, FEW + 1) > FEW:
         Sweep(stream, make, left, next_limit).step(stream.engine.now)
     else:
         next_limit(0)
 
 
-def _release_unneeded(stream: SweptStream, config: StreamConfig, finish: Callable[[], None]) -> None:
+def _remove_unneeded_backlog(stream: SweptStream, config: StreamConfig, finish: Callable[[], None]) -> None:
     """Before a change to interest retention, incrementally remove a large backlog that no consumer needs."""
     replica, store = stream.replica, stream.replica.stream.store
     changes = becomes_interest(replica.stream.config.retention, config.retention)
@@ -273,22 +273,22 @@ def _release_unneeded(stream: SweptStream, config: StreamConfig, finish: Callabl
         finish()
 
 
-def _excess(stream: SweptStream, config: StreamConfig, limit: Limit, most: int) -> int:
+def _count_excess(stream: SweptStream, config: StreamConfig, limit: Limit, most: int) -> int:
     """Return the number of messages that exceed ``limit`` under ``config``; counting may stop at ``most``."""
     store = stream.replica.stream.store
     match limit:
         case Limit.SIZE:
-            return _over_size(store, config)
+            return _count_over_size_limits(store, config)
         case Limit.PER_SUBJECT:
             allowed = config.max_msgs_per_subject
             return sum([chain.count - allowed for chain in store.subjects.values.values() if chain.count > allowed])
         case Limit.AGE:
-            return _too_old(stream, config, most)
+            return _count_over_max_age(stream, config, most)
         case _:
             assert_never(limit)
 
 
-def _too_old(stream: SweptStream, config: StreamConfig, most: int) -> int:
+def _count_over_max_age(stream: SweptStream, config: StreamConfig, most: int) -> int:
     """Return how many of the oldest messages exceed the ``max_age`` of ``config``, up to ``most``.
 
     Return 0 if the stream uses per-message TTLs or delete markers, because incremental removal with ``TrimRange``
@@ -304,7 +304,7 @@ def _too_old(stream: SweptStream, config: StreamConfig, most: int) -> int:
     return count
 
 
-def _over_size(store: MessageStore, config: StreamConfig) -> int:
+def _count_over_size_limits(store: MessageStore, config: StreamConfig) -> int:
     """Return the number of messages that must be removed to satisfy ``max_msgs`` and ``max_bytes``.
 
     Counting stops soon after ``FEW`` messages, so the true number can be larger than a result above ``FEW``.

@@ -81,15 +81,15 @@ class LeaderAdvisories:
         The server logs a single line for the stream and its consumers, because they always have the same leader.
         """
         if self._replica.stream.config.num_replicas > 1:
-            self._engine.log(Level.INFO, f"JetStream cluster new stream leader for {self._called()}")
-        self._publish("STREAM", "leader_elected", "", self._engine.options.server_name)
+            self._engine.log(Level.INFO, f"JetStream cluster new stream leader for {self._stream_label()}")
+        self._publish_advisory("STREAM", "leader_elected", "", self._engine.options.server_name)
         for consumer in self._replica.consumers.values():
             self.won_consumer(consumer)
 
     def won_consumer(self, consumer: Consumer) -> None:
         """Publish the advisory that this server is now the leader of a consumer (EVT-ADV-014)."""
         if self._is_replicated(consumer):
-            self._publish("CONSUMER", "leader_elected", consumer.name, self._engine.options.server_name)
+            self._publish_advisory("CONSUMER", "leader_elected", consumer.name, self._engine.options.server_name)
 
     def lost_quorum(self, *, again: bool) -> None:
         """Publish advisories that the stream and its consumers have lost their quorum (EVT-ADV-013, EVT-ADV-014).
@@ -97,20 +97,20 @@ class LeaderAdvisories:
         The advisories are published on every call, but the warning is logged only if ``again`` is false.
         """
         if not again:
-            self._engine.log(Level.WARN, f"JetStream cluster stream {self._called()} has NO quorum, stalled")
-        self._publish("STREAM", "quorum_lost", "", "")
+            self._engine.log(Level.WARN, f"JetStream cluster stream {self._stream_label()} has NO quorum, stalled")
+        self._publish_advisory("STREAM", "quorum_lost", "", "")
         for consumer in self._replica.consumers.values():
             if self._is_replicated(consumer):
-                self._publish("CONSUMER", "quorum_lost", consumer.name, "")
+                self._publish_advisory("CONSUMER", "quorum_lost", consumer.name, "")
 
-    def _called(self) -> str:
+    def _stream_label(self) -> str:
         return f"'{self._account.name} > {self._replica.stream.config.name}'"
 
     def _is_replicated(self, consumer: Consumer) -> bool:
         """Return whether a consumer has more than one replica; only replicated consumers get leader advisories."""
         return replicas_of(consumer.config, self._replica.stream.config) > 1
 
-    def _publish(self, what: str, event: str, consumer: str, leader: str) -> None:
+    def _publish_advisory(self, what: str, event: str, consumer: str, leader: str) -> None:
         engine, stream = self._engine, self._replica.stream.config.name
         subject = f"{_PREFIX}{what}.{event.upper()}.{stream}{'.' if consumer else ''}{consumer}".encode()
         listeners = [each for each in (self._account, engine.accounts.system) if each.has_interest(subject)]

@@ -36,13 +36,15 @@ class PendingAnswers:
 
         def say() -> None:
             self._advisories.stream_action("create")
-            self._show(reply, did_create=True)
+            self._send_create_response(reply, did_create=True)
 
         self._pending_answers.append(say)
 
     def shown(self, reply: Subject) -> None:
         """Queue the response to a create request for a stream that already exists (STR-CRT-003)."""
-        self._pending_answers.append(lambda: self._show(reply, did_create=self._engine.cluster_view.is_standalone))
+        self._pending_answers.append(
+            lambda: self._send_create_response(reply, did_create=self._engine.cluster_view.is_standalone)
+        )
 
     def updated(self, reply: Subject, kind: str) -> None:
         """Queue the "modify" advisory and a response of type ``kind`` to the request that updated the stream."""
@@ -50,7 +52,9 @@ class PendingAnswers:
         def say() -> None:
             self._advisories.stream_action("modify")
             domain = self._engine.options.domain
-            self._answer(reply, answers.stream_update(self._info(), self._engine.profile, domain=domain, kind=kind))
+            self._send_response(
+                reply, answers.stream_update(self._info(), self._engine.profile, domain=domain, kind=kind)
+            )
 
         self._pending_answers.append(say)
 
@@ -61,10 +65,10 @@ class PendingAnswers:
             for say in pending_answers:
                 say()
 
-    def _show(self, reply: Subject, *, did_create: bool) -> None:
-        self._answer(reply, answers.stream_create(self._info(), self._engine.profile, did_create=did_create))
+    def _send_create_response(self, reply: Subject, *, did_create: bool) -> None:
+        self._send_response(reply, answers.stream_create(self._info(), self._engine.profile, did_create=did_create))
 
-    def _answer(self, reply: Subject, text: bytes) -> None:
+    def _send_response(self, reply: Subject, text: bytes) -> None:
         if reply:
             self._engine.router.post(self._account, reply, b"", 0, text)
         self._engine.audit.answered(self._account, reply, text)

@@ -59,9 +59,9 @@ class Scheduler:
         self._stream = stream
         self._due = []
         for seq in stream.schedules.fired:
-            self._add(stream.store.must_get(seq))
+            self._add_schedule(stream.store.must_get(seq))
         heapify(self._due)
-        self._wait()
+        self._set_timer()
 
     def with_known_zone(self, block: bytes) -> bytes:
         """Replace an unknown time zone in a schedule's headers with an empty name.
@@ -84,18 +84,18 @@ class Scheduler:
     def stored(self, message: StoredMessage) -> None:
         """Queue the next firing of a schedule that was just stored or has just fired."""
         if self._stream is not None and message.seq in self._stream.schedules.fired:
-            self._add(message)
-            self._wait()
+            self._add_schedule(message)
+            self._set_timer()
 
-    def _add(self, message: StoredMessage) -> None:
+    def _add_schedule(self, message: StoredMessage) -> None:
         assert self._stream is not None
-        # If the schedule message cannot be read from disk, make the schedule due immediately, so that ``_fire`` reports
-        # the lost message.
+        # If the schedule message cannot be read from disk, make the schedule due immediately, so that
+        # ``_fire_schedule`` reports the lost message.
         if message.find_loss() is not None:
             heappush(self._due, (0, message.seq))
             return
         block = message.headers()
-        pattern, offset = pattern_of(block), self._offset_of(block)
+        pattern, offset = pattern_of(block), self._time_zone_offset(block)
         if pattern is None:
             return
         fired = self._stream.schedules.fired[message.seq]
@@ -103,12 +103,12 @@ class Scheduler:
         if due is not None:
             heappush(self._due, (due, message.seq))
 
-    def _offset_of(self, block: bytes) -> Offset:
+    def _time_zone_offset(self, block: bytes) -> Offset:
         """Return the UTC offset function for a schedule's time zone, using UTC if the zone is no longer known."""
         zone, zones = zone_of(block), self._engine.zones
         return lambda time: (zones.offset(zone, time) or 0) if zone else 0
 
-    def _wait(self) -> None:
+    def _set_timer(self) -> None:
         """Set the timer for the earliest schedule, unless the timer is already set to fire by then."""
         stream = self._stream
         while self._due and stream is not None and self._due[0][1] not in stream.schedules.fired:
@@ -128,10 +128,10 @@ class Scheduler:
                 break  # The timer tries again, and the schedule fires after there is room.
             _, seq = heappop(self._due)
             if seq in stream.schedules.fired:
-                self._fire(stream.store, stream.store.must_get(seq))
-        self._wait()
+                self._fire_schedule(stream.store, stream.store.must_get(seq))
+        self._set_timer()
 
-    def _fire(self, store: MessageStore, schedule: StoredMessage) -> None:
+    def _fire_schedule(self, store: MessageStore, schedule: StoredMessage) -> None:
         loss = find_loss(store, schedule)
         if loss is not None:
             self._lose(loss)
@@ -140,7 +140,7 @@ class Scheduler:
             if loss.seq == schedule.seq or self._stream is None:
                 return
         block = schedule.headers()
-        pattern, offset = pattern_of(block), self._offset_of(block)
+        pattern, offset = pattern_of(block), self._time_zone_offset(block)
         assert pattern is not None, "a schedule that is due must have a valid pattern"
         timestamp = self._timestamp()
         following = pattern.next_after(timestamp, offset)

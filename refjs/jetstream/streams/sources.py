@@ -62,7 +62,7 @@ request without an API level works with any server that supports mirrors.
 """
 
 
-def _known_level(profile: Profile) -> int:
+def _highest_level_index(profile: Profile) -> int:
     """Return the index in ``_LEVELS`` of the highest API level that the emulated nats-server version supports."""
     return next(index for index, level in enumerate(_LEVELS) if int(level or b"0") <= profile.api_level)
 
@@ -103,7 +103,7 @@ class SourceReader(Worker):
         self._kind = "MIRROR" if key == MIRROR else "SRC"
         hashed = short_hash(f"{group.name} {account.name}{' ' if key else ''}{key}")
         self._name = f"JS_{self._kind}_{hashed}"
-        self._level = max(_known_level(engine.profile), 1 if key == MIRROR else 0)
+        self._level = max(_highest_level_index(engine.profile), 1 if key == MIRROR else 0)
         self._timer = Timer(self._on_timeout)
         self._answering = Timer(self._confirm)
         self._phase = _Phase.NOTHING
@@ -145,11 +145,11 @@ class SourceReader(Worker):
 
     def start(self) -> None:
         """Start copying messages, resuming from the position recorded in the stream's log."""
-        self._wait(_Phase.RETRY, 0)
+        self._wait_in_phase(_Phase.RETRY, 0)
 
     def stop(self, *, for_good: bool = False) -> None:
         """Stop copying messages; if ``for_good`` is true, also delete the consumer that this reader created."""
-        self._hang_up()
+        self._close_subscriptions()
         self._phase = _Phase.NOTHING
         self._engine.timers.set(self._timer, None)
         self._engine.timers.set(self._answering, None)
@@ -171,7 +171,7 @@ class SourceReader(Worker):
         """Return the known number of messages in the origin stream that have not been copied yet."""
         return _UNKNOWN if self._heard is None else self._lag + len(self._in_flight)
 
-    def _hang_up(self) -> None:
+    def _close_subscriptions(self) -> None:
         for subscription in self._subscriptions:
             self._account.unsubscribe(subscription)
         self._subscriptions = []
@@ -184,21 +184,21 @@ class SourceReader(Worker):
     def work(self) -> None:
         """Retry the consumer request immediately if the origin's API subject now has a subscriber."""
         if self._unheard and self._account.has_interest(self._unheard):
-            self._again()
+            self._restart_after()
 
-    def _wait(self, phase: _Phase, duration: Nanos) -> None:
+    def _wait_in_phase(self, phase: _Phase, duration: Nanos) -> None:
         self._phase = phase
         self._engine.timers.set(self._timer, self._engine.now + duration)
 
-    def _again(self, duration: Nanos = 0) -> None:
+    def _restart_after(self, duration: Nanos = 0) -> None:
         """Abandon the current consumer on the origin stream, and request a new consumer after ``duration``."""
-        self._hang_up()
-        self._wait(_Phase.RETRY, duration)
+        self._close_subscriptions()
+        self._wait_in_phase(_Phase.RETRY, duration)
 
-    def _fail(self, error: ApiError | None) -> None:
+    def _retry_with_backoff(self, error: ApiError | None) -> None:
         """Record an error and retry the consumer request with exponential backoff (STR-MIR-010)."""
         self._error = error
-        self._wait(_Phase.RETRY, min(_RETRY_FIRST << self._failures, _RETRY_MAX))
+        self._wait_in_phase(_Phase.RETRY, min(_RETRY_FIRST << self._failures, _RETRY_MAX))
         self._failures = min(self._failures + 1, 16)
 
     def _on_timeout(self, _: Nanos) -> None:
@@ -208,11 +208,11 @@ class SourceReader(Worker):
                 and self._engine.now < self._held_until
                 and self._group.why_not_copied(self._held) is not None
             ):
-                self._wait(_Phase.RETRY, _RETRY_FIRST)
+                self._wait_in_phase(_Phase.RETRY, _RETRY_FIRST)
             case _Phase.RETRY:
                 self._ask()
             case _Phase.ANSWER:
-                self._fail(self._error)
+                self._retry_with_backoff(self._error)
             case _Phase.MESSAGES:
                 self._watch()
             case _Phase.NOTHING:
@@ -223,15 +223,15 @@ class SourceReader(Worker):
         heard = self._engine.now if self._heard is None else self._heard
         left = heard + _SILENCE_MAX - self._engine.now
         if left > 0:
-            self._wait(_Phase.MESSAGES, left)
+            self._wait_in_phase(_Phase.MESSAGES, left)
         else:
-            self._again()
+            self._restart_after()
 
     # -- requesting a consumer ----------------------------------------------------------------------------------
 
     def _ask(self) -> None:
         """Request a consumer on the origin stream that starts after the last copied message."""
-        self._hang_up()
+        self._close_subscriptions()
         self._held = None
         position = self._group.replica.positions.find(self.key)
         if position is not None and position.identity == self._identity:
@@ -239,7 +239,10 @@ class SourceReader(Worker):
         self._seq = 0 if position is None or self._is_new_origin else position.seq
         inbox = b"$JSC.R." + self._engine.rng.token(_TOKEN)
         deliver = self._deliver_subject()
-        self._subscriptions = [Subscription(inbox, sink=self._answered), Subscription(deliver, sink=self._receive)]
+        self._subscriptions = [
+            Subscription(inbox, sink=self._on_consumer_response),
+            Subscription(deliver, sink=self._receive),
+        ]
         self._account.subscribe_all(self._subscriptions)
         level = _LEVELS[self._level]
         pairs = [(b"Nats-Required-Api-Level", level)] if level else []
@@ -256,7 +259,7 @@ class SourceReader(Worker):
             if not request.knows_sourcing:
                 request.name += f"-{self._engine.rng.token(_TOKEN).decode()}"
             self._request(request.subject(), inbox, block, request.body())
-        self._wait(_Phase.ANSWER, _ANSWER_MAX)
+        self._wait_in_phase(_Phase.ANSWER, _ANSWER_MAX)
 
     def _copy_request(self, deliver: Subject) -> CopyRequest:
         request = CopyRequest(self.source.name, self._name, deliver.decode(), filters_of(self.source))
@@ -287,7 +290,7 @@ class SourceReader(Worker):
             self._engine.listen_for_interest(subject, self)
         self._engine.router.post(self._account, subject, reply, len(block), block + body)
 
-    def _answered(self, message: Message) -> bool:
+    def _on_consumer_response(self, message: Message) -> bool:
         if self._phase is not _Phase.ANSWER:
             return True
         answer = decode_copy_answer(message.payload())
@@ -301,7 +304,7 @@ class SourceReader(Worker):
         self._made = answer.name
         if self._engine.profile.sources_report_origin:
             self._identity = headers.get(message.headers(), IDENTITY) or b""
-        self._begin(answer)
+        self._start_copying(answer)
         return True
 
     def _refused(self, error: ApiError) -> None:
@@ -310,19 +313,19 @@ class SourceReader(Worker):
             text = f'JetStream source stream "{self.source.name}" for stream {self._label()} was recreated'
             self._engine.log(Level.WARN, text)
             self._is_new_origin, self._identity = True, b""
-            self._again()
+            self._restart_after()
         elif error.is_kind(table.REQUIRED_API_LEVEL) and self._level + 1 < len(_LEVELS):
             self._level += 1
-            self._again()
+            self._restart_after()
         else:
             text = f"JetStream cannot copy {self.source.name} into stream {self._label()}: {error.text} ({error.code})"
             self._engine.log_rate_limited(Level.WARN, text)
-            self._fail(error)
+            self._retry_with_backoff(error)
 
     def _label(self) -> str:
         return f"'{self._account.name} > {self._group.name}'"
 
-    def _begin(self, answer: CopyAnswer) -> None:
+    def _start_copying(self, answer: CopyAnswer) -> None:
         self._error = None
         self._failures = 0
         self._heard = self._engine.now
@@ -330,7 +333,7 @@ class SourceReader(Worker):
         self._delivery = answer.consumer_seq
         if self.key == MIRROR and self._group.replica.stream.store.last_seq < answer.stream_seq <= LAST_COPIED:
             self._group.propose(PassOver(answer.stream_seq))
-        self._wait(_Phase.MESSAGES, _SILENCE_MAX)
+        self._wait_in_phase(_Phase.MESSAGES, _SILENCE_MAX)
         early, self._early = self._early, []
         for message in early:
             self._receive(message)
@@ -349,21 +352,21 @@ class SourceReader(Worker):
         if delivered is None:
             self._control(message.reply, message.headers())
         elif delivered.consumer_seq != self._delivery + 1:
-            self._again()
+            self._restart_after()
         else:
             self._delivery, self._stalls = delivered.consumer_seq, 0
             self._lag = delivered.pending
             if delivered.seq > self._seq:
-                self._copy(message, delivered.seq, delivered.ts)
+                self._copy_message(message, delivered.seq, delivered.ts)
         return True
 
-    def _copy(self, copied: Message, seq: Seq, ts: Nanos) -> None:
+    def _copy_message(self, copied: Message, seq: Seq, ts: Nanos) -> None:
         """Convert a message from the origin to its stored form and propose it to the stream's log."""
         subject, header_size, body = copied.subject, copied.header_size, copied.body
         previous, self._seq = self._seq, seq
         if self.key == MIRROR:
             if seq > LAST_COPIED:
-                self._hang_up()
+                self._close_subscriptions()
                 self._refused(table.STREAM_STORE_FAILED.filled(COPIED_TOO_FAR))
                 return
             header_size, body = as_copied(header_size, body)
@@ -371,28 +374,28 @@ class SourceReader(Worker):
             ts = self._group.timestamp()
             reports_origin = subject if self._engine.profile.source_reports_subject else b""
             header_size, body = as_sourced(self.key, seq, reports_origin, self._identity, header_size, body)
-        message = Publish(self._group.stored_as(self._renamed(subject)), header_size, body, ts)
+        message = Publish(self._group.stored_as(self._transform_subject(subject)), header_size, body, ts)
         refused = self._group.why_not_copied(message)
         if refused is not None:
-            self._hold_up(message, refused)
+            self._pause_copying(message, refused)
             return
         self._in_flight.append(seq)
         self._group.propose(Copied(self.key, previous, seq, self._identity, message), self._applied)
 
-    def _renamed(self, subject: Subject) -> Subject:
+    def _transform_subject(self, subject: Subject) -> Subject:
         for transform in self._transforms:
             renamed = None if transform is None else transform.apply(subject, self._engine.rng)
             if renamed is not None:
                 return renamed
         return subject
 
-    def _hold_up(self, message: Publish, refused: ApiError) -> None:
+    def _pause_copying(self, message: Publish, refused: ApiError) -> None:
         """Pause copying until the destination stream can store ``message`` (STR-SRC-010)."""
         text = f"Stream {self._label()} cannot store what it copies from {self.source.name}: {refused.text}"
         self._engine.log_rate_limited(Level.WARN, text)
         self._held = message
         self._held_until = self._engine.now + _SILENCE_MAX
-        self._again(_RETRY_FIRST)
+        self._restart_after(_RETRY_FIRST)
 
     def _applied(self, outcome: GroupOutcome) -> None:
         """Handle the result of the oldest in-flight proposal, unless this reader has been stopped."""
@@ -402,7 +405,7 @@ class SourceReader(Worker):
         position = self._group.replica.positions.find(self.key)
         copied = position is not None and position.seq >= seq
         if isinstance(outcome, Refused | Unexpected) and not copied and self._phase is _Phase.MESSAGES:
-            self._again(_RETRY_FIRST)
+            self._restart_after(_RETRY_FIRST)
         self._confirm_soon()
 
     # -- flow control -------------------------------------------------------------------------------------------
@@ -411,7 +414,7 @@ class SourceReader(Worker):
         """Handle a heartbeat or flow control request from the origin (CON-PSH-003, CON-PSH-004)."""
         last = read_u64(headers.get(block, b"Nats-Last-Consumer") or b"")
         if last is not None and last > self._delivery:
-            self._again()
+            self._restart_after()
             return
         flow = reply or headers.get(block, b"Nats-Consumer-Stalled") or b""
         if not reply:  # A reply that waits for messages to be stored has not been lost.
@@ -455,7 +458,7 @@ class Sources:
 
     def follow(self, config: StreamConfig) -> None:
         """Start and stop copying from origin streams to match the mirror or sources in ``config``."""
-        wanted = _origins(config)
+        wanted = _sources_by_key(config)
         for key in [key for key, reader in self._readers.items() if wanted.get(key) != reader.source]:
             self._readers.pop(key).stop(for_good=key not in wanted)
         for key, source in wanted.items():
@@ -482,7 +485,12 @@ class Sources:
             return lag < _LAG_MAX and receive(message)
 
         mirror = config.mirror
-        if mirror is None or not config.mirror_direct or config.subject_transform is not None or not _is_whole(mirror):
+        if (
+            mirror is None
+            or not config.mirror_direct
+            or config.subject_transform is not None
+            or not _is_full_local_mirror(mirror)
+        ):
             return []
         return read_directly(mirror.name, receive_where_current)
 
@@ -493,7 +501,7 @@ class Sources:
         source. The response to a request that creates a mirror is sent before copying starts, and omits the mirror's
         filter subject (STR-MIR-006).
         """
-        for key, source in _origins(info.config).items():
+        for key, source in _sources_by_key(info.config).items():
             reader = self._readers.get(key)
             if reader is not None:
                 shown = reader.info()
@@ -505,13 +513,13 @@ class Sources:
                 info.sources.append(shown)
 
 
-def _is_whole(mirror: StreamSource) -> bool:
+def _is_full_local_mirror(mirror: StreamSource) -> bool:
     """Return whether a mirror copies every message of a local origin stream without changing subjects."""
     begins = mirror.opt_start_seq or mirror.opt_start_time is not None
     return not (begins or mirror.filter_subject or mirror.subject_transforms or mirror.external is not None)
 
 
-def _origins(config: StreamConfig) -> dict[str, StreamSource]:
+def _sources_by_key(config: StreamConfig) -> dict[str, StreamSource]:
     """Return the mirror or sources of a stream, keyed by source key."""
     if config.mirror is not None:
         return {MIRROR: config.mirror}

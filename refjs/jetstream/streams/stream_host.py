@@ -175,21 +175,21 @@ class StreamHost(SweptStream):
             self.propose(DeleteConsumer(name, keeps_messages=keeps))
         self._listen()
         for consumer in self.replica.consumers.values():
-            self._serve(consumer)
+            self._serve_consumer(consumer)
         self._scheduler.start_serving(self.replica.stream)
         self._expiry.start()
-        self._keep_up()
+        self._propose_config_if_stale()
         self._sources.follow(self.replica.stream.config)
         self.leader_advisories().won()
 
-    def _keep_up(self) -> None:
+    def _propose_config_if_stale(self) -> None:
         """Propose the latest stream configuration from the metadata log if the replica has an older revision."""
         if self.replica.revision < self.assignment.revision:
-            prepare_update(self, decode_stream_config(self.assignment.config), self._adopt)
+            prepare_update(self, decode_stream_config(self.assignment.config), self._propose_config)
         else:
             self._pending_answers.flush(leading=self.leading)
 
-    def _adopt(self) -> None:
+    def _propose_config(self) -> None:
         self.propose(Adopt(self.assignment.config, self.assignment.revision, self.timestamp()))
 
     def stop_serving(self) -> None:
@@ -245,7 +245,7 @@ class StreamHost(SweptStream):
         self._subscriptions += self._sources.stand_in(config, direct)
         self.account.subscribe_all(self._subscriptions)
 
-    def _serve(self, consumer: Consumer) -> None:
+    def _serve_consumer(self, consumer: Consumer) -> None:
         host = self.consumers.get(consumer.name)
         if host is None:
             host = ConsumerHost(self.engine, self.account, self, consumer)
@@ -260,7 +260,7 @@ class StreamHost(SweptStream):
         else:
             self._pending_answers.shown(reply)
         if self.leading and self.restoring is None:
-            self._keep_up()
+            self._propose_config_if_stale()
         elif self.replica.revision >= assignment.revision:
             self._pending_answers.flush(leading=self.leading or self.engine.cluster_view.leaderless(assignment))
 
@@ -330,7 +330,7 @@ class StreamHost(SweptStream):
         config = self.replica.stream.config
         refused = size_error(self.replica.stream.config.storage, message)
         if refused is None and is_due and not config.sealed:
-            refused = self._too_much([message])
+            refused = self._check_storage_limits([message])
         if refused is not None:
             self._refuse(reply, refused)
         elif control.endswith(FAST_BATCH) and self.engine.profile.fast_batches:
@@ -346,7 +346,7 @@ class StreamHost(SweptStream):
         if reply and not self.replica.stream.config.no_ack:
             self._acks.refuse(reply, error)
 
-    def _too_much(self, messages: list[Publish]) -> ApiError | None:
+    def _check_storage_limits(self, messages: list[Publish]) -> ApiError | None:
         """Return an error if storing the messages would exceed the account's or the server's storage limit."""
         config = self.replica.stream.config
         size = sum(stored_size(config.storage, each.subject, each.header_size, each.body) for each in messages)
@@ -357,7 +357,7 @@ class StreamHost(SweptStream):
 
     def why_not_copied(self, message: Publish) -> ApiError | None:
         due, stream = self.quota.is_watched and self.quota.is_due(len(message.body)), self.replica.stream
-        over = due and self._too_much([message])
+        over = due and self._check_storage_limits([message])
         return over or copying.refusal(stream, message, mirrored=stream.config.mirror is not None)
 
     def propose(self, entry: GroupEntry, answer: Answer | None = None) -> None:
@@ -438,7 +438,7 @@ class StreamHost(SweptStream):
                     self.replica.terminated.clear()  # Only the leader publishes advisories for terminated deliveries.
                     self._acks.resolve(index, outcome, is_counter=self.replica.stream.config.allow_msg_counter)
                 if isinstance(entry, Adopt):
-                    self._adopted(entry)
+                    self._on_config_applied(entry)
                 elif isinstance(entry, (Purge, PurgeRange, DeleteConsumer, ReleaseForConsumer)):
                     self.engine.free(self.replica.stream.store.discarded)
             committed = self.log.take_committed()
@@ -466,7 +466,7 @@ class StreamHost(SweptStream):
         """
         return self._background.counting.deadline is not None
 
-    def _adopted(self, entry: Adopt) -> None:
+    def _on_config_applied(self, entry: Adopt) -> None:
         """Start serving a stream whose restore has just completed, or send the pending responses to a stream update."""
         if self.restoring is not None:
             self.restoring.stop()
@@ -488,9 +488,9 @@ class StreamHost(SweptStream):
                 host.applied(entry.entry, outcome)
         elif isinstance(entry, Copied):
             if isinstance(outcome, Stored):
-                self._stored(outcome)
+                self._on_message_stored(outcome)
         else:
-            self._follow(entry, outcome)
+            self._on_rare_entry_applied(entry, outcome)
         if self.replica.terminated:
             self._publish_terminated(entry, outcome)
         if self._answers:
@@ -498,13 +498,13 @@ class StreamHost(SweptStream):
             if answer is not None:
                 answer(outcome)
 
-    def _follow(self, entry: RareEntry, outcome: GroupOutcome) -> None:
+    def _on_rare_entry_applied(self, entry: RareEntry, outcome: GroupOutcome) -> None:
         """Perform the leader's follow-up work for one of the less common types of log entry."""
         match entry:
             case PublishBatch():
                 if isinstance(outcome, BatchStored):
                     for stored in outcome.messages:
-                        self._stored(stored)
+                        self._on_message_stored(stored)
             case CreateConsumer():
                 assert isinstance(outcome, ConsumerMade)
                 self._consumer_created(outcome.consumer)
@@ -516,7 +516,7 @@ class StreamHost(SweptStream):
                 self._expiry.is_proposed = False
                 self._notify_with_markers(entry, outcome)
             case Fire():
-                self._fired(entry.seq, outcome)
+                self._on_schedule_fired(entry.seq, outcome)
             case (
                 Purge()
                 | PurgeRange()
@@ -535,13 +535,13 @@ class StreamHost(SweptStream):
     def _notify_with_markers(self, entry: RareEntry, outcome: GroupOutcome) -> None:
         self._notify_consumers(entry)
         if isinstance(outcome, Removed):
-            self._marked(outcome.markers)
+            self._on_markers_stored(outcome.markers)
 
     def _consumer_created(self, consumer: Consumer) -> None:
         if consumer.name not in self.consumers:
             self.leader_advisories().won_consumer(consumer)
             self.advisories.consumer_action(consumer.name, "create")
-        self._serve(consumer)
+        self._serve_consumer(consumer)
 
     def _consumer_deleted(self, name: str) -> None:
         gone = self.consumers.pop(name, None)
@@ -550,16 +550,16 @@ class StreamHost(SweptStream):
             self.advisories.consumer_action(name, "delete")
 
     def _on_outcomes(self, index: int, outcomes: Sequence[GroupOutcome]) -> None:
-        """Send the publish acks for a log entry, and pass each stored message to ``_stored``."""
+        """Send the publish acks for a log entry, and pass each stored message to ``_on_message_stored``."""
         publishers = self._acks.take(index)
         is_counter = self.replica.stream.config.allow_msg_counter
         for number, outcome in enumerate(outcomes):
             if publishers and publishers[number]:
                 self._acks.send(publishers[number], outcome, is_counter=is_counter)
             if isinstance(outcome, Stored):
-                self._stored(outcome)
+                self._on_message_stored(outcome)
 
-    def _stored(self, stored: Stored) -> None:
+    def _on_message_stored(self, stored: Stored) -> None:
         """Wake the consumers of a newly stored message, update the timers, and republish the message if configured."""
         message = stored.message
         if self.consumers:
@@ -572,10 +572,10 @@ class StreamHost(SweptStream):
         if self._mapping is not None:
             self._mapping.publish_again(stored)
 
-    def _fired(self, seq: Seq, outcome: GroupOutcome) -> None:
+    def _on_schedule_fired(self, seq: Seq, outcome: GroupOutcome) -> None:
         """Process the message that a schedule produced, and queue the schedule's next firing if there is one."""
         if isinstance(outcome, Stored):
-            self._stored(outcome)
+            self._on_message_stored(outcome)
         schedule = self.replica.stream.store.get(seq)
         if schedule is not None:
             self._scheduler.stored(schedule)
@@ -587,7 +587,7 @@ class StreamHost(SweptStream):
         """Propose an atomic batch as one log entry, and reply after the entry is applied (STR-BAT-003)."""
         is_due = self.quota.is_watched and self.quota.is_due(sum([len(each.body) for each in messages]))
         entry = make_batch_entry(self.replica.stream, messages, self.timestamp(), has_format_7=self._has_format_7())
-        decided = (self._too_much(messages) if is_due else None) or entry
+        decided = (self._check_storage_limits(messages) if is_due else None) or entry
         if isinstance(decided, PublishBatch):
             self.propose(decided, partial(self._acks.send_for_batch, reply, batch_id) if reply else None)
         elif reply:
@@ -596,7 +596,7 @@ class StreamHost(SweptStream):
     def _has_format_7(self) -> bool:
         return self.engine.cluster_view.all_understand(Capability.STORE_FORMAT_7, self.assignment.group)
 
-    def _marked(self, markers: list[Stored]) -> None:
+    def _on_markers_stored(self, markers: list[Stored]) -> None:
         """Wake consumers for the delete markers that expiry created, and republish the markers if configured."""
         for marker in markers:
             for consumer in self.replica.interested(marker.message.subject):
@@ -646,7 +646,7 @@ class PublishBuffer:
     def add(self, message: Publish, publisher: Subject) -> None:
         """Buffer a message so that it is proposed together with the messages that immediately follow it."""
         if not self._messages:
-            self._router.defer(self._release)
+            self._router.defer(self._flush_messages)
         self._messages.append(message)
         self._publishers.append(publisher)
 
@@ -654,7 +654,7 @@ class PublishBuffer:
         """Discard the buffered messages, for example because this server is no longer the leader."""
         self._messages, self._publishers = [], []
 
-    def _release(self) -> None:
+    def _flush_messages(self) -> None:
         messages, publishers = self._messages, self._publishers
         self.forget()
         if len(messages) == 1:

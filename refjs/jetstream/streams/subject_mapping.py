@@ -56,9 +56,9 @@ class SubjectMapping:
     def publish_again(self, stored: Stored) -> None:
         """Republish a newly stored message if the stream is configured to republish (STR-RPB-001)."""
         if self._again is not None:
-            self._publish(self._again, stored.message, stored.previous)
+            self._republish_message(self._again, stored.message, stored.previous)
 
-    def _publish(self, again: Transform, message: StoredMessage, previous: Seq) -> None:
+    def _republish_message(self, again: Transform, message: StoredMessage, previous: Seq) -> None:
         target = again.apply(message.subject, self._engine.rng)
         if target is None or not is_publishable(target) or is_answered_by_server(target):  # STR-RPB-004
             return

@@ -51,9 +51,9 @@ def over(flags: Values, base: ServerOptions) -> ServerOptions:
         name=texts.get("server_name") or base.name,
         jetstream=flags.switches.get("jetstream", base.jetstream),
         store_dir=texts.get("store_dir") or base.store_dir,
-        debug=_switched(flags, base.debug, "debug", "DV", "DVV"),
-        trace=_switched(flags, base.trace, "trace", "VV", "DV", "DVV"),
-        trace_system=_switched(flags, base.trace_system, "VV", "DVV"),
+        debug=_resolve_bool_flag(flags, base.debug, "debug", "DV", "DVV"),
+        trace=_resolve_bool_flag(flags, base.trace, "trace", "VV", "DV", "DVV"),
+        trace_system=_resolve_bool_flag(flags, base.trace_system, "VV", "DVV"),
         log_file=texts.get("log", base.log_file),
         log_time=flags.switches.get("logtime", base.log_time),
         log_json=flags.on("log_json"),
@@ -63,20 +63,20 @@ def over(flags: Values, base: ServerOptions) -> ServerOptions:
         pid_file=texts.get("pid", base.pid_file),
         ports_file_dir=texts.get("ports_file_dir", base.ports_file_dir),
         client_advertise=texts.get("client_advertise", base.client_advertise),
-        security=_security(flags, base.security),
+        security=_apply_security_flags(flags, base.security),
         single_user=base.single_user or bool(flags.texts.get("user")),
-        tls=_tls(flags, base.tls),
-        cluster=_cluster(flags, base.cluster),
+        tls=_apply_tls_flags(flags, base.tls),
+        cluster=_apply_cluster_flags(flags, base.cluster),
         not_served=base.not_served + tuple(NotServed(f"-{spelling}") for spelling in flags.not_served),
     )
 
 
-def _switched(flags: Values, base: bool, *names: str) -> bool:  # noqa: FBT001 - base is a value, not a mode
+def _resolve_bool_flag(flags: Values, base: bool, *names: str) -> bool:  # noqa: FBT001 - base is a value, not a mode
     said = [flags.switches[name] for name in names if name in flags.switches]
     return any(said) if said else base
 
 
-def _security(flags: Values, base: SecurityConfig) -> SecurityConfig:
+def _apply_security_flags(flags: Values, base: SecurityConfig) -> SecurityConfig:
     """Return the security configuration with its users or token overridden by the flags."""
     token, user, password = (flags.texts.get(name, "") for name in ("auth", "user", "pass"))
     if user or password:
@@ -84,7 +84,7 @@ def _security(flags: Values, base: SecurityConfig) -> SecurityConfig:
     return replace(base, token=token) if token else base
 
 
-def _cluster(flags: Values, base: ClusterConfig | None) -> ClusterConfig | None:
+def _apply_cluster_flags(flags: Values, base: ClusterConfig | None) -> ClusterConfig | None:
     """Return the cluster configuration with the cluster flags applied."""
     texts, numbers = flags.texts, flags.numbers
     listen, routes = texts.get("cluster_listen", ""), texts.get("routes", "")
@@ -101,10 +101,10 @@ def _cluster(flags: Values, base: ClusterConfig | None) -> ClusterConfig | None:
     )
     if routes and not listen and not config.port:
         raise ConfigError("solicited routes require cluster capabilities, e.g. --cluster")
-    return _listening(config, listen) if listen else config
+    return _apply_listen_url(config, listen) if listen else config
 
 
-def _listening(config: ClusterConfig, url: str) -> ClusterConfig:
+def _apply_listen_url(config: ClusterConfig, url: str) -> ClusterConfig:
     """Return ``config`` with the listen address and the credentials taken from ``url``."""
     if "://" not in url:
         why = "missing protocol scheme" if url.startswith(":") else "first path segment in URL cannot contain colon"
@@ -130,7 +130,7 @@ def _listening(config: ClusterConfig, url: str) -> ClusterConfig:
     )
 
 
-def _tls(flags: Values, base: TlsConfig | None) -> TlsConfig | None:
+def _apply_tls_flags(flags: Values, base: TlsConfig | None) -> TlsConfig | None:
     files = {name: flags.texts[name] for name in ("tlscert", "tlskey", "tlscacert") if name in flags.texts}
     if not flags.on("tls", "tlsverify") and not files:
         return base

@@ -97,26 +97,26 @@ def parse(arguments: list[str], prepare: Prepare = lambda _: None) -> Verdict:
         return Refuse("nats-server: --test_reload can only be used together with -t")
     if flags.on("t") and not flags.texts.get("config"):
         return Refuse("nats-server: must specify [-c, --config] option to check configuration file syntax")
-    return _tested(flags) if flags.on("t") else _configured(flags, prepare)
+    return _test_config(flags) if flags.on("t") else _prepare_run(flags, prepare)
 
 
-def _tested(flags: Values) -> Approve | Refuse:
+def _test_config(flags: Values) -> Approve | Refuse:
     from refjs.server.commands import config_test  # noqa: PLC0415 - only needed for -t
 
     said, code = config_test.check_config(flags)
     return Refuse(f"nats-server: {said}", code) if code else Approve(f"nats-server: {said}")
 
 
-def _configured(flags: Values, prepare: Prepare) -> Run | Refuse:
+def _prepare_run(flags: Values, prepare: Prepare) -> Run | Refuse:
     from refjs.server.conf.values import ConfigError  # noqa: PLC0415 - --help does not need it
 
     try:
-        return _checked(flags, prepare(flags))
+        return _build_run_action(flags, prepare(flags))
     except ConfigError as error:
         return Refuse(f"nats-server: {error}")
 
 
-def _checked(flags: Values, parsed: dict[str, Value] | None) -> Run:
+def _build_run_action(flags: Values, parsed: dict[str, Value] | None) -> Run:
     from refjs.server.commands.chosen_options import read_options  # noqa: PLC0415 - loaded after the ports are open
     from refjs.server.settings.check import check  # noqa: PLC0415
 

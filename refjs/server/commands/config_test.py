@@ -28,8 +28,8 @@ def check_config(flags: Values) -> tuple[str, int]:
     """Check the configuration files named by the flags. Return the report and the exit code (CFG-CLI-013)."""
     path, other = flags.texts["config"], flags.texts.get("test_reload", "")
     try:
-        options = _tested(flags, path)
-        new = _tested(flags, other) if other else options
+        options = _validate_config(flags, path)
+        new = _validate_config(flags, other) if other else options
     except ConfigError as error:
         return str(error), _WRONG
     said = [f"configuration file {path} is valid ({options.config_digest})"]
@@ -44,7 +44,7 @@ def check_config(flags: Values) -> tuple[str, int]:
     return "\nnats-server: ".join(said), _VALID
 
 
-def _tested(flags: Values, path: str) -> ServerOptions:
+def _validate_config(flags: Values, path: str) -> ServerOptions:
     options = read_options(flags, path)
     if options.config_warnings:
         raise ConfigError(options.config_warnings)

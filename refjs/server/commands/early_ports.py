@@ -72,7 +72,7 @@ def expected_addresses(flags: Values, parsed: dict[str, Value] | None) -> list[H
 
     Return an empty list if an address is invalid.
     """
-    found = {} if parsed is None else _configured(parsed)
+    found = {} if parsed is None else _configured_addresses(parsed)
     if found is None:
         return []
     if flags.texts.get("cluster_listen"):
@@ -94,7 +94,7 @@ def expected_addresses(flags: Values, parsed: dict[str, Value] | None) -> list[H
     ]
 
 
-def _configured(parsed: dict[str, Value]) -> dict[str, HostPort] | None:
+def _configured_addresses(parsed: dict[str, Value]) -> dict[str, HostPort] | None:
     """Return the addresses in a configuration file, by listener. Return None if an address is invalid."""
     from refjs.server.conf.values import Value
     from refjs.server.settings.addresses import host_and_port, leafnode_address, monitor_addresses

@@ -48,7 +48,7 @@ def main(arguments: list[str], testing: Callable[[ServerOptions, Values], int]) 
                 sys.stderr.write(verdict.options.config_warnings + "\n")
             if verdict.flags.on("testing"):
                 return testing(verdict.options, verdict.flags)
-            return _serve(verdict.options, verdict.flags, early.sockets(verdict.options.addresses()))
+            return _run_server(verdict.options, verdict.flags, early.sockets(verdict.options.addresses()))
         case ShowUsage():
             from refjs.server.commands.flags import usage
 
@@ -79,7 +79,7 @@ def main(arguments: list[str], testing: Callable[[ServerOptions, Values], int]) 
             assert_never(verdict)
 
 
-def _serve(options: ServerOptions, flags: Values, sockets: Sockets) -> int:
+def _run_server(options: ServerOptions, flags: Values, sockets: Sockets) -> int:
     from refjs.server.machine.lazy_modules import without_openssl
 
     # Avoid loading OpenSSL for the event loop unless monitoring uses HTTPS. All listeners except the HTTPS monitoring

@@ -69,12 +69,12 @@ def serve(options: ServerOptions, flags: Values, sockets: Sockets) -> int:
 
     async def main(log: Log) -> int:
         gc.disable()  # Loading a large store creates millions of objects, and none of them is garbage.
-        return await run_server(Server(options, log, sockets), flags, _resume_collections)
+        return await run_server(Server(options, log, sockets), flags, _enable_gc)
 
     return run_process(options, main)
 
 
-def _resume_collections() -> None:
+def _enable_gc() -> None:
     """Enable garbage collection for new objects. A deleted stream frees its older objects itself."""
     gc.freeze()
     gc.enable()
@@ -126,7 +126,7 @@ async def _run_and_exit(main: Coroutine[None, None, int]) -> int:
 async def run_server(server: Server, flags: Values, started: Callable[[], None] = lambda: None) -> int:
     """Run ``server`` until a signal or an error stops it. ``started`` is called after its ports are open."""
     log = server.log
-    server.met = partial(_meet_first_client, server)
+    server.met = partial(_on_first_client, server)
     try:
         _write_pid(server.options)
         await server.start()
@@ -141,7 +141,7 @@ async def run_server(server: Server, flags: Values, started: Callable[[], None] 
     try:
         await asyncio.wait((ended, server.failure), return_when=asyncio.FIRST_COMPLETED)
         if server.failure.done():
-            return _report(server.failure, log)
+            return _report_failure(server.failure, log)
         log.note("Initiating Shutdown...")
         return ended.result()
     finally:
@@ -151,23 +151,23 @@ async def run_server(server: Server, flags: Values, started: Callable[[], None] 
         log.close()
 
 
-def _meet_first_client(server: Server) -> None:
+def _on_first_client(server: Server) -> None:
     """Configure the C allocator to keep freed memory for reuse, and schedule the start of ``MemoryTrimmer``.
 
     The allocator settings must be applied before client traffic makes the heap grow. ``MemoryTrimmer`` returns free
     memory to the OS after many clients have disconnected.
     """
     memory.keep_between_turns()
-    asyncio.get_running_loop().call_later(_IDLE_SECONDS, _trim_memory, server)
+    asyncio.get_running_loop().call_later(_IDLE_SECONDS, _start_memory_trimmer, server)
 
 
-def _trim_memory(server: Server) -> None:
+def _start_memory_trimmer(server: Server) -> None:
     trimmer = memory.MemoryTrimmer(asyncio.get_running_loop())
     server.on_disconnect(trimmer.left)
     trimmer.left()  # Many clients may already have connected and disconnected.
 
 
-def _report(failure: asyncio.Future[None], log: Log) -> int:
+def _report_failure(failure: asyncio.Future[None], log: Log) -> int:
     error = failure.exception()
     assert error is not None, "the failure future must hold an exception"
     if isinstance(error, LostBodyError):
@@ -185,7 +185,7 @@ def _trap_signals(server: Server, flags: Values) -> asyncio.Future[int]:
     Return a future that receives the exit code when a signal requests a shutdown.
     """
     loop = asyncio.get_running_loop()
-    server.reread = partial(_reload, server, flags, asyncio.Lock())
+    server.reread = partial(_reload_config, server, flags, asyncio.Lock())
     signals = _Signals(server, loop)
     for number in _TRAPPED:
         loop.add_signal_handler(number, signals.trapped, number)
@@ -214,7 +214,7 @@ class _Signals:
             # handling of SIGTERM, so that a pending SIGUSR2 takes effect before SIGTERM does.
             self._loop.call_soon(self._terminate)
         elif number in _ENDING:
-            self._end(_ENDING[number])
+            self._set_exit_code(_ENDING[number])
         self._server.log.note(f'Trapped "{_TRAPPED[number]}" signal')
         if number is signal.SIGUSR1:
             _reopen_log(self._server.log)
@@ -222,11 +222,11 @@ class _Signals:
             self._reloads = [each for each in self._reloads if not each.done()]
             self._reloads.append(asyncio.ensure_future(self._server.reread()))
         elif number is signal.SIGUSR2 and self._retiring is None:
-            self._retiring = self._loop.create_task(self._retire())
+            self._retiring = self._loop.create_task(self._enter_lame_duck_mode())
 
-    async def _retire(self) -> None:
+    async def _enter_lame_duck_mode(self) -> None:
         await self._server.retire()
-        self._end(CLEAN)
+        self._set_exit_code(CLEAN)
 
     def _terminate(self) -> None:
         """Shut down, unless the server is in lame duck mode (PRO-LIV-003).
@@ -234,9 +234,9 @@ class _Signals:
         In lame duck mode, the server shuts down after its last client has disconnected.
         """
         if self._retiring is None:
-            self._end(CLEAN)
+            self._set_exit_code(CLEAN)
 
-    def _end(self, code: int) -> None:
+    def _set_exit_code(self, code: int) -> None:
         if not self.ended.done():
             self.ended.set_result(code)
 
@@ -246,7 +246,7 @@ def _reopen_log(log: Log) -> None:
     log.note("File log re-opened" if reopened else "File log re-open ignored, not a file logger")
 
 
-async def _reload(server: Server, flags: Values, lock: asyncio.Lock) -> str:
+async def _reload_config(server: Server, flags: Values, lock: asyncio.Lock) -> str:
     """Reload the configuration file. Return an error message, or an empty string on success.
 
     If the new configuration is invalid or needs a restart, the server logs the error and keeps the old configuration.
@@ -260,14 +260,14 @@ async def _reload(server: Server, flags: Values, lock: asyncio.Lock) -> str:
     async with lock:
         try:
             loop = asyncio.get_running_loop()
-            _apply_options(server, await loop.run_in_executor(None, _read_again, flags, server.options))
+            _apply_options(server, await loop.run_in_executor(None, _reread_options, flags, server.options))
         except (ConfigError, StartError) as error:
             server.log.write(Level.ERROR, f"{failed}: {error}")
             return str(error)
     return ""
 
 
-def _read_again(flags: Values, before: ServerOptions) -> ServerOptions:
+def _reread_options(flags: Values, before: ServerOptions) -> ServerOptions:
     from refjs.server.reload import with_known_records  # noqa: PLC0415 - most servers never reload
 
     options = read_options(flags)

@@ -29,7 +29,7 @@ def send_signal(wanted: str) -> None:
     If no process is specified, the signal goes to the only server running on this machine.
     """
     name, _, process = wanted.partition("=")
-    pid = _pid(process)
+    pid = _resolve_pid(process)
     number = _SIGNALS.get(name)
     if number is None:
         raise SignalError(f'unknown signal "{name}"')
@@ -41,7 +41,7 @@ def send_signal(wanted: str) -> None:
         raise SignalError(f'\nsignal "{name}" {pid}: no such process') from None
 
 
-def _pid(process: str) -> int:
+def _resolve_pid(process: str) -> int:
     text = process
     if process and not process.isdigit():
         try:
@@ -49,13 +49,13 @@ def _pid(process: str) -> int:
         except (OSError, ValueError):
             text = process
     if not text:
-        return _only_server()
+        return _find_only_server_pid()
     if not text.isascii() or not text.isdigit() or int(text[:20]) == 0:
         raise SignalError(f"invalid pid: {text}")
     return int(text[:20])
 
 
-def _only_server() -> int:
+def _find_only_server_pid() -> int:
     pids = [pid for pid in _process_ids() if pid != os.getpid() and _is_server(pid)]
     if not pids:
         raise SignalError("no nats-server processes running")

@@ -20,12 +20,12 @@ _SMALL: Final = 1e-6
 def digest(values: dict[str, Value]) -> str:
     """Return the hexadecimal digest of ``values``, prefixed with ``sha256:``."""
     hashed = hashlib.sha256()
-    for piece in _pieces(values):
+    for piece in _iter_json_chunks(values):
         hashed.update(piece.encode())
     return f"sha256:{hashed.hexdigest()}"
 
 
-def _pieces(values: dict[str, Value]) -> Iterator[str]:
+def _iter_json_chunks(values: dict[str, Value]) -> Iterator[str]:
     """Yield the JSON encoding in pieces, using an explicit stack instead of recursion."""
     rest: list[str | Value] = ["\n", Value(values)]
     while rest:
@@ -39,7 +39,7 @@ def _pieces(values: dict[str, Value]) -> Iterator[str]:
                 entries = sorted(piece.content.items(), key=lambda entry: entry[0].encode(), reverse=True)
                 for index, (key, value) in enumerate(entries, 1):
                     comma = "," if index < len(entries) else ""
-                    rest += [value, f"{comma}{_string(key)}:"]
+                    rest += [value, f"{comma}{_encode_string(key)}:"]
                 rest.append("{")
             case list():
                 rest.append("]")
@@ -47,10 +47,10 @@ def _pieces(values: dict[str, Value]) -> Iterator[str]:
                     rest += [value, "," if index < len(piece.content) else ""]
                 rest.append("[")
             case _:
-                yield _scalar(piece.content)
+                yield _encode_scalar(piece.content)
 
 
-def _scalar(content: Content) -> str:
+def _encode_scalar(content: Content) -> str:
     match content:
         case bool():
             return "true" if content else "false"
@@ -59,7 +59,7 @@ def _scalar(content: Content) -> str:
         case float():
             return _number(content)
         case str():
-            return _string(content)
+            return _encode_string(content)
         case Date():
             return f'"{content.text}"'
         case list() | dict():
@@ -68,7 +68,7 @@ def _scalar(content: Content) -> str:
             assert_never(content)
 
 
-def _string(text: str) -> str:
+def _encode_string(text: str) -> str:
     return json.dumps(text, ensure_ascii=False).translate(_ESCAPED)
 
 

@@ -69,37 +69,37 @@ class _Lexer:
         try:
             more = True
             while more:
-                more = self._array_item() if self._stack[-1] is _In.ARRAY else self._map_item()
+                more = self._read_array_item() if self._stack[-1] is _In.ARRAY else self._read_map_item()
         except EndError as end:
             begun = self._text.token(Kind.END, "")
             self._tokens.append(begun._replace(column=begun.column + end.escaped))
         except FaultError as fault:
             self._text.begin()
-            self._emit(Kind.FAULT, str(fault))
+            self._emit_token(Kind.FAULT, str(fault))
         return self._tokens
 
-    def _emit(self, kind: Kind, text: str = "") -> None:
+    def _emit_token(self, kind: Kind, text: str = "") -> None:
         self._tokens.append(self._text.token(kind, text))
 
     # -- items ----------------------------------------------------------------------------------------------------
 
-    def _map_item(self) -> bool:
+    def _read_map_item(self) -> bool:
         """Read a key and its value, or the end of the map. Return False at the end of the file."""
         text, inside = self._text, self._stack[-1]
         text.skip(SPACES)
         text.begin()
         first = text.peek()
         if first == END:
-            self._end_of_file()
+            self._handle_eof()
             return False
-        if self._skipped_comment():
+        if self._skip_comment():
             return True
         if first in _SEPARATORS:
             raise FaultError(f"Unexpected key separator '{first}'{'.' if inside is _In.MAP else ''}")
         if first == "}" and inside is not _In.TOP:
             text.next()
             if inside is _In.MAP:
-                self._close()
+                self._close_map_or_array()
             else:
                 self._close_braces()
             return True
@@ -115,35 +115,35 @@ class _Lexer:
             text.next()
             text.begin()
             text.next()  # After a stray slash, the next character always starts a key.
-            self._bare_key()
+            self._read_bare_key()
             return True
-        self._key()
+        self._read_key()
         return True
 
-    def _end_of_file(self) -> None:
+    def _handle_eof(self) -> None:
         if self._stack[-1] is _In.MAP:
             raise FaultError("Unexpected EOF processing map.")
         if not self._text.ended:
             raise FaultError("Unexpected EOF.")
-        self._emit(Kind.END)
+        self._emit_token(Kind.END)
 
-    def _array_item(self) -> bool:
+    def _read_array_item(self) -> bool:
         text = self._text
         text.skip(SPACES)
         text.begin()
-        if self._skipped_comment():
+        if self._skip_comment():
             return True
         first = text.peek()
         if first in ",/":
             raise FaultError("Unexpected array value terminator ','.")
         if first == "]":
             text.next()
-            self._close()
+            self._close_map_or_array()
             return True
-        self._value()
+        self._read_value()
         return True
 
-    def _skipped_comment(self) -> bool:
+    def _skip_comment(self) -> bool:
         """Skip a comment if one starts at the current position. Return whether a comment was skipped."""
         text = self._text
         if text.peek() == "#" or text.follows("//"):
@@ -153,7 +153,7 @@ class _Lexer:
 
     # -- keys -----------------------------------------------------------------------------------------------------
 
-    def _key(self) -> None:
+    def _read_key(self) -> None:
         text = self._text
         first = text.peek()
         if first in "\"'":
@@ -166,24 +166,24 @@ class _Lexer:
                     raise FaultError(f"Unexpected EOF processing {kind} map key.")
                 check_end(text, since)
                 text.next()
-            self._emit(Kind.KEY, text.taken())
+            self._emit_token(Kind.KEY, text.taken())
             text.next()
-            self._separator()
+            self._read_after_key()
         else:
-            self._bare_key()
+            self._read_bare_key()
 
-    def _bare_key(self) -> None:
+    def _read_bare_key(self) -> None:
         text = self._text
         text.take(_PLAIN_KEY)
         if text.taken().lower() == "include" and not text.ended and text.peek() in SPACES:
-            self._include()
+            self._read_include()
             return
         if text.peek() == END and self._stack[-1] is _In.MAP:
             raise FaultError("Unexpected EOF processing map key.")
-        self._emit(Kind.KEY, text.taken())
-        self._separator()
+        self._emit_token(Kind.KEY, text.taken())
+        self._read_after_key()
 
-    def _separator(self) -> None:
+    def _read_after_key(self) -> None:
         """Skip the separator after a key, then read the value."""
         text = self._text
         text.skip(SPACES)
@@ -193,9 +193,9 @@ class _Lexer:
         elif text.peek() == END and self._stack[-1] is not _In.MAP:
             return
         text.begin()
-        self._value()
+        self._read_value()
 
-    def _include(self) -> None:
+    def _read_include(self) -> None:
         text = self._text
         text.skip(BLANKS)
         text.begin()
@@ -210,23 +210,23 @@ class _Lexer:
                 if text.next() == END:
                     kind = "double quoted" if first == '"' else "quoted"
                     raise FaultError(f"Unexpected EOF in {kind} include")
-            self._emit(Kind.INCLUDE, text.taken())
+            self._emit_token(Kind.INCLUDE, text.taken())
             text.next()
         else:
             while text.peek() not in _END_OF_INCLUDE:
                 text.next()
-            self._emit(Kind.INCLUDE, text.taken())
+            self._emit_token(Kind.INCLUDE, text.taken())
             if text.peek() == "'":
                 text.next()
-        self._end_of_value()
+        self._read_delimiter()
 
     # -- values ---------------------------------------------------------------------------------------------------
 
-    def _value(self) -> None:
+    def _read_value(self) -> None:
         text = self._text
         first = text.peek()
         if first in "{[":
-            self._emit(Kind.MAP_START if first == "{" else Kind.ARRAY_START)
+            self._emit_token(Kind.MAP_START if first == "{" else Kind.ARRAY_START)
             text.next()
             self._stack.append(_In.MAP if first == "{" else _In.ARRAY)
             return
@@ -245,7 +245,7 @@ class _Lexer:
             self._tokens.append(number(text))
         else:
             self._tokens.append(text_value(text))
-        self._end_of_value()
+        self._read_delimiter()
 
     def _close_braces(self) -> None:
         """Handle the closing brace of a group of keys that is wrapped in braces but is not a map value.
@@ -257,7 +257,7 @@ class _Lexer:
         while self._stack[-1] is _In.BRACES:
             text.skip(SPACES)
             text.begin()
-            if self._skipped_comment():
+            if self._skip_comment():
                 continue
             character = text.next()
             if character == ",":
@@ -266,23 +266,23 @@ class _Lexer:
                 raise FaultError(f"Expected a block-level to end with a '}}', but got '{shown(character)}' instead.")
             self._stack.pop()
 
-    def _close(self) -> None:
+    def _close_map_or_array(self) -> None:
         """End the current map or array, and read the delimiter that follows its closing bracket."""
         self._emit_end()
-        self._end_of_value()
+        self._read_delimiter()
 
     def _emit_end(self) -> None:
         self._text.begin()
-        self._emit(Kind.MAP_END if self._stack.pop() is _In.MAP else Kind.ARRAY_END)
+        self._emit_token(Kind.MAP_END if self._stack.pop() is _In.MAP else Kind.ARRAY_END)
 
-    def _end_of_value(self) -> None:
+    def _read_delimiter(self) -> None:
         """Read the delimiter after a value, such as a comma or the closing bracket of the enclosing map or array."""
         text = self._text
         while True:
             inside = self._stack[-1]
             text.skip(BLANKS)
             text.begin()
-            if self._skipped_comment():
+            if self._skip_comment():
                 continue
             character = text.peek()
             if character == END and inside is _In.TOP:
@@ -296,10 +296,10 @@ class _Lexer:
             elif character in _ENDS_OF_VALUE[inside]:
                 return
             elif character != "/" or inside not in (_In.TOP, _In.BRACES):
-                raise FaultError(_expected(inside, character))
+                raise FaultError(_delimiter_error(inside, character))
 
 
-def _expected(inside: _In, found: str) -> str:
+def _delimiter_error(inside: _In, found: str) -> str:
     match inside:
         case _In.TOP | _In.BRACES:
             wanted = f"a {inside.value} value to end with a new line, comment or EOF"

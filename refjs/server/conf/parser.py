@@ -102,12 +102,12 @@ class _Parser:
             if token.kind is Kind.FAULT:
                 raise ConfigError(f"Parse error on line {token.line}: '{token.text}'")
             if token.kind is Kind.END and open_key:
-                raise ConfigError(f"config is invalid ({self._location(token)})")
+                raise ConfigError(f"config is invalid ({self._token_location(token)})")
             self._take(token)
             open_key = token.kind is Kind.KEY and token.text != "}"
         return self._top
 
-    def _location(self, token: Token) -> Location:
+    def _token_location(self, token: Token) -> Location:
         return Location(self._path, token.line, token.column)
 
     def _take(self, token: Token) -> None:
@@ -115,7 +115,7 @@ class _Parser:
             case Kind.KEY:
                 self._keys.append(token)
             case Kind.INCLUDE:
-                self._include(token)
+                self._include_file(token)
             case Kind.MAP_START:
                 self._inside.append({})
             case Kind.ARRAY_START:
@@ -123,23 +123,23 @@ class _Parser:
             case Kind.MAP_END | Kind.ARRAY_END:
                 self._put(self._inside.pop(), token)
             case Kind.VARIABLE:
-                self._put(self._variable(token), token)
+                self._put(self._resolve_variable(token), token)
             case Kind.END | Kind.FAULT:
                 pass
             case _:
-                self._put(_scalar(token), token)
+                self._put(_parse_scalar(token), token)
 
     def _put(self, content: Content, token: Token) -> None:
         inside = self._inside[-1]
         if isinstance(inside, list):
-            inside.append(Value(content, self._location(token)))
+            inside.append(Value(content, self._token_location(token)))
         else:
             key = self._keys.pop()
-            inside[key.text] = Value(content, self._location(key))
+            inside[key.text] = Value(content, self._token_location(key))
 
     # -- includes and variables ------------------------------------------------------------------------------------
 
-    def _include(self, token: Token) -> None:
+    def _include_file(self, token: Token) -> None:
         path = os.path.normpath(f"{os.path.dirname(self._path) or '.'}/{token.text}")  # noqa: PTH120 - Path alters the text
         try:
             included = _parse_file(path, self._environment, self._outer)
@@ -149,7 +149,7 @@ class _Parser:
         assert isinstance(inside, dict), "an include must be inside a map"
         inside.update(included)
 
-    def _variable(self, token: Token) -> Content:
+    def _resolve_variable(self, token: Token) -> Content:
         name = token.text[1:]
         for inside in reversed(self._inside):
             if isinstance(inside, dict) and name in inside:
@@ -168,21 +168,21 @@ class _Parser:
             raise ConfigError(f"{missing} could not be parsed: {error}") from None
 
 
-def _scalar(token: Token) -> Content:
+def _parse_scalar(token: Token) -> Content:
     match token.kind:
         case Kind.BOOL:
             return token.text.lower() in _TRUE
         case Kind.INTEGER:
-            return _integer(token.text)
+            return _parse_integer(token.text)
         case Kind.FLOAT:
-            return _float(token.text)
+            return _parse_float(token.text)
         case Kind.DATE:
-            return _date(token.text)
+            return _parse_date(token.text)
         case _:
             return token.text
 
 
-def _integer(text: str) -> int:
+def _parse_integer(text: str) -> int:
     digits = text.rstrip("iIbB")
     scale = 1
     if digits[-1].lower() in _SUFFIXES:
@@ -194,7 +194,7 @@ def _integer(text: str) -> int:
     return (int(digits) * scale + _INT64_LIMIT) % (2 * _INT64_LIMIT) - _INT64_LIMIT
 
 
-def _date(text: str) -> Date:
+def _parse_date(text: str) -> Date:
     from datetime import UTC, datetime  # noqa: PLC0415 - few configuration files contain dates
 
     year, month, day, hour, minute, second = (int(digits) for digits in _DIGITS.findall(text))
@@ -205,7 +205,7 @@ def _date(text: str) -> Date:
     return Date(text)
 
 
-def _float(text: str) -> float:
+def _parse_float(text: str) -> float:
     number = float(text)
     if math.isinf(number):
         raise ConfigError(f"float '{text}' is out of the range")

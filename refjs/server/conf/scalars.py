@@ -82,10 +82,10 @@ def text_value(text: Text) -> Token:
     if in_quotes:
         text.next()
     text.begin()
-    return _rest_of_string(text, in_quotes=in_quotes)
+    return _read_rest_of_string(text, in_quotes=in_quotes)
 
 
-def _rest_of_string(text: Text, *, in_quotes: bool) -> Token:
+def _read_rest_of_string(text: Text, *, in_quotes: bool) -> Token:
     parts: list[str] = []
     since = text.position
     escaped = 0
@@ -102,19 +102,19 @@ def _rest_of_string(text: Text, *, in_quotes: bool) -> Token:
         text.next()
         if character == "\\":
             after = text.position
-            character = _escape(text)
+            character = _read_escape(text)
             since = text.position
             escaped += since - after
         parts.append(character)
     taken = "".join(parts)
     may_mean_more = not in_quotes and not escaped and text.peek() != "'"
-    token = text.token(_kind_of(taken) if may_mean_more else Kind.STRING, taken)
+    token = text.token(_classify_bare_word(taken) if may_mean_more else Kind.STRING, taken)
     if text.peek() in "\"'":
         text.next()
     return token
 
 
-def _kind_of(bare: str) -> Kind:
+def _classify_bare_word(bare: str) -> Kind:
     if bare.lower() in _BOOLEANS:
         return Kind.BOOL
     if bare.startswith("$") and not bare.startswith(_BCRYPT):
@@ -122,16 +122,16 @@ def _kind_of(bare: str) -> Kind:
     return Kind.STRING
 
 
-def _escape(text: Text) -> str:
+def _read_escape(text: Text) -> str:
     character = text.next()
     if character == "x":
-        return _hexadecimal(text)
+        return _read_hex_escape(text)
     if character not in _ESCAPES:
         raise FaultError(f"Invalid escape character '{shown(character)}'. {_ALLOWED}")
     return _ESCAPES[character]
 
 
-def _hexadecimal(text: Text) -> str:
+def _read_hex_escape(text: Text) -> str:
     if text.next() in NEWLINES or text.next() in NEWLINES:
         raise FaultError("Expected two hexadecimal digits after '\\x', but hit end of line")
     digits = text.last_read(2)
@@ -150,32 +150,32 @@ def number(text: Text) -> Token:
             raise FaultError("Floats must start with a digit, not '.'.")
         if text.peek() not in _DIGITS:
             raise FaultError(f"Expected a digit but got '{shown(text.next())}'.")
-    _digits(text)
+    _skip_digits(text)
     character = text.peek()
     if character == ".":
-        return _fraction(text)
+        return _read_fraction(text)
     if character == "-" and not negative:
-        return _date(text)
-    scaled = _size(text)
+        return _read_date(text)
+    scaled = _read_size_suffix(text)
     if text.peek() in _END_OF_NUMBER or (negative and not scaled):
         return text.token(Kind.INTEGER, text.taken())
     if not scaled:
         text.next()
-    return _rest(text)
+    return _finish_as_string(text)
 
 
-def _rest(text: Text) -> Token:
+def _finish_as_string(text: Text) -> Token:
     head = text.taken()
-    token = _rest_of_string(text, in_quotes=False)
+    token = _read_rest_of_string(text, in_quotes=False)
     return Token(Kind.STRING, head + token.text, token.line, token.column)
 
 
-def _digits(text: Text) -> None:
+def _skip_digits(text: Text) -> None:
     while text.peek() in _DIGITS:
         text.next()
 
 
-def _size(text: Text) -> bool:
+def _read_size_suffix(text: Text) -> bool:
     if not _SUFFIX.fullmatch(text.peek()):
         return False
     text.next()
@@ -186,11 +186,11 @@ def _size(text: Text) -> bool:
     return True
 
 
-def _fraction(text: Text) -> Token:
+def _read_fraction(text: Text) -> Token:
     text.next()
     if text.peek() not in _DIGITS:
         raise FaultError(f"Floats must have a digit after the '.', but got '{shown(text.next())}' instead.")
-    _digits(text)
+    _skip_digits(text)
     if text.peek() != ".":
         return text.token(Kind.FLOAT, text.taken())
     while text.peek() in _ADDRESS:
@@ -198,7 +198,7 @@ def _fraction(text: Text) -> Token:
     return text.token(Kind.STRING, text.taken())
 
 
-def _date(text: Text) -> Token:
+def _read_date(text: Text) -> Token:
     if len(text.taken()) != len("YYYY"):
         raise FaultError("All ISO8601 dates must be in full Zulu form.")
     for wanted in _DATE[len("YYYY") :]:

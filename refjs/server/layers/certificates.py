@@ -49,18 +49,18 @@ def names_of(certificate_der: bytes) -> Names:
     """Return the names in a DER-encoded certificate."""
     certificate = x509.load_der_x509_certificate(certificate_der)
     return Names(
-        _shown(certificate.subject),
-        _forms(certificate.subject),
-        _alternatives(certificate, x509.RFC822Name),
-        _alternatives(certificate, x509.DNSName),
-        _alternatives(certificate, x509.UniformResourceIdentifier),
+        _format_name(certificate.subject),
+        _subject_name_variants(certificate.subject),
+        _subject_alt_names(certificate, x509.RFC822Name),
+        _subject_alt_names(certificate, x509.DNSName),
+        _subject_alt_names(certificate, x509.UniformResourceIdentifier),
     )
 
 
 def hosts_of(certificate_pem: bytes) -> frozenset[str]:
     """Return the DNS names of a PEM-encoded certificate, in lower case."""
     certificate = x509.load_pem_x509_certificate(certificate_pem)
-    return frozenset(name.lower() for name in _alternatives(certificate, x509.DNSName))
+    return frozenset(name.lower() for name in _subject_alt_names(certificate, x509.DNSName))
 
 
 def kind_of(certificate_pem: bytes) -> str:
@@ -88,19 +88,23 @@ def end_of(certificate_pem: bytes) -> Nanos:
     return int(x509.load_pem_x509_certificate(certificate_pem).not_valid_after_utc.timestamp()) * SECOND
 
 
-def _shown(name: x509.Name) -> str:
+def _format_name(name: x509.Name) -> str:
     """Format an X.509 distinguished name with its attributes in the same order as nats-server.
 
     Standard attributes such as CN and O are printed first. Non-standard attributes are printed last, with DER-encoded
     values.
     """
     usual = [[each for each in name if each.oid == kind] for kind in _USUAL]
-    parts = ["+".join(map(_text, each[-1:] if each[0].oid in _SINGLE else each)) for each in usual if each]
-    others = [f"{each.oid.dotted_string}=#{_der(str(each.value)).hex()}" for each in name if each.oid not in _USUAL]
+    parts = ["+".join(map(_format_attribute, each[-1:] if each[0].oid in _SINGLE else each)) for each in usual if each]
+    others = [
+        f"{each.oid.dotted_string}=#{_encode_der_string(str(each.value)).hex()}"
+        for each in name
+        if each.oid not in _USUAL
+    ]
     return ",".join([*parts, *reversed(others)])
 
 
-def _forms(name: x509.Name) -> tuple[str, ...]:
+def _subject_name_variants(name: x509.Name) -> tuple[str, ...]:
     """Return every string that a configured user name may use to match a certificate's subject.
 
     The ``rfc4514_string`` method is not sufficient, because it knows only a few of the attribute names that
@@ -109,16 +113,16 @@ def _forms(name: x509.Name) -> tuple[str, ...]:
     every = frozenset(each.oid for each in name)
     forms = [name.rfc4514_string()]
     for kinds in (every, every & {*_USUAL, NameOID.DOMAIN_COMPONENT}, every & frozenset(_USUAL)):
-        parts = ["+".join(_text(each) for each in part if each.oid in kinds) for part in name.rdns]
+        parts = ["+".join(_format_attribute(each) for each in part if each.oid in kinds) for part in name.rdns]
         forms.append(",".join(filter(None, parts)))
     return tuple(form for form in dict.fromkeys(forms) if form)
 
 
-def _text(attribute: x509.NameAttribute[str | bytes]) -> str:
+def _format_attribute(attribute: x509.NameAttribute[str | bytes]) -> str:
     return attribute.rfc4514_string(_NAMES)
 
 
-def _der(value: str) -> bytes:
+def _encode_der_string(value: str) -> bytes:
     """Encode a string in DER, as a PrintableString if possible and as a UTF8String otherwise."""
     data = value.encode()
     size = len(data)
@@ -126,7 +130,7 @@ def _der(value: str) -> bytes:
     return (b"\x13" if _PRINTABLE.fullmatch(value) else b"\x0c") + length + data
 
 
-def _alternatives(
+def _subject_alt_names(
     certificate: x509.Certificate, kind: type[x509.RFC822Name | x509.DNSName | x509.UniformResourceIdentifier]
 ) -> tuple[str, ...]:
     try:

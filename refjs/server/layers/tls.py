@@ -66,7 +66,7 @@ def server_context(config: TlsConfig) -> ssl.SSLContext:
     pairs = config.pairs()
     context = _server_context(config, pairs)
     if len(pairs) > 1:
-        context.sni_callback = _chooser(_by_name(config, pairs))
+        context.sni_callback = _make_sni_callback(_contexts_by_host_name(config, pairs))
     return context
 
 
@@ -74,7 +74,7 @@ def client_context(config: TlsConfig) -> ssl.SSLContext:
     """Return the client-side SSL context for ``config``. Raise ``TlsConfigError`` if the settings are invalid."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.hostname_checks_common_name = False  # As in Go, verify the host against subject alternative names only.
-    _restrict(context, config)
+    _set_version_and_ciphers(context, config)
     _load_pairs(context, config.pairs())
     load_authorities(context, config, ssl.Purpose.SERVER_AUTH)
     if config.insecure:
@@ -87,7 +87,7 @@ def _server_context(config: TlsConfig, pairs: Sequence[tuple[str, str]]) -> ssl.
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_CIPHER_SERVER_PREFERENCE
     context.num_tickets = 1
-    _restrict(context, config)
+    _set_version_and_ciphers(context, config)
     _load_pairs(context, pairs)
     if config.verify or config.verify_and_map:
         context.verify_mode = ssl.CERT_REQUIRED
@@ -116,7 +116,7 @@ def _load_pairs(context: ssl.SSLContext, pairs: Sequence[tuple[str, str]]) -> No
             load_pair(context, *pair)
 
 
-def _restrict(context: ssl.SSLContext, config: TlsConfig) -> None:
+def _set_version_and_ciphers(context: ssl.SSLContext, config: TlsConfig) -> None:
     """Set the minimum TLS version, the TLS 1.2 cipher suites and the curves.
 
     As in nats-server, the TLS 1.3 cipher suites are always enabled.
@@ -166,24 +166,26 @@ def _set_curves(context: ssl.SSLContext, curves: Sequence[str]) -> None:
 # -- multiple certificates (SNI) -----------------------------------------------------------------------------------
 
 
-def _by_name(config: TlsConfig, pairs: Sequence[tuple[str, str]]) -> dict[str, ssl.SSLContext]:
+def _contexts_by_host_name(config: TlsConfig, pairs: Sequence[tuple[str, str]]) -> dict[str, ssl.SSLContext]:
     """Map each host name or wildcard pattern to an SSL context with the certificates that cover that name."""
     hosts = [certificates.hosts_of(Path(cert_file).read_bytes()) for cert_file, _ in pairs]
     return {
-        name: _server_context(config, [pair for pair, names in zip(pairs, hosts, strict=True) if _covers(names, name)])
+        name: _server_context(
+            config, [pair for pair, names in zip(pairs, hosts, strict=True) if _covers_host_name(names, name)]
+        )
         for name in sorted(frozenset[str]().union(*hosts))
     }
 
 
-def _covers(names: frozenset[str], name: str) -> bool:
-    return name in names or _wildcard(name) in names
+def _covers_host_name(names: frozenset[str], name: str) -> bool:
+    return name in names or _wildcard_name(name) in names
 
 
-def _wildcard(name: str) -> str:
+def _wildcard_name(name: str) -> str:
     return "*." + name.partition(".")[2]
 
 
-def _chooser(
+def _make_sni_callback(
     contexts: dict[str, ssl.SSLContext],
 ) -> Callable[[ssl.SSLSocket | ssl.SSLObject, str, ssl.SSLContext], None]:
     """Return an SNI callback that selects the certificates for the host name that the client requested.
@@ -193,7 +195,7 @@ def _chooser(
 
     def choose(session: ssl.SSLSocket | ssl.SSLObject, wanted: str | None, _context: ssl.SSLContext) -> None:
         name = (wanted or "").lower()
-        context = contexts.get(name) or contexts.get(_wildcard(name))
+        context = contexts.get(name) or contexts.get(_wildcard_name(name))
         if context is not None:
             session.context = context
 

@@ -27,37 +27,37 @@ class TlsConfigError(Exception):
 
 def load_pair(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
     """Load a certificate and its private key into ``context``. Raise ``TlsConfigError`` on failure."""
-    certificate, key = _read(cert_file), _read(key_file)
-    fault = _certificate_fault(certificate) or _key_fault(key)
+    certificate, key = _read_file(cert_file), _read_file(key_file)
+    fault = _check_pem_certificate(certificate) or _check_pem_key(key)
     if fault:
-        raise _refused(f"tls: {fault}")
+        raise _key_pair_error(f"tls: {fault}")
     try:
         # Pass an empty password for the private key. Without a password, OpenSSL would prompt on the terminal for an
         # encrypted key, which would block the server during a reload.
         context.load_cert_chain(cert_file, key_file, password="")
     except (ssl.SSLError, OSError) as error:
         if isinstance(error, ssl.SSLError) and error.reason == _MISMATCH:
-            raise _refused("tls: private key does not match public key") from error
+            raise _key_pair_error("tls: private key does not match public key") from error
         if not certificates.can_be_read(certificate):
-            raise _refused("x509: malformed certificate") from error
-        raise _refused("tls: failed to parse private key") from error
+            raise _key_pair_error("x509: malformed certificate") from error
+        raise _key_pair_error("tls: failed to parse private key") from error
 
 
-def _read(path: str) -> bytes:
+def _read_file(path: str) -> bytes:
     try:
         return Path(path).read_bytes()
     except OSError as error:
         verb = "read" if error.errno == errno.EISDIR else "open"
-        raise _refused(f"{verb} {path}: {os.strerror(error.errno or 0).lower()}") from error
+        raise _key_pair_error(f"{verb} {path}: {os.strerror(error.errno or 0).lower()}") from error
 
 
-def _refused(reason: str) -> TlsConfigError:
+def _key_pair_error(reason: str) -> TlsConfigError:
     return TlsConfigError(f"error parsing X509 certificate/key pair: {reason}")
 
 
-def _certificate_fault(data: bytes) -> str:
+def _check_pem_certificate(data: bytes) -> str:
     """Return an error message if the data contains no PEM certificate, and an empty string otherwise."""
-    kinds = _kinds(data)
+    kinds = _pem_block_types(data)
     if _CERTIFICATE in kinds:
         return ""
     if not kinds:
@@ -69,9 +69,9 @@ def _certificate_fault(data: bytes) -> str:
     return f'failed to find "CERTIFICATE" PEM block in certificate input {skipped}'
 
 
-def _key_fault(data: bytes) -> str:
+def _check_pem_key(data: bytes) -> str:
     """Return an error message if the data contains no PEM private key, and an empty string otherwise."""
-    kinds = _kinds(data)
+    kinds = _pem_block_types(data)
     if any(kind.endswith(_KEY) for kind in kinds):
         return ""
     if not kinds:
@@ -82,7 +82,7 @@ def _key_fault(data: bytes) -> str:
     return f'failed to find PEM block with type ending in "PRIVATE KEY" in key input {skipped}'
 
 
-def _kinds(data: bytes) -> list[str]:
+def _pem_block_types(data: bytes) -> list[str]:
     """Return the types of the blocks in a PEM file, in order."""
     return [kind.decode("latin-1") for kind in _BLOCK.findall(data)]
 

@@ -82,11 +82,11 @@ class TlsLayer(Layer):
         self._upper.arrived(self)
         fallback = self._settings.config.handshake_first_fallback
         if self._start is not TlsStart.FIRST:
-            self._greet()
+            self._send_plain_info()
         elif fallback:
-            self._after(fallback / SECOND, self._greet_after_all)
+            self._set_timer(fallback / SECOND, self._fall_back_to_info)
         else:
-            self._begin()
+            self._begin_handshake()
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Notify the protocol above this layer that the connection is closed, and fail any unfinished handshake."""
@@ -113,7 +113,7 @@ class TlsLayer(Layer):
         """Pass on unencrypted data, continue the TLS handshake or decrypt the data, depending on the TLS state."""
         match self._state:
             case _State.UNDECIDED:
-                self._decide(data)
+                self._detect_tls(data)
             case _State.HANDSHAKE:
                 self._handshake(data)
             case _State.SECURED:
@@ -167,32 +167,32 @@ class TlsLayer(Layer):
 
     # -- the handshake ------------------------------------------------------------------------------------------
 
-    def _greet(self) -> None:
+    def _send_plain_info(self) -> None:
         """Send INFO unencrypted, then wait for the client's TLS handshake unless TLS is optional."""
         self._greeted = True
         self._upper.greet(None)
         if self._state is _State.UNDECIDED and self._start is not TlsStart.IF_ASKED:
-            self._begin()
+            self._begin_handshake()
 
-    def _greet_after_all(self) -> None:
+    def _fall_back_to_info(self) -> None:
         if self._state is _State.UNDECIDED:
-            self._greet()
+            self._send_plain_info()
 
-    def _decide(self, data: bytes) -> None:
+    def _detect_tls(self, data: bytes) -> None:
         if self._start is TlsStart.IF_ASKED and data[0] != _HANDSHAKE_RECORD:
             self._state = _State.PLAIN
             self._upper.data_received(data)
         else:
-            self._begin()
+            self._begin_handshake()
             self._handshake(data)
 
-    def _begin(self) -> None:
+    def _begin_handshake(self) -> None:
         self._upper.log(Level.DEBUG, f"Starting TLS {self._role} handshake")
         self._state = _State.HANDSHAKE
         context = self._settings.context
         self._session = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
         self._begun = False
-        self._after(self._settings.config.timeout / SECOND, self._time_out)
+        self._set_timer(self._settings.config.timeout / SECOND, self._on_handshake_timeout)
 
     def _handshake(self, data: bytes) -> None:
         if not self._begun and data[0] != _HANDSHAKE_RECORD:
@@ -208,7 +208,7 @@ class TlsLayer(Layer):
             self._pump()  # Send the TLS alert to the client.
             self._fail(tls.failure_text(error), Level.ERROR)
         else:
-            self._secure()
+            self._finish_handshake()
 
     def _refuse_plain(self, data: bytes) -> None:
         if self._http and data.startswith(_HTTP_METHODS):
@@ -217,7 +217,7 @@ class TlsLayer(Layer):
         else:
             self._fail(_NO_HANDSHAKE, Level.DEBUG)
 
-    def _secure(self) -> None:
+    def _finish_handshake(self) -> None:
         self._disarm()
         try:
             state = tls.describe(self._session)
@@ -245,7 +245,7 @@ class TlsLayer(Layer):
         self._held = []
         self._read()  # The client may have sent data together with the end of the handshake.
 
-    def _time_out(self) -> None:
+    def _on_handshake_timeout(self) -> None:
         (host, port), (peer, peer_port) = self._address("sockname"), self._address("peername")
         self._upper.log(Level.DEBUG, "TLS handshake timeout")
         self._fail(f"read tcp {host}:{port}->{peer}:{peer_port}: i/o timeout", Level.DEBUG)
@@ -262,7 +262,7 @@ class TlsLayer(Layer):
         host, port = self.lower.get_extra_info(name, ("", 0))[:2]
         return host, port
 
-    def _after(self, seconds: float, action: Callable[[], None]) -> None:
+    def _set_timer(self, seconds: float, action: Callable[[], None]) -> None:
         self._disarm()
         self._timer = asyncio.get_running_loop().call_later(seconds, action)
 

@@ -72,7 +72,7 @@ class Frames:
         self._compressed = compressed
         self._decoder = FrameDecoder(client=False, extensions=[*inflate])
         self._plain = FrameProtocol(client=False, extensions=[])
-        self._deflated = FrameProtocol(client=False, extensions=[_deflate()])
+        self._deflated = FrameProtocol(client=False, extensions=[_make_deflate_extension()])
         self._in_frame = False
         self._in_message = False
 
@@ -85,13 +85,13 @@ class Frames:
         answers: list[bytes] = []
         for start in range(0, len(data), _SLICE):
             self._decoder.receive_bytes(data[start : start + _SLICE])
-            end = self._take(stream, answers)
+            end = self._decode_frames(stream, answers)
             if end is not None:
                 fault, close_reply = end
                 return ReceivedFrames(b"".join(stream), b"".join([*answers, close_reply]), ended=True, fault=fault)
         return ReceivedFrames(b"".join(stream), b"".join(answers), ended=False, fault="")
 
-    def _take(self, stream: list[bytes], answers: list[bytes]) -> tuple[str, bytes] | None:
+    def _decode_frames(self, stream: list[bytes], answers: list[bytes]) -> tuple[str, bytes] | None:
         """Decode the buffered WebSocket frames.
 
         If the connection must close, return the error text and the close frame to send.
@@ -107,7 +107,7 @@ class Frames:
                 elif frame.opcode is Opcode.CLOSE:
                     return _close_reply(payload)
         except ParseFailed as error:
-            return _fault(error)
+            return _protocol_error_reply(error)
         return None
 
     def frame(self, data: bytes) -> bytes:
@@ -121,7 +121,7 @@ class Frames:
     def closing(self, reason: str) -> bytes:
         """Return the close frame for a close reason, or empty bytes if that reason has no close frame."""
         status = _STATUS.get(reason)
-        return _close(status, reason) if status is not None else b""
+        return _build_close_frame(status, reason) if status is not None else b""
 
     def _is_data(self, frame: Frame) -> bool:
         """Return whether a frame, or part of a frame, carries data. Reject fragments that are out of order."""
@@ -188,7 +188,7 @@ class _Inflate(Extension):
         return self.frame_inbound_payload_data(proto, _END_OF_MESSAGE)
 
 
-def _fault(error: ParseFailed) -> tuple[str, bytes]:
+def _protocol_error_reply(error: ParseFailed) -> tuple[str, bytes]:
     """Return the log message and the close frame for a protocol violation."""
     text = str(error)
     if error.code is CloseReason.INVALID_FRAME_PAYLOAD_DATA:
@@ -200,16 +200,16 @@ def _fault(error: ParseFailed) -> tuple[str, bytes]:
     elif text.startswith("Invalid opcode"):
         text = f"unknown opcode {int(text.rpartition(' ')[2], 16)}"
     fault = _FAULTS.get(text, text)
-    return fault, _close(error.code, fault)
+    return fault, _build_close_frame(error.code, fault)
 
 
-def _deflate() -> PerMessageDeflate:
+def _make_deflate_extension() -> PerMessageDeflate:
     extension = PerMessageDeflate(client_no_context_takeover=True, server_no_context_takeover=True)
     extension.finalize("permessage-deflate")
     return extension
 
 
-def _close(status: int, reason: str) -> bytes:
+def _build_close_frame(status: int, reason: str) -> bytes:
     """Return a close frame."""
     payload = struct.pack(">H", status) + reason.encode()[:_REASON_MAX]
     return bytes((0x80 | Opcode.CLOSE, len(payload))) + payload
@@ -221,18 +221,18 @@ def _close_reply(payload: bytes) -> tuple[str, bytes]:
         return "", bytes((0x80 | Opcode.CLOSE, 0))
     if len(payload) == 1:
         fault = "close frame payload cannot be 1 byte"
-        return fault, _close(CloseReason.PROTOCOL_ERROR, fault)
+        return fault, _build_close_frame(CloseReason.PROTOCOL_ERROR, fault)
     status = int.from_bytes(payload[:2], "big")
-    if not _may_be_received(status):
+    if not _is_valid_close_status(status):
         fault = f"invalid close status code {status}"
-        return fault, _close(CloseReason.PROTOCOL_ERROR, fault)
+        return fault, _build_close_frame(CloseReason.PROTOCOL_ERROR, fault)
     try:
-        return "", _close(status, payload[2:].decode())
+        return "", _build_close_frame(status, payload[2:].decode())
     except UnicodeDecodeError:
         fault = "invalid utf8 body in close frame"
-        return fault, _close(CloseReason.INVALID_FRAME_PAYLOAD_DATA, fault)
+        return fault, _build_close_frame(CloseReason.INVALID_FRAME_PAYLOAD_DATA, fault)
 
 
-def _may_be_received(status: int) -> bool:
+def _is_valid_close_status(status: int) -> bool:
     """Return whether RFC 6455, section 7.4, allows this close status on the wire."""
     return status in range(1000, 1004) or status in range(1007, 1015) or status in range(3000, 5000)

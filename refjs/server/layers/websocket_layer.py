@@ -110,7 +110,7 @@ class WebSocketLayer(Layer):
     def log(self, level: Level, text: str) -> None:
         """Log handshake failures from the TLS layer, and ignore its other messages."""
         if text.startswith(_TLS_FAILED):
-            self._log.write(Level.ERROR, f"websocket: {text.replace(':', f' from {self._peer()}:', 1)}")
+            self._log.write(Level.ERROR, f"websocket: {text.replace(':', f' from {self._peer_address()}:', 1)}")
 
     # -- reading and writing ---------------------------------------------------------------------------------------
 
@@ -159,10 +159,10 @@ class WebSocketLayer(Layer):
             if reader.head is None or not reader.is_whole:
                 return
             data, self._http = reader.rest(), RequestReader()
-            if self._answer(reader.head, data):
+            if self._answer_request(reader.head, data):
                 return
 
-    def _answer(self, request: h11.Request, early: bytes) -> bool:
+    def _answer_request(self, request: h11.Request, early: bytes) -> bool:
         """Respond to an HTTP request. Return whether the connection was upgraded or closed."""
         verdict = check_upgrade(request, self._config)
         match verdict:
@@ -175,12 +175,12 @@ class WebSocketLayer(Layer):
                     self._fail("client sent data before handshake is complete")
                     self.close()
                 else:
-                    self._upgrade(verdict)
+                    self._complete_upgrade(verdict)
                 return True
             case _:
                 assert_never(verdict)
 
-    def _upgrade(self, upgraded: Upgraded) -> None:
+    def _complete_upgrade(self, upgraded: Upgraded) -> None:
         self._disarm()
         self.put(upgraded.response)
         upper = self._welcome(leaf=upgraded.leaf, cookies=upgraded.cookies)
@@ -205,9 +205,9 @@ class WebSocketLayer(Layer):
     # -- helpers ------------------------------------------------------------------------------------------------
 
     def _fail(self, reason: str) -> None:
-        self._log.write(Level.ERROR, f"{self._peer()} - websocket handshake error: {reason}")
+        self._log.write(Level.ERROR, f"{self._peer_address()} - websocket handshake error: {reason}")
 
-    def _peer(self) -> str:
+    def _peer_address(self) -> str:
         host, port = self.lower.get_extra_info("peername", ("", 0))[:2]
         return at(host, port)
 

@@ -63,15 +63,15 @@ def check_upgrade(request: h11.Request, config: WebSocketConfig) -> Verdict:
     path = request.target.partition(b"?")[0]
     if path.endswith(_MQTT_PATH):
         return Rejected(HTTPStatus.NOT_FOUND, "mqtt websocket endpoint not enabled")
-    fault = _fault(headers)
+    fault = _check_upgrade_headers(headers)
     if fault:
         return Rejected(HTTPStatus.BAD_REQUEST, fault)
-    fault = _origin_fault(headers, config)
+    fault = _check_origin(headers, config)
     if fault:
         return Rejected(HTTPStatus.FORBIDDEN, f"origin not allowed: {fault}")
     compressed = config.compression and _asks_for_compression(headers)
-    response = _switching(headers.first("sec-websocket-key"), config, compressed=compressed)
-    return Upgraded(response, compressed, path.endswith(_LEAF_PATH), _cookies(headers, config))
+    response = _build_upgrade_response(headers.first("sec-websocket-key"), config, compressed=compressed)
+    return Upgraded(response, compressed, path.endswith(_LEAF_PATH), _read_auth_cookies(headers, config))
 
 
 def rejection(status: HTTPStatus, *, head: bool = False) -> bytes:
@@ -119,7 +119,7 @@ class _Headers:
         return any(word == part.strip().lower() for value in self.all(name) for part in value.split(","))
 
 
-def _fault(headers: _Headers) -> str:
+def _check_upgrade_headers(headers: _Headers) -> str:
     """Return an error message if the headers are not a valid WebSocket upgrade, and an empty string otherwise."""
     if not headers.first("host"):
         return "'Host' missing in request"
@@ -142,7 +142,7 @@ def _is_key(key: str) -> bool:
         return False
 
 
-def _origin_fault(headers: _Headers, config: WebSocketConfig) -> str:
+def _check_origin(headers: _Headers, config: WebSocketConfig) -> str:
     """Return an error message if the request's origin is not allowed, and an empty string otherwise.
 
     A request without an Origin header is allowed, because only browsers send that header.
@@ -179,7 +179,7 @@ def _asks_for_compression(headers: _Headers) -> bool:
     return any(offer.partition(";")[0].strip().lower() == _DEFLATE for offer in offers)
 
 
-def _cookies(headers: _Headers, config: WebSocketConfig) -> Cookies | None:
+def _read_auth_cookies(headers: _Headers, config: WebSocketConfig) -> Cookies | None:
     """Return the credentials from the configured cookies (CFG-WS-004).
 
     Browsers send every cookie of a site, including malformed cookies. ``http.cookies`` is unsuitable, because it stops
@@ -200,7 +200,7 @@ def _cookies(headers: _Headers, config: WebSocketConfig) -> Cookies | None:
     return Cookies(user, password, token, jwt)
 
 
-def _switching(key: str, config: WebSocketConfig, *, compressed: bool) -> bytes:
+def _build_upgrade_response(key: str, config: WebSocketConfig, *, compressed: bool) -> bytes:
     accept = base64.b64encode(hashlib.sha1(key.encode("latin-1") + _ACCEPT_SALT).digest()).decode()  # noqa: S324 (RFC 6455)
     lines = [
         "HTTP/1.1 101 Switching Protocols",

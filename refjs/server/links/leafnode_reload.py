@@ -26,7 +26,7 @@ def key_of(remote: LeafRemote) -> RemoteKey:
     return remote.urls, remote.account or GLOBAL, remote.credentials
 
 
-def _list(subjects: tuple[str, ...]) -> str:
+def _format_subjects(subjects: tuple[str, ...]) -> str:
     return f"[{' '.join(subjects)}]"
 
 
@@ -48,8 +48,8 @@ _FIXED: Final[tuple[tuple[str, Callable[[LeafConfig], str]], ...]] = (
 _FIXED_OF_REMOTES: Final[tuple[tuple[str, Callable[[LeafRemote], str]], ...]] = (
     ("TLSTimeout", lambda r: go_seconds((r.tls or TlsConfig()).timeout)),
     ("Hub", lambda r: go_flag(r.hub)),
-    ("DenyImports", lambda r: _list(r.deny_imports)),
-    ("DenyExports", lambda r: _list(r.deny_exports)),
+    ("DenyImports", lambda r: _format_subjects(r.deny_imports)),
+    ("DenyExports", lambda r: _format_subjects(r.deny_exports)),
     ("NoRandomize", lambda r: go_flag(r.no_randomize)),
 )
 
@@ -69,29 +69,30 @@ def refusals(old: LeafConfig | None, new: LeafConfig | None) -> Iterator[str]:
             if was is not None and of_remote(was) != of_remote(remote):
                 logged = True
                 shown = f'field "{name}": old={of_remote(was)}, new={of_remote(remote)}'
-                yield f"{_UNSUPPORTED} {_name(remote).replace('Remote', 'remote', 1)}: {shown}"
-    if not logged and _rest(before, after):
+                yield f"{_UNSUPPORTED} {_describe_remote(remote).replace('Remote', 'remote', 1)}: {shown}"
+    if not logged and _has_unreloadable_change(before, after):
         yield "config reload of leafnodes is not supported by refjs"
 
 
-def _rest(before: LeafConfig, after: LeafConfig) -> bool:
+def _has_unreloadable_change(before: LeafConfig, after: LeafConfig) -> bool:
     """Return whether two leaf node configurations differ in a setting that cannot be reloaded."""
     known = {key_of(remote): remote for remote in before.remotes}
     same = all(
-        _fixed_of_remote(known.get(key_of(remote), remote)) == _fixed_of_remote(remote) for remote in after.remotes
+        _fixed_remote_settings(known.get(key_of(remote), remote)) == _fixed_remote_settings(remote)
+        for remote in after.remotes
     )
-    return not same or _fixed_of_block(before) != _fixed_of_block(after)
+    return not same or _fixed_leaf_settings(before) != _fixed_leaf_settings(after)
 
 
-def _fixed_of_remote(remote: LeafRemote) -> LeafRemote:
-    return replace(remote, disabled=False, compression="", tls=_fixed_of_tls(remote.tls))
+def _fixed_remote_settings(remote: LeafRemote) -> LeafRemote:
+    return replace(remote, disabled=False, compression="", tls=_fixed_tls_settings(remote.tls))
 
 
-def _fixed_of_block(config: LeafConfig) -> LeafConfig:
-    return replace(config, remotes=(), compression="", tls=_fixed_of_tls(config.tls))
+def _fixed_leaf_settings(config: LeafConfig) -> LeafConfig:
+    return replace(config, remotes=(), compression="", tls=_fixed_tls_settings(config.tls))
 
 
-def _fixed_of_tls(tls: TlsConfig | None) -> TlsConfig | None:
+def _fixed_tls_settings(tls: TlsConfig | None) -> TlsConfig | None:
     if tls is None:
         return None
     return TlsConfig(timeout=tls.timeout, verify_and_map=tls.verify_and_map, pinned_certs=tls.pinned_certs)
@@ -104,13 +105,13 @@ def changes(old: LeafConfig | None, new: LeafConfig | None) -> Iterator[str]:
     for remote in before.remotes:
         now = wanted.get(key_of(remote))
         if now is not None and now.disabled != remote.disabled:
-            yield f"Reloaded: LeafNode {_name(remote)} Disabled value is: {go_flag(now.disabled)}"
+            yield f"Reloaded: LeafNode {_describe_remote(remote)} Disabled value is: {go_flag(now.disabled)}"
     for remote in before.remotes:
         if key_of(remote) not in wanted:
-            yield f"Reloaded: LeafNode {_name(remote)} removed"
+            yield f"Reloaded: LeafNode {_describe_remote(remote)} removed"
 
 
-def _name(remote: LeafRemote) -> str:
+def _describe_remote(remote: LeafRemote) -> str:
     urls = " ".join(f'"{redacted(url)}"' for url in remote.urls)
     credentials = f', credentials="{remote.credentials}"' if remote.credentials else ""
     return f'Remote urls=[{urls}], account="{remote.account or GLOBAL}"{credentials}'

@@ -62,9 +62,9 @@ class Credentials:
         jwt = public = signature = ""
         if remote.credentials:
             jwt, seed = _read_credentials(remote.credentials)
-            _, signature = _signed(seed, nonce)
+            _, signature = _sign_nonce(seed, nonce)
         elif remote.nkey:
-            public, signature = _signed(remote.nkey, nonce)
+            public, signature = _sign_nonce(remote.nkey, nonce)
         return LeafRemoteOptions(
             account=remote.account,
             deny_imports=remote.deny_imports,
@@ -93,7 +93,7 @@ def _read_credentials(name: str) -> tuple[str, str]:
     return jwt[1], seed[1]
 
 
-def _signed(seed: str, nonce: str) -> tuple[str, str]:
+def _sign_nonce(seed: str, nonce: str) -> tuple[str, str]:
     """Return the public key for ``seed`` and the signature of ``nonce``, both encoded for CONNECT."""
     try:
         _, raw = decode_seed(seed)
@@ -110,7 +110,7 @@ class Urls:
 
     def __init__(self, remote: LeafRemote) -> None:
         """Parse the configured URLs. Raise ``StartError`` if a URL is invalid."""
-        self.configured = [_read_url(url) for url in remote.urls]
+        self.configured = [_parse_hub_url(url) for url in remote.urls]
         if not remote.no_randomize:
             random.shuffle(self.configured)
         self._known = list(self.configured)
@@ -145,7 +145,7 @@ class Urls:
             self._last = self._known.index(current) if current in discovered else len(self.configured) - 1
 
 
-def _read_url(text: str) -> Url:
+def _parse_hub_url(text: str) -> Url:
     """Parse the URL of a hub. Any scheme except ``ws`` and ``wss`` selects TCP instead of WebSocket."""
     url = server_url(text)
     if url is None:
@@ -155,10 +155,10 @@ def _read_url(text: str) -> Url:
 
 def where(url: Url) -> str:
     """Return ``host:port`` of a URL."""
-    return at(url.host, _port(url))
+    return at(url.host, _port_or_default(url))
 
 
-def _port(url: Url) -> int:
+def _port_or_default(url: Url) -> int:
     return url.port or _WEB.get(url.scheme, DEFAULT_LEAF_PORT)
 
 
@@ -212,7 +212,7 @@ class HubRemote:
                 self._connection = await with_any_name(names, partial(self._connect, url))
                 retry_after = await self._connection.over
             except (TimeoutError, OSError, OverflowError, CredentialsError, TlsConfigError) as error:
-                self._report(url, error)
+                self._log_connect_failure(url, error)
             wait = max(retry_after, self._reconnect) / SECOND
             await asyncio.sleep(wait * (1 + _JITTER * random.random()))  # noqa: S311 - jitter only
 
@@ -226,40 +226,42 @@ class HubRemote:
             )
         layer = TlsClientLayer(upper)
         async with asyncio.timeout(self._remote.dial_timeout / SECOND or None):
-            await asyncio.get_running_loop().create_connection(lambda: layer, url.host, _port(url))
+            await asyncio.get_running_loop().create_connection(lambda: layer, url.host, _port_or_default(url))
         try:
-            if self._handshake_first(url):
-                await self._secure(layer, tls_name)
+            if self._is_tls_first(url):
+                await self._upgrade_to_tls(layer, tls_name)
             upper.greet(layer.state)
-            await self._greet(connection, layer, url, tls_name)
+            await self._complete_handshake(connection, layer, url, tls_name)
         except BaseException:
             connection.close("Read Error")
             raise
         return connection
 
-    async def _greet(self, connection: HubConnection, layer: TlsClientLayer, url: Url, tls_name: str) -> None:
+    async def _complete_handshake(
+        self, connection: HubConnection, layer: TlsClientLayer, url: Url, tls_name: str
+    ) -> None:
         """Wait for the hub's INFO, upgrade to TLS if required, and hand the connection to the broker."""
         info = await asyncio.wait_for(connection.greeting, self._remote.first_info_timeout / SECOND)
         options = self._credentials.sign(url, info.nonce)
         if layer.state is None and self._wants_tls(url, info):
-            await self._secure(layer, tls_name)
+            await self._upgrade_to_tls(layer, tls_name)
         self._attempts = 0
         self._urls.learn_from(info)
         connection.learn = self._urls.learn_from
         connection.join(options, info, layer.state)
 
-    async def _secure(self, layer: TlsClientLayer, tls_name: str) -> None:
+    async def _upgrade_to_tls(self, layer: TlsClientLayer, tls_name: str) -> None:
         config = self._remote.tls if self._remote.tls is not None else TlsConfig()
         await asyncio.wait_for(layer.secure(client_context(config), tls_name), config.timeout / SECOND)
 
-    def _handshake_first(self, url: Url) -> bool:
+    def _is_tls_first(self, url: Url) -> bool:
         config = self._remote.tls
         return url.scheme == "wss" or (config is not None and config.handshake_first and url.scheme not in _WEB)
 
     def _wants_tls(self, url: Url, info: LeafInfo) -> bool:
         return url.scheme not in _WEB and (self._remote.tls is not None or url.scheme == "tls" or info.tls_required)
 
-    def _report(self, url: Url, error: Exception) -> None:
+    def _log_connect_failure(self, url: Url, error: Exception) -> None:
         """Log a failed attempt to connect to the hub.
 
         The first failed attempt and every 3,600th failed attempt are logged as errors. Failed attempts that are not

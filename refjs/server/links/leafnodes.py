@@ -34,7 +34,7 @@ class LeafNodes:
     def __init__(self, config: LeafConfig, server: ServerOptions, sockets: Sockets) -> None:
         """Bind the socket. Raise ``StartError`` if binding fails or the configuration is invalid."""
         self._config = config
-        self._tls = _settings(config)
+        self._tls = _load_tls_settings(config)
         self.port = 0
         self._socket = None
         self._server: asyncio.Server | None = None
@@ -49,7 +49,7 @@ class LeafNodes:
 
     def check(self, server: ServerOptions) -> None:
         """Raise ``StartError`` if the TLS settings are invalid, or a remote has a bad URL or an unknown account."""
-        _settings(server.leafnodes or LeafConfig())
+        _load_tls_settings(server.leafnodes or LeafConfig())
         names = {GLOBAL, *(account.name for account in server.security.accounts)}
         for remote in (server.leafnodes or LeafConfig()).remotes:
             leafnode_remote.Urls(remote)
@@ -69,7 +69,7 @@ class LeafNodes:
             host=split_address(seen, port)[0] if seen else host,
             port=port,
             urls=(seen,) if seen and not config.no_advertise else (),
-            security=_security(config),
+            security=_listener_security(config),
             account=config.account,
             auth_timeout=config.auth_timeout,
             min_version=config.min_version,
@@ -102,14 +102,14 @@ class LeafNodes:
             loop = asyncio.get_running_loop()
             self._server = await loop.create_server(accept, sock=self._socket, backlog=BACKLOG)
             log.note(f"Listening for leafnode connections on {at(self._config.host, self.port)}")
-        self._run_remotes(node)
+        self._reconcile_remotes(node)
 
     def reload(self, config: LeafConfig, node: EventLoop) -> None:
         """Load the certificates again, and start or stop connecting to changed remotes (CFG-RLD-004)."""
-        self._config, self._tls = config, _settings(config)
-        self._run_remotes(node)
+        self._config, self._tls = config, _load_tls_settings(config)
+        self._reconcile_remotes(node)
 
-    def _run_remotes(self, node: EventLoop) -> None:
+    def _reconcile_remotes(self, node: EventLoop) -> None:
         wanted = {key_of(remote): remote for remote in self._config.remotes if not remote.disabled}
         for key in [key for key in self._running if key not in wanted]:
             self._running.pop(key).stop()
@@ -134,14 +134,14 @@ class LeafNodes:
             self._socket.close()
 
 
-def _settings(config: LeafConfig) -> tls.TlsSettings | None:
+def _load_tls_settings(config: LeafConfig) -> tls.TlsSettings | None:
     try:
         return tls.TlsSettings(config.tls) if config.tls is not None and config.port else None
     except tls.TlsConfigError as error:
         raise StartError(str(error)) from error
 
 
-def _security(config: LeafConfig) -> SecurityConfig | None:
+def _listener_security(config: LeafConfig) -> SecurityConfig | None:
     """Return the users defined for the leaf node listener, or None if no users are defined (LEAF-AUT-001)."""
     users = list(config.users)
     if config.user or config.nkey:

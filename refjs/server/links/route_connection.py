@@ -140,7 +140,7 @@ class RouteConnection(SocketConnection):
     def _take(self, operation: Operation, messages: list[PeerMessage]) -> None:
         match operation:
             case MessageBatch():
-                self._hear(operation, messages)
+                self._receive_batch(operation, messages)
             case RoutePing():
                 self.send(frames.PONG)
             case RoutePong():
@@ -160,7 +160,7 @@ class RouteConnection(SocketConnection):
             case _:
                 assert_never(operation)
 
-    def _hear(self, batch: MessageBatch, messages: list[PeerMessage]) -> None:
+    def _receive_batch(self, batch: MessageBatch, messages: list[PeerMessage]) -> None:
         """Collect a batch of messages, after checking that the peer is the sender and this server is the recipient."""
         theirs = self.theirs.name if self.theirs is not None else ""
         stray = strays(batch.messages, theirs, self._cluster.hello().name)
@@ -236,9 +236,9 @@ class AcceptedRoute(RouteConnection):
     def greet(self, tls: TlsState | None) -> None:
         """Send this server's ``Hello`` to the peer."""
         self.send(frames.greeting(self._cluster.hello()))
-        asyncio.get_running_loop().call_later(_ANSWER_SECONDS, self._give_up)
+        asyncio.get_running_loop().call_later(_ANSWER_SECONDS, self._on_handshake_timeout)
 
-    def _give_up(self) -> None:
+    def _on_handshake_timeout(self) -> None:
         """Close the route if the peer has not sent its ``Hello`` handshake message before the timeout."""
         if self.theirs is None and not self._closing:
             self.close("Authentication Timeout")

@@ -101,22 +101,22 @@ class RouteRemote:
             leads_back = peer == self._keeper.hello().server_id
             is_needed = self._keeper.is_alone() if leads_back else not self._keeper.linked(peer)
             if is_needed:
-                await self._attempt()
+                await self._try_connect()
             wait = _APART << min(self._attempts, 5) if self.config.connect_backoff else _APART
             seconds = min(wait, _APART_MAX) / SECOND
             await asyncio.sleep(seconds * (1 + _JITTER * random.random()))  # noqa: S311 - jitter only
 
-    async def _attempt(self) -> None:
+    async def _try_connect(self) -> None:
         """Make one connection attempt, and return when the attempt fails or the connection closes."""
         self._keeper.log.write(Level.DEBUG, f"Trying to connect to route on {where(self.url)}")
         names = tls_names(self.url.host, [read_route(text).host for text in self.config.routes])
         try:
-            await with_any_name(names, self._hold_route)
+            await with_any_name(names, self._run_route)
         except (TimeoutError, OSError, OverflowError, TlsConfigError) as error:
-            self._report(error)
+            self._log_connect_failure(error)
             self._keeper.attempted()
 
-    async def _hold_route(self, tls_name: str) -> None:
+    async def _run_route(self, tls_name: str) -> None:
         """Open a route, and return when it is rejected as a duplicate or closes."""
         route = DialedRoute(self._keeper)
         route.configured = self.configured
@@ -168,7 +168,7 @@ class RouteRemote:
         if known is None or known.server_id != theirs.server_id:
             self._keeper.reached()
 
-    def _report(self, error: Exception) -> None:
+    def _log_connect_failure(self, error: Exception) -> None:
         """Log a failed attempt to open a route.
 
         If the address was learned from a peer instead of being configured, give up after ``connect_retries`` retries.

@@ -68,7 +68,7 @@ def _server_tls(config: ClusterConfig) -> TlsSettings | None:
     return tls_settings(replace(config.tls, verify=True) if config.tls is not None else None)
 
 
-def _secured(hello: Hello, config: ClusterConfig) -> Hello:
+def _add_auth_and_tls(hello: Hello, config: ClusterConfig) -> Hello:
     """Return ``hello`` with the authentication and TLS requirements from ``config``."""
     return replace(hello, auth_required=bool(config.user), tls_required=config.tls is not None)
 
@@ -102,7 +102,7 @@ class Routes:
             except ListenError as error:
                 raise StartError(f"Error listening on router port: {config.port} - {error}") from error
             self.port = bound_port(self._socket)
-        self._hello = _secured(replace(hello, route=self._advertised()), config)
+        self._hello = _add_auth_and_tls(replace(hello, route=self._advertised_address()), config)
         self._bootstrap = Bootstrap(hello.name)
         self._remotes: dict[str, RouteRemote] = {}
         self._links: dict[str, RouteConnection] = {}
@@ -123,7 +123,7 @@ class Routes:
         self.announce: Callable[[Endpoints], None] = lambda _: None
         """A callback that runs whenever the cluster name or the advertised URLs change."""
 
-    def _advertised(self) -> str:
+    def _advertised_address(self) -> str:
         if not self.port:
             return ""
         host, port = self._config.host, self.port
@@ -135,7 +135,7 @@ class Routes:
         """Start accepting routes and dialing the configured routes."""
         self._node = node
         self.log = node.log
-        self.limits = self._limits()
+        self.limits = self._route_limits()
         self.log.note(f"Cluster name is {self._hello.cluster}")
         if self._hello.dynamic:
             self.log.write(Level.WARN, "Cluster name was dynamically generated, consider setting one")
@@ -144,11 +144,11 @@ class Routes:
             self.log.write(Level.WARN, f"cluster: {text}")
         if self._socket is not None:
             loop = asyncio.get_running_loop()
-            self._server = await loop.create_server(self._accept, sock=self._socket, backlog=BACKLOG)
+            self._server = await loop.create_server(self._accept_connection, sock=self._socket, backlog=BACKLOG)
             self.log.note(f"Listening for route connections on {at(self._config.host, self.port)}")
         self._dial_configured_routes()
         self._ping_peers()
-        self._refresh()
+        self._refresh_cluster_state()
 
     async def wait_until_tried(self) -> None:
         """Wait until each known route has connected or failed once, but for at most half a second (PRO-INF-009).
@@ -171,29 +171,31 @@ class Routes:
         """
         before, self._config = self._config, config
         self._tls = _server_tls(config)
-        self.limits = self._limits()
+        self.limits = self._route_limits()
         named = replace(self._hello, cluster=config.name, dynamic=False) if config.name else self._hello
-        self._send_hello_update(replace(named, route=self._advertised(), connect_urls=urls, ws_connect_urls=ws_urls))
+        self._send_hello_update(
+            replace(named, route=self._advertised_address(), connect_urls=urls, ws_connect_urls=ws_urls)
+        )
         for remote in self._remotes.values():
             remote.config, remote.configured = config, False
         self._dial_configured_routes()
         if (before.user, before.password) != (config.user, config.password):
             for route in list(self._links.values()):
                 if isinstance(route, AcceptedRoute):
-                    self._check_password(route, partial(self._stay, route))
-        self._refresh()
+                    self._check_password(route, partial(self._close_if_unauthorized, route))
+        self._refresh_cluster_state()
 
-    def _stay(self, route: AcceptedRoute, *, matches: bool) -> None:
+    def _close_if_unauthorized(self, route: AcceptedRoute, *, matches: bool) -> None:
         if not matches and not route.is_over:
             route.refuse("Authorization Violation")
 
-    def _limits(self) -> Limits:
+    def _route_limits(self) -> Limits:
         limits = self._node.limits
         return replace(limits, write_deadline=self._config.write_deadline or limits.write_deadline)
 
     def _send_hello_update(self, hello: Hello) -> None:
         """Send this server's details (``hello``) to all peers if the details have changed since they were last sent."""
-        hello = _secured(hello, self._config)
+        hello = _add_auth_and_tls(hello, self._config)
         if hello != self._hello:
             self._hello = hello
             for route in self._links.values():
@@ -210,7 +212,7 @@ class Routes:
             self._remotes[where(url)] = remote = RouteRemote(url, self._config, self, configured=True)
             remote.start()
 
-    def _accept(self) -> asyncio.Protocol:
+    def _accept_connection(self) -> asyncio.Protocol:
         if not self._node.has_room():
             return RejectedConnection(self.log)
         route = AcceptedRoute(self)
@@ -305,7 +307,7 @@ class Routes:
                 host = f", Host: {address}" if address else ""
                 route.log(Level.INFO, f"Router connection closed: {reason} - Remote: {name}{host}")
                 self._node.hear(PeerLost(ServerId(name)))
-                self._refresh()
+                self._refresh_cluster_state()
 
     # -- called by routes (``refjs.server.links.route_remote.RouteKeeper``) ----------------------------------------
 
@@ -327,7 +329,7 @@ class Routes:
 
     def reached(self) -> None:
         """Update the cluster state after a route handshake has identified the server at a route address."""
-        self._refresh()
+        self._refresh_cluster_state()
 
     def attempted(self) -> None:
         """End ``wait_until_tried`` if the first attempt of every route has finished."""
@@ -340,8 +342,8 @@ class Routes:
 
     def on_hello_update(self, route: RouteConnection) -> None:
         """Handle a ``Hello`` message in which a connected peer updates its details."""
-        self._learn(route)
-        self._refresh()
+        self._dial_discovered_peers(route)
+        self._refresh_cluster_state()
 
     def check_peer(self, route: AcceptedRoute) -> None:
         """Accept or reject an inbound route after the peer has sent its ``Hello`` handshake message."""
@@ -352,7 +354,7 @@ class Routes:
         if reason:
             route.refuse(reason)
         else:
-            self._check_password(route, partial(self._decide, route, theirs))
+            self._check_password(route, partial(self._accept_or_refuse_route, route, theirs))
 
     def _check_password(self, route: AcceptedRoute, decide: Decide) -> None:
         """Check a peer's credentials and pass the result to the callback ``decide``.
@@ -371,26 +373,26 @@ class Routes:
                 lambda checked: decide(matches=not checked.cancelled() and checked.result() and user == config.user)
             )
 
-    def _decide(self, route: AcceptedRoute, theirs: Hello, *, matches: bool) -> None:
+    def _accept_or_refuse_route(self, route: AcceptedRoute, theirs: Hello, *, matches: bool) -> None:
         # Do not register a route that closed during the password check, because no later event would unregister the
         # route.
         if route.is_over:
             return
         if self._closed or not matches:
             route.refuse("Server Shutdown" if self._closed else "Authorization Violation")
-        elif not self._is_needed(route, theirs):
+        elif not self._should_use_route(route, theirs):
             other = self._server_with_same_name(theirs)
             route.refuse(DUPLICATE if other is None else named_alike(other, theirs))
         else:
             route.welcome()
-            self._adopt(route, theirs)
+            self._activate_route(route, theirs)
 
     def join(self, route: DialedRoute) -> bool:
         """Register an outbound route that the peer accepted. Return False if the route is a duplicate."""
         theirs = route.theirs
-        if self._closed or theirs is None or not self._is_needed(route, theirs):
+        if self._closed or theirs is None or not self._should_use_route(route, theirs):
             return False
-        self._adopt(route, theirs)
+        self._activate_route(route, theirs)
         return True
 
     def urgency(self, host: str, text: str) -> Level:
@@ -408,7 +410,7 @@ class Routes:
 
     # -- connected servers -----------------------------------------------------------------------------------------
 
-    def _is_needed(self, route: RouteConnection, theirs: Hello) -> bool:
+    def _should_use_route(self, route: RouteConnection, theirs: Hello) -> bool:
         """Return whether a new route should be used, given any existing route to the same peer."""
         known = self._links.get(theirs.name)
         if known is None or known.theirs is None or known.is_over or self.now() - known.heard > _ALIVE:
@@ -431,7 +433,7 @@ class Routes:
             return None
         return other
 
-    def _adopt(self, route: RouteConnection, theirs: Hello) -> None:
+    def _activate_route(self, route: RouteConnection, theirs: Hello) -> None:
         """Make this connection the active route to the peer."""
         known = self._links.get(theirs.name)
         self._links[theirs.name] = route
@@ -440,11 +442,11 @@ class Routes:
         where = f" ({route.address})" if route.address else ""
         route.log(Level.INFO, f"Route connection created{where} - Remote: {theirs.name}")
         self._node.hear(PeerFound(ServerId(theirs.name), theirs.capabilities))
-        self._learn(route)
+        self._dial_discovered_peers(route)
         route.send(frames.hello_update(self._hello))
-        self._refresh()
+        self._refresh_cluster_state()
 
-    def _learn(self, route: RouteConnection) -> None:
+    def _dial_discovered_peers(self, route: RouteConnection) -> None:
         """Open routes to the servers that a peer advertises, unless this server is already connecting to them."""
         theirs = route.theirs
         assert theirs is not None, "an active route must have a known peer"
@@ -460,7 +462,7 @@ class Routes:
             self._remotes[address] = remote
             remote.start()
 
-    def _refresh(self) -> None:
+    def _refresh_cluster_state(self) -> None:
         """Bootstrap the JetStream cluster if it is ready, and notify all peers if this server's details changed."""
         if self._closed:
             return
@@ -499,12 +501,14 @@ class Routes:
         theirs = [route.theirs for route in self._links.values() if route.theirs is not None]
         return Endpoints(
             hello.cluster,
-            self._elsewhere(hello.connect_urls, [each.connect_urls for each in theirs], before.clients),
-            self._elsewhere(hello.ws_connect_urls, [each.ws_connect_urls for each in theirs], before.websockets),
+            self._urls_to_advertise(hello.connect_urls, [each.connect_urls for each in theirs], before.clients),
+            self._urls_to_advertise(
+                hello.ws_connect_urls, [each.ws_connect_urls for each in theirs], before.websockets
+            ),
             tuple(dict.fromkeys([url for each in (hello, *theirs) for url in each.leafnode_urls])),
         )
 
-    def _elsewhere(
+    def _urls_to_advertise(
         self, ours: tuple[str, ...], theirs: list[tuple[str, ...]], before: tuple[str, ...]
     ) -> tuple[str, ...]:
         """Return the server URLs to advertise to clients (PRO-INF-007).
@@ -528,5 +532,5 @@ class Routes:
                 route.cut("Stale Connection")
             else:
                 route.ping()
-        self._refresh()
+        self._refresh_cluster_state()
         self._watch = asyncio.get_running_loop().call_later(interval / SECOND, self._ping_peers)

@@ -50,7 +50,7 @@ class Log:
         self._files_max = files_max
         self._as_json = as_json
         self._pid = os.getpid()
-        self._out = self._open()
+        self._out = self._open_output()
 
     def write(self, level: Level, text: str) -> None:
         """Write one line if its log level is enabled.
@@ -60,14 +60,14 @@ class Log:
         if (level is Level.DEBUG and not self.debugging) or (level is Level.TRACE and not self.tracing):
             return
         with suppress(OSError):  # Keep serving if the log pipe is closed or the disk is full.
-            self._out.write(self._line(level, text))
+            self._out.write(self._format_line(level, text))
             if self._size_max > 0 and self._path and self._out.tell() > self._size_max:
-                self._rotate()
+                self._rotate_file()
 
-    def _line(self, level: Level, text: str) -> str:
+    def _format_line(self, level: Level, text: str) -> str:
         if self._as_json:
             return json_line(level, text, now=time.time_ns(), pid=self._pid)
-        timestamp = f" {self._timestamp()}" if self._with_time else ""
+        timestamp = f" {self._format_timestamp()}" if self._with_time else ""
         return f"[{self._pid}]{timestamp} [{level.value}] {escape_unprintable(text)}\n"
 
     def note(self, text: str) -> None:
@@ -83,7 +83,7 @@ class Log:
             before, self._path = self._path, path
             old = self._out
             try:
-                self._out = self._open()
+                self._out = self._open_output()
             except OSError:
                 self._path = before
                 raise
@@ -91,13 +91,13 @@ class Log:
                 old.close()
         self.debugging, self.tracing, self._with_time, self._utc = debug, trace, with_time, utc
 
-    def _rotate(self) -> None:
+    def _rotate_file(self) -> None:
         """Rename the log file, start a new file, and delete the oldest backups that exceed the limit."""
         nanos = time.time_ns()
         moment = time.strftime("%Y.%m.%d.%H.%M.%S", time.localtime(nanos // _NANOSECONDS))
         backup = f"{self._path}.{moment}.{nanos % _NANOSECONDS:09d}"
         Path(self._path).rename(backup)  # If the rename fails, logging continues in the same file.
-        former, self._out = self._out, self._open()
+        former, self._out = self._out, self._open_output()
         limit, self._size_max = self._size_max, 0
         former.close()
         self.note(f'Rotated log, backup saved as "{backup}"')
@@ -113,7 +113,7 @@ class Log:
         """Reopen the log file after an external log rotation. Return False if the log goes to stderr."""
         if not self._path:
             return False
-        former, self._out = self._out, self._open()
+        former, self._out = self._out, self._open_output()
         with suppress(OSError):
             former.close()
         return True
@@ -124,14 +124,14 @@ class Log:
             with suppress(OSError):
                 self._out.close()
 
-    def _open(self) -> TextIO:
+    def _open_output(self) -> TextIO:
         if self._path:
             # With ``-V`` the log contains message payloads, so it must not be world-readable, whatever the umask.
             descriptor = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, _MODE)
             return os.fdopen(descriptor, "a", buffering=1, encoding="utf-8", errors="backslashreplace")
         return sys.stderr
 
-    def _timestamp(self) -> str:
+    def _format_timestamp(self) -> str:
         seconds, rest = divmod(time.time_ns() // 1_000, _MICROSECONDS)
         parts = time.gmtime(seconds) if self._utc else time.localtime(seconds)
         return f"{time.strftime('%Y/%m/%d %H:%M:%S', parts)}.{rest:06d}"

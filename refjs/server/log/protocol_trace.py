@@ -50,13 +50,13 @@ class Tracer:
     def incoming(self, name: str, operations: list[Operation]) -> None:
         """Trace the operations received from a client, with secrets redacted."""
         for operation in operations:
-            line = _line(operation)
+            line = _client_control_line(operation)
             if line:
-                self._write(name, f"<<- [{_text(line)}]")
+                self._write_line(name, f"<<- [{_decode_utf8(line)}]")
             if isinstance(operation, Message) and operation.header_size and operation.subject.startswith(_CONTROL):
-                self._payload(name, "<<-", _REDACTED + operation.payload(), len(_REDACTED))
+                self._trace_payload(name, "<<-", _REDACTED + operation.payload(), len(_REDACTED))
             elif isinstance(operation, Message):
-                self._payload(name, "<<-", operation.body, operation.header_size)
+                self._trace_payload(name, "<<-", operation.body, operation.header_size)
 
     def outgoing(self, name: str, data: bytes) -> None:
         """Trace the outgoing operations in ``data``, which must contain only complete operations."""
@@ -70,35 +70,35 @@ class Tracer:
                 continue
             if verb == b"CONNECT":
                 line = _connect_line(line.removeprefix(b"CONNECT "))
-            shown = _text(line).removeprefix("+").replace("'", "")
-            self._write(name, f"->> [{shown}]")
+            shown = _decode_utf8(line).removeprefix("+").replace("'", "")
+            self._write_line(name, f"->> [{shown}]")
             if verb in (b"MSG", b"HMSG", b"LMSG"):
                 words = line.rsplit(b" ", 2)
                 size, header_size = int(words[2]), int(words[1]) if verb == b"HMSG" else 0
-                self._payload(name, "->>", data[position : position + size], header_size)
+                self._trace_payload(name, "->>", data[position : position + size], header_size)
                 position += size + len(_CRLF)
 
     def incoming_of_leaf(self, name: str, operations: list[LeafOperation]) -> None:
         """Trace the operations received on a leaf node connection."""
         for operation in operations:
-            self._write(name, f"<<- [{_text(_line_of_leaf(operation))}]")
+            self._write_line(name, f"<<- [{_decode_utf8(_leaf_control_line(operation))}]")
             if isinstance(operation, LeafMessage):
-                self._payload(name, "<<-", operation.body, operation.header_size)
+                self._trace_payload(name, "<<-", operation.body, operation.header_size)
 
-    def _payload(self, name: str, arrow: str, body: bytes, header_size: int) -> None:
+    def _trace_payload(self, name: str, arrow: str, body: bytes, header_size: int) -> None:
         if self._headers_only:
             if not header_size:
                 return
             body = body[:header_size].removesuffix(_CRLF + _CRLF)
         if 0 < self._shown_max < len(body):
             body = body[: self._shown_max] + _MORE
-        self._write(name, f"{arrow} MSG_PAYLOAD: [{go_quote(_text(body))}]")
+        self._write_line(name, f"{arrow} MSG_PAYLOAD: [{go_quote(_decode_utf8(body))}]")
 
-    def _write(self, name: str, text: str) -> None:
+    def _write_line(self, name: str, text: str) -> None:
         self._log.write(Level.TRACE, f"{name} - {text}")
 
 
-def _line(operation: Operation) -> bytes:
+def _client_control_line(operation: Operation) -> bytes:
     """Reconstruct the control line of a client operation. Return empty bytes if the operation is not traced."""
     match operation:
         case Connect():
@@ -106,12 +106,14 @@ def _line(operation: Operation) -> bytes:
         case Message():
             size = len(operation.body)
             if operation.header_size:
-                return _words(b"HPUB", operation.subject, operation.reply, b"%d %d" % (operation.header_size, size))
-            return _words(b"PUB", operation.subject, operation.reply, b"%d" % size)
+                return _join_words(
+                    b"HPUB", operation.subject, operation.reply, b"%d %d" % (operation.header_size, size)
+                )
+            return _join_words(b"PUB", operation.subject, operation.reply, b"%d" % size)
         case Subscribe():
-            return _words(b"SUB", operation.subject, operation.queue, operation.sid)
+            return _join_words(b"SUB", operation.subject, operation.queue, operation.sid)
         case Unsubscribe():
-            return _words(b"UNSUB", operation.sid, b"%d" % operation.max_msgs if operation.max_msgs else b"")
+            return _join_words(b"UNSUB", operation.sid, b"%d" % operation.max_msgs if operation.max_msgs else b"")
         case Ping():
             return b"PING"
         case Pong():
@@ -122,7 +124,7 @@ def _line(operation: Operation) -> bytes:
             assert_never(operation)
 
 
-def _line_of_leaf(operation: LeafOperation) -> bytes:
+def _leaf_control_line(operation: LeafOperation) -> bytes:
     """Reconstruct the control line of a leaf node operation."""
     match operation:
         case LeafMessage():
@@ -155,10 +157,10 @@ def _connect_line(options: bytes) -> bytes:
     redacted.
     """
     try:
-        json.loads(_text(options), object_pairs_hook=_check_secrets)
+        json.loads(_decode_utf8(options), object_pairs_hook=_check_secrets)
     except (ValueError, TypeError, RecursionError):
         return b"CONNECT " + _REDACTED
-    return b"CONNECT " + _FIELD.sub(_redact, options)
+    return b"CONNECT " + _FIELD.sub(_redact_field, options)
 
 
 def _check_secrets(fields: list[tuple[str, object]]) -> None:
@@ -166,15 +168,15 @@ def _check_secrets(fields: list[tuple[str, object]]) -> None:
         raise TypeError("a secret is not a string")
 
 
-def _redact(field: re.Match[bytes]) -> bytes:
-    if field[3] is None or json.loads(_text(field[1])).casefold() not in _SECRETS:
+def _redact_field(field: re.Match[bytes]) -> bytes:
+    if field[3] is None or json.loads(_decode_utf8(field[1])).casefold() not in _SECRETS:
         return field[0]
     return b'%b%b"%b"' % (field[1], field[2], _REDACTED)
 
 
-def _words(*words: bytes) -> bytes:
+def _join_words(*words: bytes) -> bytes:
     return b" ".join(word for word in words if word)
 
 
-def _text(data: bytes) -> str:
+def _decode_utf8(data: bytes) -> str:
     return data.decode("utf-8", "surrogateescape")

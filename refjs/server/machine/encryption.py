@@ -57,10 +57,10 @@ class ConfiguredKeys:
     def __init__(self, kind: str, key: str, prev_key: str = "") -> None:
         self._masters: dict[str, tuple[str, bytes]] = {}
         other = CHACHA if kind == AES else AES
-        self.current = self._add(kind, key)
-        former = [self._add(other, key)]
+        self.current = self._add_key(kind, key)
+        former = [self._add_key(other, key)]
         if prev_key:
-            former += [self._add(kind, prev_key), self._add(other, prev_key)]
+            former += [self._add_key(kind, prev_key), self._add_key(other, prev_key)]
         self.former = (*former, "")
 
     def cipher(self, key: str, purpose: str) -> Cipher | None:
@@ -68,19 +68,19 @@ class ConfiguredKeys:
         if not key:
             return None
         kind, master = self._masters[key]
-        return Aead(kind, _derive(master, f"{kind} {purpose}", _KEY_SIZE))
+        return Aead(kind, _derive_subkey(master, f"{kind} {purpose}", _KEY_SIZE))
 
-    def _add(self, kind: str, key: str) -> str:
-        master = _master(key)
-        name = f"{kind}-{_derive(master, f'{kind} name', _NAME_SIZE).hex()}"
+    def _add_key(self, kind: str, key: str) -> str:
+        master = _derive_master_key(key)
+        name = f"{kind}-{_derive_subkey(master, f'{kind} name', _NAME_SIZE).hex()}"
         self._masters[name] = (kind, master)
         return name
 
 
 @lru_cache(maxsize=4)
-def _master(key: str) -> bytes:
+def _derive_master_key(key: str) -> bytes:
     return Scrypt(salt=_SALT, length=_KEY_SIZE, n=1 << 14, r=8, p=1).derive(key.encode())
 
 
-def _derive(master: bytes, purpose: str, size: int) -> bytes:
+def _derive_subkey(master: bytes, purpose: str, size: int) -> bytes:
     return HKDF(algorithm=SHA256(), length=size, salt=None, info=purpose.encode()).derive(master)

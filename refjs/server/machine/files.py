@@ -67,7 +67,7 @@ _NO_HARD_LINKS: Final = (
 K = TypeVar("K")
 
 
-def _unfinished(syncs: dict[K, PendingSync]) -> dict[K, PendingSync]:
+def _unfinished_syncs(syncs: dict[K, PendingSync]) -> dict[K, PendingSync]:
     return {what: sync for what, sync in syncs.items() if not sync.is_finished}
 
 
@@ -128,9 +128,9 @@ class FileDisk:
         self._append_slow_path(name, data)
 
     def _append_slow_path(self, name: str, data: bytes) -> None:
-        path = self._path(name)
+        path = self._resolve_path(name)
         with reported("write", path):
-            descriptor = self._appender(name, path)
+            descriptor = self._append_descriptor(name, path)
             size = os.fstat(descriptor).st_size
             self._unsynced.add(name)
             try:
@@ -147,7 +147,7 @@ class FileDisk:
 
     def read(self, name: str) -> bytes:
         """Return the contents of the file ``name``, or empty bytes if the file does not exist."""
-        path = self._path(name)
+        path = self._resolve_path(name)
         with reported("read", path):
             try:
                 return path.read_bytes()
@@ -156,10 +156,10 @@ class FileDisk:
 
     def read_part(self, name: str, at: int, size: int) -> bytes:
         """Read up to ``size`` bytes from the file ``name``, starting at offset ``at``."""
-        path = self._path(name)
+        path = self._resolve_path(name)
         with reported("read", path):
             try:
-                descriptor = self._reader(name, path)
+                descriptor = self._read_descriptor(name, path)
             except FileNotFoundError:
                 return b""
             if POSIX:
@@ -169,9 +169,9 @@ class FileDisk:
 
     def overwrite(self, name: str, at: int, data: bytes) -> None:
         """Overwrite the bytes at offset ``at`` of the file ``name`` with ``data``."""
-        path = self._path(name)
+        path = self._resolve_path(name)
         with reported("write", path):
-            descriptor = self._open(path, os.O_WRONLY)
+            descriptor = self._open_descriptor(path, os.O_WRONLY)
             try:
                 self._unsynced.add(name)
                 os.lseek(descriptor, at, os.SEEK_SET)
@@ -181,9 +181,9 @@ class FileDisk:
 
     def truncate(self, name: str, size: int) -> None:
         """Truncate the file ``name`` to ``size`` bytes."""
-        path = self._path(name)
+        path = self._resolve_path(name)
         with reported("truncate", path):
-            os.ftruncate(self._appender(name, path), size)
+            os.ftruncate(self._append_descriptor(name, path), size)
             self._unsynced.add(name)
 
     def replace(self, name: str, data: bytes) -> None:
@@ -192,11 +192,11 @@ class FileDisk:
         The new contents are normally durable when ``replace`` returns. If ``replace`` had to create the file's
         directory, the new contents are not durable until the next fsync.
         """
-        path = self._path(name)
-        self._forget(name)
+        path = self._resolve_path(name)
+        self._close_descriptors(name)
         with reported("write", path), temporary_for(path) as temporary:
             self._make_directory(path.parent)
-            descriptor = self._open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
+            descriptor = self._open_descriptor(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
             try:
                 write_all(descriptor, data)
                 self._syncs.sync(descriptor, temporary)
@@ -212,8 +212,8 @@ class FileDisk:
 
         If the file system does not support hard links, the file is copied.
         """
-        path, target = self._path(name), self._path(other)
-        self._forget(other)
+        path, target = self._resolve_path(name), self._resolve_path(other)
+        self._close_descriptors(other)
         with reported("link", target):
             self._make_directory(target.parent)
             target.unlink(missing_ok=True)
@@ -225,8 +225,8 @@ class FileDisk:
 
     def remove(self, name: str) -> None:
         """Delete the file ``name`` if it exists."""
-        path = self._path(name)
-        self._forget(name)
+        path = self._resolve_path(name)
+        self._close_descriptors(name)
         with reported("remove", path):
             with ExitStack() as after:
                 if POSIX:
@@ -266,7 +266,9 @@ class FileDisk:
                 if beginning and Path(directory) == start:
                     folders[:] = [folder for folder in folders if folder.startswith(beginning)]
                 relative = Path(directory).relative_to(self.root)
-                names += [(relative / file).as_posix() for file in _sweep(directory, files) if file not in _OURS]
+                names += [
+                    (relative / file).as_posix() for file in _remove_temp_files(directory, files) if file not in _OURS
+                ]
         return sorted(name for name in names if name.startswith(prefix))
 
     def begin_sync(self) -> PendingSync:
@@ -277,17 +279,17 @@ class FileDisk:
         descriptors: list[tuple[int, Path]] = []
         later: list[Path] = []
         for name in sorted(self._unsynced):
-            path = self._path(name)
+            path = self._resolve_path(name)
             with reported("sync", path):
-                opened = self._reopened(name, path) if len(descriptors) < _OPEN_SYNCS_MAX else None
+                opened = self._reopen_for_sync(name, path) if len(descriptors) < _OPEN_SYNCS_MAX else None
             if opened is None:  # Let the fsync thread open the file, to stay within the file descriptor limit.
                 later.append(path)
             else:
                 descriptors.append((opened, path))
         later += sorted(self._unsynced_directories)
         pending = PendingSync(descriptors, later, self._syncs)
-        self._syncing = _unfinished(self._syncing) | dict.fromkeys(self._unsynced, pending)
-        self._syncing_directories = _unfinished(self._syncing_directories) | dict.fromkeys(
+        self._syncing = _unfinished_syncs(self._syncing) | dict.fromkeys(self._unsynced, pending)
+        self._syncing_directories = _unfinished_syncs(self._syncing_directories) | dict.fromkeys(
             self._unsynced_directories, pending
         )
         self._unsynced.clear()
@@ -297,16 +299,16 @@ class FileDisk:
             return PendingSync([], [], self._syncs)
         return pending
 
-    def _reopened(self, name: str, path: Path) -> int | None:
+    def _reopen_for_sync(self, name: str, path: Path) -> int | None:
         """Open a new descriptor for fsyncing the file ``name``. Return None if no file descriptors are left.
 
         The kernel reports a writeback error only once for each ``open`` of a file. A descriptor created with ``dup``
         would miss a writeback error that another thread had already received on the original descriptor.
         """
         try:
-            return self._open(path, os.O_WRONLY)
+            return self._open_descriptor(path, os.O_WRONLY)
         except FileNotFoundError:  # Another process deleted the file while the store had it open.
-            return os.dup(self._appender(name, path))
+            return os.dup(self._append_descriptor(name, path))
         except OSError as error:
             if error.errno in _TOO_MANY_OPEN:
                 return None
@@ -316,8 +318,8 @@ class FileDisk:
         """Make all written data durable before returning, including data that another thread is about to fsync."""
         for pending in {*self._syncing.values(), *self._syncing_directories.values()}:
             pending.wait()  # The kernel may report a write error only to the background fsync.
-        self._unsynced.update(_unfinished(self._syncing))
-        self._unsynced_directories.update(_unfinished(self._syncing_directories))
+        self._unsynced.update(_unfinished_syncs(self._syncing))
+        self._unsynced_directories.update(_unfinished_syncs(self._syncing_directories))
         self.begin_sync().finish()
 
     def close(self) -> None:
@@ -332,7 +334,7 @@ class FileDisk:
             self._closer.shutdown()
             os.close(self._lock)
 
-    def _path(self, name: str) -> Path:
+    def _resolve_path(self, name: str) -> Path:
         path = self._paths.get(name)
         if path is None:
             parts = name.split("/")
@@ -343,7 +345,7 @@ class FileDisk:
             path = self._paths[name] = self.root.joinpath(*parts)
         return path
 
-    def _appender(self, name: str, path: Path) -> int:
+    def _append_descriptor(self, name: str, path: Path) -> int:
         """Return a descriptor for appending to ``name``. Descriptors are kept in a bounded LRU cache."""
         descriptor = self._appending.pop(name, None)
         if descriptor is None:
@@ -352,11 +354,11 @@ class FileDisk:
             if not path.exists():
                 self._make_directory(path.parent)
                 self._unsynced_directories.add(path.parent)
-            descriptor = self._open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
+            descriptor = self._open_descriptor(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
         self._appending[name] = descriptor
         return descriptor
 
-    def _reader(self, name: str, path: Path) -> int:
+    def _read_descriptor(self, name: str, path: Path) -> int:
         """Return a descriptor for reading from the file ``name``.
 
         Store files are opened for both reading and writing, so that a missing write permission is found at startup
@@ -367,13 +369,13 @@ class FileDisk:
             if len(self._reading) >= _OPEN_FILES_MAX:
                 os.close(self._reading.pop(next(iter(self._reading))))
             try:
-                descriptor = self._open(path, os.O_RDWR)
+                descriptor = self._open_descriptor(path, os.O_RDWR)
             except PermissionError as error:
                 raise NotAllowed(f"open {path} to read and write: permission denied") from error
         self._reading[name] = descriptor
         return descriptor
 
-    def _open(self, path: Path, flags: int) -> int:
+    def _open_descriptor(self, path: Path, flags: int) -> int:
         """Open a file. If the process is out of descriptors, close the cached descriptors and retry."""
         try:
             return open_file(path, flags)
@@ -391,7 +393,7 @@ class FileDisk:
             _make_directories(directory)
             self._unsynced_directories.update(each for each in directory.parents if each.is_relative_to(self.root))
 
-    def _forget(self, name: str) -> None:
+    def _close_descriptors(self, name: str) -> None:
         self._unsynced.discard(name)
         self._syncing.pop(name, None)
         for opened in (self._appending, self._reading):
@@ -434,7 +436,7 @@ def _hard_link(path: Path, target: Path) -> bool:
     return True
 
 
-def _sweep(directory: str, files: list[str]) -> list[str]:
+def _remove_temp_files(directory: str, files: list[str]) -> list[str]:
     """Remove the temporary files among ``files``, and return the other names.
 
     Only a killed process leaves a temporary file. The file can hold a message that has been erased since.
@@ -449,7 +451,7 @@ def _sweep(directory: str, files: list[str]) -> list[str]:
 def _remove_leftovers(root: Path) -> None:
     """Remove the temporary files and the empty directories that deleted streams left under ``root``."""
     for directory, _, files in os.walk(root, topdown=False):
-        if not _sweep(directory, files):
+        if not _remove_temp_files(directory, files):
             with suppress(OSError):  # Removing a directory fails if it still has subdirectories.
                 Path(directory).rmdir()
 

@@ -64,13 +64,15 @@ class Gauges:
 
     def figures(self) -> ProcessFigures:
         """Return the current memory usage, CPU usage, request counts and stall count."""
-        return ProcessFigures(resident(), self._share(), dict(self._requests), self._stalled(), self.closed_listeners)
+        return ProcessFigures(
+            resident(), self._sample_cpu_usage(), dict(self._requests), self._stalled(), self.closed_listeners
+        )
 
     def pending(self, conn: ConnId) -> int:
         """Return the number of bytes in a connection's write buffer."""
         return self._pending(conn)
 
-    def _share(self) -> int:
+    def _sample_cpu_usage(self) -> int:
         """Return the CPU usage of this process since the previous sample, in tenths of a percent."""
         now = (time.monotonic(), time.process_time())
         elapsed = now[0] - self._sampled[0]

@@ -45,13 +45,13 @@ def own_addresses() -> list[str]:
     pointer = first.value
     while pointer:
         entry = _Entry.from_address(pointer)
-        found.setdefault(entry.name, []).extend(_read(entry.address) if entry.address else ())
+        found.setdefault(entry.name, []).extend(_read_sockaddr(entry.address) if entry.address else ())
         pointer = entry.next
     library.freeifaddrs(first)
     return [address for addresses in found.values() for address in addresses]
 
 
-def _read(pointer: int) -> list[str]:
+def _read_sockaddr(pointer: int) -> list[str]:
     """Return the IP address in the ``sockaddr`` at ``pointer`` as a list, which is empty for a non-IP address."""
     family = int.from_bytes(ctypes.string_at(pointer, 2)[_FAMILY], sys.byteorder)
     bits = _ADDRESS_OFFSETS.get(family)

@@ -40,19 +40,19 @@ SELDOM: Final = (
 def defer(names: tuple[str, ...] = SELDOM) -> None:
     """Defer loading the named modules until their first use. Skip modules that are already loaded or missing."""
     for name in names:
-        spec = None if name in sys.modules else _find(name)
+        spec = None if name in sys.modules else _find_module_spec(name)
         if spec is not None and spec.loader is not None:
-            _put(name, spec)
+            _install_lazy_module(name, spec)
 
 
-def _find(name: str) -> ModuleSpec | None:
+def _find_module_spec(name: str) -> ModuleSpec | None:
     try:
         return find_spec(name)
     except ModuleNotFoundError:
         return None
 
 
-def _put(name: str, spec: ModuleSpec) -> None:
+def _install_lazy_module(name: str, spec: ModuleSpec) -> None:
     assert spec.loader is not None, "the caller must check that the module has a loader"
     loader = LazyLoader(spec.loader)
     spec.loader = loader

@@ -97,16 +97,16 @@ class MemoryTrimmer:
         self._last = self._loop.time()
         if not self._waiting:
             self._first = self._last
-            self._wait(max(_QUIET_SECONDS, self._next - self._last))
+            self._schedule_trim(max(_QUIET_SECONDS, self._next - self._last))
 
-    def _wait(self, seconds: float) -> None:
+    def _schedule_trim(self, seconds: float) -> None:
         self._waiting = True
-        self._loop.call_later(seconds, self._look)
+        self._loop.call_later(seconds, self._trim_if_due)
 
-    def _look(self) -> None:
+    def _trim_if_due(self) -> None:
         now = self._loop.time()
         if now - self._last < _QUIET_SECONDS and now - self._first < _TIMEOUT_SECONDS:
-            self._wait(_QUIET_SECONDS)
+            self._schedule_trim(_QUIET_SECONDS)
             return
         self._waiting = False
         began, before = self._clock(), self._measure()  # The event loop's clock does not advance during a callback.

@@ -20,7 +20,7 @@ class PasswordPool:
     """A pool with up to one thread per CPU core. Threads are started on demand."""
 
     def __init__(self) -> None:
-        self._pool = ThreadPoolExecutor(os.cpu_count(), "passwords", initializer=_yield_to_others)
+        self._pool = ThreadPoolExecutor(os.cpu_count(), "passwords", initializer=_lower_thread_priority)
 
     def matches(self, digest: bytes, password: bytes) -> asyncio.Future[bool]:
         """Return a future for whether ``password`` matches ``digest``. Shutdown cancels pending checks."""
@@ -32,7 +32,7 @@ class PasswordPool:
         self._pool.shutdown(wait=False, cancel_futures=True)
 
 
-def _yield_to_others() -> None:
+def _lower_thread_priority() -> None:
     """Lower the priority of the current thread on Linux, which supports per-thread priorities."""
     if sys.platform == "linux":
         os.setpriority(os.PRIO_PROCESS, threading.get_native_id(), _NICENESS)

@@ -33,7 +33,7 @@ class SyncThread:
     def finish(self, pending: PendingSync, on_synced: OnSynced) -> None:
         """Run ``pending`` in the fsync thread, then call ``on_synced`` on the event loop."""
         if self._thread is None:
-            self._thread = Thread(target=self._work, name="syncs", daemon=True)
+            self._thread = Thread(target=self._run_syncs, name="syncs", daemon=True)
             self._thread.start()
         self._waiting.put((pending, on_synced))
 
@@ -41,7 +41,7 @@ class SyncThread:
         """Stop the thread after it has finished the queued fsyncs."""
         self._waiting.put(None)
 
-    def _work(self) -> None:
+    def _run_syncs(self) -> None:
         while (given := self._waiting.get()) is not None:
             pending, on_synced = given
             failure: Exception | None = None

@@ -55,11 +55,11 @@ def reported(verb: str, path: Path) -> Iterator[None]:
         yield
     except OSError as error:
         reason = os.strerror(error.errno) if error.errno is not None else str(error)
-        kind = _kind_of(verb, error)
+        kind = _classify_error(verb, error)
         raise kind(f"{verb} {path}: {reason.lower()}") from error
 
 
-def _kind_of(verb: str, error: OSError) -> type[DiskError]:
+def _classify_error(verb: str, error: OSError) -> type[DiskError]:
     """Return the ``DiskError`` subclass that says whether an ``OSError`` affects one file or the whole store."""
     if isinstance(error, PermissionError):
         return NotAllowed
@@ -119,7 +119,7 @@ def copy_file(path: Path, target: Path) -> None:
         copy = open_file(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
         try:
             with path.open("rb") as file:
-                while data := _next_part(file):
+                while data := _read_chunk(file):
                     write_all(copy, data)
             sync_descriptor(copy)
         finally:
@@ -144,7 +144,7 @@ class StoreSyncs:
         self.failure = ""
         self._lock = Lock()
         self._are_remains_durable = False
-        _renew(root)
+        _rewrite_failed_files(root)
 
     def check(self) -> None:
         """Raise ``DiskError`` if any fsync of this store has ever failed."""
@@ -163,7 +163,7 @@ class StoreSyncs:
             if error.errno in _NO_SYNC_OF_DIRECTORIES and path.is_dir():
                 return
             self.failure = self.failure or f"sync {path}: {os.strerror(error.errno or 0).lower()}"
-            self._note(path)
+            self._record_failed_sync(path)
 
     def sync_remains(self) -> None:
         """Fsync all existing files of the store once, because a killed process may have left unsynced data.
@@ -181,7 +181,7 @@ class StoreSyncs:
                 for directory, _, files in os.walk(self.root):
                     for path in (Path(directory), *(Path(directory) / file for file in files)):
                         self.sync_path(path)
-                for parent in _parents_of(self.root):
+                for parent in _same_device_parents(self.root):
                     self.sync_path(parent)
             self._are_remains_durable = True
 
@@ -214,7 +214,7 @@ class StoreSyncs:
         finally:
             os.close(descriptor)
 
-    def _note(self, path: Path) -> None:
+    def _record_failed_sync(self, path: Path) -> None:
         """Record a file whose fsync failed, so that the next server process rewrites the file.
 
         The list of failed fsyncs does not have to survive a power failure. A power failure clears the page cache, so
@@ -230,7 +230,7 @@ class StoreSyncs:
                 os.close(descriptor)
 
 
-def _parents_of(root: Path) -> list[Path]:
+def _same_device_parents(root: Path) -> list[Path]:
     """Return the directories above ``root`` on the same file system. Another file system may not support fsync."""
     try:
         device = root.stat().st_dev
@@ -282,7 +282,7 @@ class PendingSync:
 # -- recovery after a failed fsync ---------------------------------------------------------------------------------
 
 
-def _renew(root: Path) -> None:
+def _rewrite_failed_files(root: Path) -> None:
     """Rewrite the files whose fsync failed, so that their contents really reach the disk.
 
     Each file's contents are read from the page cache, or from the disk if the pages have been evicted.
@@ -298,11 +298,11 @@ def _renew(root: Path) -> None:
             paths = [path] if path.is_file() else sorted(path.iterdir()) if path.is_dir() else []
             for each in paths:  # If a directory's fsync failed, rewrite its files to recreate the directory entries.
                 if each.is_file() and each != note:
-                    _rewrite(each)
+                    _rewrite_file(each)
         note.unlink()
 
 
-def _rewrite(path: Path) -> None:
+def _rewrite_file(path: Path) -> None:
     """Replace ``path`` with an fsynced copy of itself.
 
     An unreadable file is left unchanged, and its error is reported when the store later reads the file.
@@ -323,6 +323,6 @@ def _rewrite(path: Path) -> None:
         os.close(directory)
 
 
-def _next_part(file: BinaryIO) -> bytes:
+def _read_chunk(file: BinaryIO) -> bytes:
     with reported("read", Path(file.name)):
         return file.read(_CHUNK)

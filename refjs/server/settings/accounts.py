@@ -25,7 +25,7 @@ def accounts(value: Value | None, notes: Notes) -> tuple[AccountConfig, ...]:
     if value is None:
         return ()
     if isinstance(value.content, list):
-        return _named(value.content, notes)
+        return _parse_account_names(value.content, notes)
     found: list[AccountConfig] = []
     for name, entry in entries(value):
         if entry.used:
@@ -35,11 +35,11 @@ def accounts(value: Value | None, notes: Notes) -> tuple[AccountConfig, ...]:
         elif name == _GLOBAL:
             notes.add(entry.location, f"{go_quote(name)} is a Reserved Account")
         else:
-            found.append(_account(name, entry, notes))
+            found.append(_parse_account(name, entry, notes))
     return tuple(found)
 
 
-def _named(items: list[Value], notes: Notes) -> tuple[AccountConfig, ...]:
+def _parse_account_names(items: list[Value], notes: Notes) -> tuple[AccountConfig, ...]:
     found: dict[str, AccountConfig] = {}
     for item in items:
         name = item.content
@@ -54,7 +54,7 @@ def _named(items: list[Value], notes: Notes) -> tuple[AccountConfig, ...]:
     return tuple(found.values())
 
 
-def _account(name: str, value: Value, notes: Notes) -> AccountConfig:
+def _parse_account(name: str, value: Value, notes: Notes) -> AccountConfig:
     block = Block(value, notes)
     listed, rights = block.take("users"), block.take("default_permissions")
     default = None if rights is None else permissions(rights, notes)
@@ -73,17 +73,17 @@ def _account(name: str, value: Value, notes: Notes) -> AccountConfig:
         tuple(wanted.streams),
         tuple(wanted.services),
         mappings(block.take("mappings", "maps"), notes, name),
-        _limits(block.take("limits"), notes),
+        _parse_limits(block.take("limits"), notes),
         jetstream_limits(block.take("jetstream"), notes),
         (),
         default,
-        *_trace(block),
+        *_parse_msg_trace(block),
     )
     block.finish()
     return account
 
 
-def _limits(value: Value | None, notes: Notes) -> AccountLimits:
+def _parse_limits(value: Value | None, notes: Notes) -> AccountLimits:
     if value is None:
         return AccountLimits()
     if not isinstance(value.content, dict):
@@ -114,14 +114,14 @@ def jetstream_limits(value: Value | None, notes: Notes) -> JetStreamLimits | Non
                 notes.add_bare(value.location, f"{wanted}, got '{value.content}'")
             return JetStreamLimits() if word.startswith("enable") else None
         case dict():
-            return _jetstream_block(value, notes)
+            return _parse_jetstream_limits(value, notes)
         case _:
             kind = go_type(value.content)
             notes.add_bare(value.location, f"Expected map, bool or string to define JetStream, got {kind}")
             return None
 
 
-def _jetstream_block(value: Value, notes: Notes) -> JetStreamLimits:
+def _parse_jetstream_limits(value: Value, notes: Notes) -> JetStreamLimits:
     block = Block(value, notes)
     limits = JetStreamLimits(
         size(block, "max_memory", "max_mem", "mem", "memory"),
@@ -131,14 +131,14 @@ def _jetstream_block(value: Value, notes: Notes) -> JetStreamLimits:
         size(block, "max_ack_pending"),
         size(block, "memory_max_stream_bytes", "mem_max_stream_bytes"),
         size(block, "disk_max_stream_bytes", "store_max_stream_bytes"),
-        _bool(block, "max_bytes_required", "max_stream_bytes", "max_bytes"),
+        _parse_bool(block, "max_bytes_required", "max_stream_bytes", "max_bytes"),
     )
-    _cluster_traffic(block)
+    _check_cluster_traffic(block)
     block.finish()
     return limits
 
 
-def _cluster_traffic(block: Block) -> None:
+def _check_cluster_traffic(block: Block) -> None:
     found = block.taken("cluster_traffic")
     if found is None or found[1].content in ("system", "owner", ""):
         return
@@ -160,7 +160,7 @@ def size(block: Block, *names: str, default: int = NO_LIMIT) -> int:
     return default
 
 
-def _bool(block: Block, *names: str) -> bool:
+def _parse_bool(block: Block, *names: str) -> bool:
     found = block.taken(*names)
     if found is None:
         return False
@@ -171,7 +171,7 @@ def _bool(block: Block, *names: str) -> bool:
     return False
 
 
-def _trace(block: Block) -> tuple[str, int]:
+def _parse_msg_trace(block: Block) -> tuple[str, int]:
     """Return the destination subject and the sampling percentage for message tracing (PRO-TRC-001)."""
     found = block.taken("msg_trace", "trace_dest")
     if found is None:
@@ -187,7 +187,7 @@ def _trace(block: Block) -> tuple[str, int]:
             )
             destination = inner.text("dest")
             asked = inner.take("sampling")
-            sampling = _ALWAYS if asked is None else _sampling(block, asked)
+            sampling = _ALWAYS if asked is None else _parse_sampling(block, asked)
             inner.finish()
             if asked is not None and not destination:
                 block.notes.warn(value.location, "Trace destination sampling ignored since no destination was set")
@@ -202,7 +202,7 @@ def _trace(block: Block) -> tuple[str, int]:
     return destination, sampling
 
 
-def _sampling(block: Block, value: Value) -> int:
+def _parse_sampling(block: Block, value: Value) -> int:
     """Parse a sampling percentage, which is an integer or a string such as ``"50%"``."""
     match value.content:
         case bool() | float():

@@ -56,7 +56,7 @@ def authorization(value: Value | None, notes: Notes) -> Authorization:
         timeout_said,
         () if listed is None else users(listed, notes),
         None if rights is None else permissions(rights, notes),
-        None if callout is None else _callout(callout, notes),
+        None if callout is None else _parse_callout(callout, notes),
     )
     if block.flag("proxy_required"):
         notes.add(value.location, "proxy_required is not supported by refjs")
@@ -88,17 +88,17 @@ def check_choice(auth: Authorization, value: Value, notes: Notes, *, accounts: b
         notes.add(value.location, "Can not have a token and a users array")
 
 
-def _callout(value: Value, notes: Notes) -> CalloutConfig | None:
+def _parse_callout(value: Value, notes: Notes) -> CalloutConfig | None:
     if not isinstance(value.content, dict):
         notes.add(value.location, f"Expected authorization callout to be a map/struct, got {go_value(value.content)}")
         return None
     block = Block(value, notes, "Unknown field {} parsing authorization callout")
     anywhere = block.first_location()
     account = block.text("account", "acc")
-    issuer = _key(block, ("issuer",), Role.ACCOUNT, "user to be a valid public account nkey")
-    xkey = _key(block, ("key", "xkey"), Role.CURVE, "xkey to be a valid public xkey")
-    auth_users = _names(block, ("auth_users", "users"), "auth_users")
-    allowed = _names(block, ("allowed_accounts",), "allowed accounts")
+    issuer = _parse_public_key(block, ("issuer",), Role.ACCOUNT, "user to be a valid public account nkey")
+    xkey = _parse_public_key(block, ("key", "xkey"), Role.CURVE, "xkey to be a valid public xkey")
+    auth_users = _parse_name_list(block, ("auth_users", "users"), "auth_users")
+    allowed = _parse_name_list(block, ("allowed_accounts",), "allowed accounts")
     well_typed = block.is_valid
     block.finish()
     if not well_typed:
@@ -111,7 +111,7 @@ def _callout(value: Value, notes: Notes) -> CalloutConfig | None:
     return CalloutConfig(issuer, account or "$G", auth_users, xkey or "", allowed)
 
 
-def _key(block: Block, names: tuple[str, ...], role: Role, what: str) -> str | None:
+def _parse_public_key(block: Block, names: tuple[str, ...], role: Role, what: str) -> str | None:
     value = block.take(*names)
     if value is None:
         return None
@@ -123,7 +123,7 @@ def _key(block: Block, names: tuple[str, ...], role: Role, what: str) -> str | N
     return value.content
 
 
-def _names(block: Block, names: tuple[str, ...], what: str) -> tuple[str, ...]:
+def _parse_name_list(block: Block, names: tuple[str, ...], what: str) -> tuple[str, ...]:
     value = block.peek(*names)
     if value is not None and not isinstance(value.content, list):
         block.take(*names)

@@ -26,11 +26,11 @@ _RESERVED: Final = ("ACK", "FC", "SNAPSHOT", "EVENT")
 
 def check(options: ServerOptions) -> None:
     """Raise ``ConfigError`` for the first invalid or conflicting setting."""
-    for wrong in _wrong(options):
+    for wrong in _find_errors(options):
         raise ConfigError(wrong)
 
 
-def _wrong(options: ServerOptions) -> Iterator[str]:
+def _find_errors(options: ServerOptions) -> Iterator[str]:
     limits = options.limits
     if limits.max_payload > limits.max_pending:
         yield f"max_payload ({limits.max_payload}) cannot be higher than max_pending ({limits.max_pending})"
@@ -38,24 +38,24 @@ def _wrong(options: ServerOptions) -> Iterator[str]:
         grace, duration = format_duration(limits.lame_duck_grace_period), format_duration(limits.lame_duck_duration)
         yield f"lame duck grace period ({grace}) should be strictly lower than lame duck duration ({duration})"
     if options.cluster is not None:
-        yield from _wrong_cluster(options, options.cluster)
-    yield from _wrong_user(options.security.no_auth_user, options.security)
+        yield from _find_cluster_errors(options, options.cluster)
+    yield from _find_no_auth_user_errors(options.security.no_auth_user, options.security)
     operated = bool(options.resolver.operators or options.resolver.trusted_keys)
     if options.resolver.default_sentinel and not operated:
         yield "default sentinel requires operators and accounts"
     if options.leafnodes is not None:
-        yield from _wrong_leafnodes(options.leafnodes, options.security, operated=operated)
+        yield from _find_leafnode_errors(options.leafnodes, options.security, operated=operated)
     if options.websocket is not None and options.websocket.port:
-        yield from _wrong_websocket(options, options.websocket, operated=operated)
+        yield from _find_websocket_errors(options, options.websocket, operated=operated)
     hint = options.js.extension_hint
     if options.jetstream and options.cluster is not None and hint.lower() not in ("", _EXTENDS, "no_extend"):
         yield f"expected 'no_extend' for string value, got '{hint}'"
-    yield from _wrong_domain(options.js.domain)
-    yield from _wrong_accounts(options, operated=operated)
-    yield from _wrong_default_domains(options, operated=operated)
+    yield from _find_domain_errors(options.js.domain)
+    yield from _find_account_errors(options, operated=operated)
+    yield from _find_default_domain_errors(options, operated=operated)
 
 
-def _wrong_cluster(options: ServerOptions, config: ClusterConfig) -> Iterator[str]:
+def _find_cluster_errors(options: ServerOptions, config: ClusterConfig) -> Iterator[str]:
     if options.jetstream and config.port:
         for name, value in (("server_name", options.name), ("cluster.name", config.name)):
             if not value:
@@ -68,7 +68,7 @@ def _wrong_cluster(options: ServerOptions, config: ClusterConfig) -> Iterator[st
         yield f"unsupported compression mode {go_quote(config.compression)}"
 
 
-def _wrong_domain(domain: str) -> Iterator[str]:
+def _find_domain_errors(domain: str) -> Iterator[str]:
     if any(character in domain for character in ".*>"):
         yield "invalid domain name: may not contain ., * or >"
     if domain in _RESERVED:
@@ -88,7 +88,7 @@ def wants_extension(options: ServerOptions) -> bool:
     return options.js.extension_hint.lower() == _EXTENDS and joins_system
 
 
-def _wrong_user(name: str, security: SecurityConfig) -> Iterator[str]:
+def _find_no_auth_user_errors(name: str, security: SecurityConfig) -> Iterator[str]:
     if not name:
         return
     users = [*security.users, *(user for account in security.accounts for user in account.users)]
@@ -98,7 +98,7 @@ def _wrong_user(name: str, security: SecurityConfig) -> Iterator[str]:
         yield f'no_auth_user: "{name}" not present as user or nkey in authorization block or account configuration'
 
 
-def _wrong_accounts(options: ServerOptions, *, operated: bool) -> Iterator[str]:
+def _find_account_errors(options: ServerOptions, *, operated: bool) -> Iterator[str]:
     system = options.security.system_account
     known = {account.name: account for account in options.security.accounts}
     if not operated and system not in (SYSTEM, GLOBAL) and system not in known:
@@ -112,7 +112,7 @@ def _wrong_accounts(options: ServerOptions, *, operated: bool) -> Iterator[str]:
         yield "a URL as the account resolver is not supported by refjs"
 
 
-def _wrong_default_domains(options: ServerOptions, *, operated: bool) -> Iterator[str]:
+def _find_default_domain_errors(options: ServerOptions, *, operated: bool) -> Iterator[str]:
     known = {account.name: account for account in options.security.accounts}
     for name, domain in options.default_js_domains:
         if not operated and name not in known and name != GLOBAL:
@@ -123,19 +123,19 @@ def _wrong_default_domains(options: ServerOptions, *, operated: bool) -> Iterato
             yield f'default_js_domain contains account "{name}" with invalid domain name "{domain}"'
 
 
-def _wrong_websocket(options: ServerOptions, config: WebSocketConfig, *, operated: bool) -> Iterator[str]:
+def _find_websocket_errors(options: ServerOptions, config: WebSocketConfig, *, operated: bool) -> Iterator[str]:
     if config.tls is None and not options.websocket_no_tls:
         yield "websocket requires TLS configuration"
     for origin in config.allowed_origins:
-        if " " in origin or not _scheme(origin):
+        if " " in origin or not _url_scheme(origin):
             yield f"unable to parse allowed origin: parse {go_quote(origin)}: invalid URI for request"
-    yield from _wrong_user(config.no_auth_user, options.security)
+    yield from _find_no_auth_user_errors(config.no_auth_user, options.security)
     if config.jwt_cookie and not operated:
         wanted = "trusted operators or trusted keys configuration is required for JWT authentication"
         yield f'{wanted} via cookie "{config.jwt_cookie}"'
 
 
-def _wrong_leafnodes(config: LeafConfig, security: SecurityConfig, *, operated: bool) -> Iterator[str]:
+def _find_leafnode_errors(config: LeafConfig, security: SecurityConfig, *, operated: bool) -> Iterator[str]:
     known = {account.name for account in security.accounts} | {GLOBAL, ""}
     for name in (config.account, *(user.account for user in config.users)):
         if name not in known and not operated:
@@ -143,18 +143,18 @@ def _wrong_leafnodes(config: LeafConfig, security: SecurityConfig, *, operated: 
     for remote in config.remotes:
         if remote.account not in known and not operated:
             yield f"cannot find local account {go_quote(remote.account)} specified in leafnode remote"
-        kinds = {_scheme(url) in _WEBSOCKET for url in remote.urls}
+        kinds = {_url_scheme(url) in _WEBSOCKET for url in remote.urls}
         if len(kinds) > 1:
             listed = " ".join(go_quote(redacted(url)) for url in remote.urls)
             mix = "cannot have a mix of websocket and non-websocket urls"
             yield f"remote leaf node configuration {mix}: [{listed}]"
-        yield from _wrong_denials(remote)
+        yield from _find_deny_list_errors(remote)
     for mode in (config.compression, *(remote.compression for remote in config.remotes)):
         if mode not in _COMPRESSIONS:
             yield f"unsupported compression mode {go_quote(mode)}"
 
 
-def _wrong_denials(remote: LeafRemote) -> Iterator[str]:
+def _find_deny_list_errors(remote: LeafRemote) -> Iterator[str]:
     """Yield an error for each invalid ``{{...}}`` function in a leaf node remote's deny lists (PRO-ACC-017)."""
     listed = " ".join(go_quote(redacted(url)) for url in remote.urls)
     about = f'for remote urls=[{listed}], account="{remote.account or GLOBAL}"'
@@ -166,7 +166,7 @@ def _wrong_denials(remote: LeafRemote) -> Iterator[str]:
                 yield f"invalid {key} {about}: permission subject {go_quote(subject)}: {error}"
 
 
-def _scheme(text: str) -> str:
+def _url_scheme(text: str) -> str:
     """Return the scheme of a URL, or an empty string if the URL is invalid."""
     url = read_url(text)
     return url.scheme if url is not None else ""

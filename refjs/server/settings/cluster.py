@@ -28,14 +28,14 @@ def cluster(value: Value | None, notes: Notes) -> ClusterConfig | None:
         return None
     block = Block(value, notes)
     where = host_and_port(block)
-    auth, rights = _authorization(block), block.take("permissions")
+    auth, rights = _parse_authorization(block), block.take("permissions")
     routes = block.plain_texts("routes") or ()
     for url, location in routes:
         if read_url(url) is None:
             notes.add(location, f'error parsing route url ["{redacted(url)}"]')
     write_timeout(block)
     config = ClusterConfig(
-        name=_name(block),
+        name=_parse_cluster_name(block),
         host=where.host or ANY_HOST,
         port=where.port,
         routes=tuple(url for url, _ in routes),
@@ -49,7 +49,7 @@ def cluster(value: Value | None, notes: Notes) -> ClusterConfig | None:
         connect_backoff=block.flag("connect_backoff"),
         pool_size=block.integer("pool_size", default=_POOL_SIZE),
         accounts=block.texts("accounts", of="accounts") or (),
-        permissions=_permissions(rights, notes),
+        permissions=_parse_route_permissions(rights, notes),
         compression=compression(block),
         ping_interval=block.duration("ping_interval"),
         ping_max=block.integer("ping_max"),
@@ -59,12 +59,12 @@ def cluster(value: Value | None, notes: Notes) -> ClusterConfig | None:
     return config
 
 
-def _permissions(value: Value | None, notes: Notes) -> Permissions | None:
+def _parse_route_permissions(value: Value | None, notes: Notes) -> Permissions | None:
     """Parse the route permissions. An empty block restricts nothing, so it counts as absent."""
     return None if value is None or value.content == {} else permissions(value, notes, bare=True)
 
 
-def _name(block: Block) -> str:
+def _parse_cluster_name(block: Block) -> str:
     location = block.location_of("name")
     name = block.text("name")
     if " " in name:
@@ -72,7 +72,7 @@ def _name(block: Block) -> str:
     return name
 
 
-def _authorization(block: Block) -> Authorization:
+def _parse_authorization(block: Block) -> Authorization:
     value = block.take("authorization")
     auth = authorization(value, block.notes)
     if value is None or not isinstance(value.content, dict):

@@ -47,23 +47,23 @@ def jetstream(value: Value | None, notes: Notes) -> JetStreamBlock:
                 notes.add(value.location, f"{wanted}, got '{value.content}'")
             return JetStreamBlock(word.startswith("enable"))
         case dict():
-            return _block(Block(value, notes, types_at=value.location))
+            return _parse_block(Block(value, notes, types_at=value.location))
         case _:
             kind = go_type(value.content)
             notes.add(value.location, f"Expected map, bool or string to define JetStream, got {kind}")
             return JetStreamBlock()
 
 
-def _block(block: Block) -> JetStreamBlock:
-    _take_what_has_no_effect(block)
+def _parse_block(block: Block) -> JetStreamBlock:
+    _skip_tuning_settings(block)
     store_at = next((block.location_of(name) for name in ("store_dir", "storedir", "store") if block.has(name)), None)
-    interval, always = _sync(block)
+    interval, always = _parse_sync_interval(block)
     config = JetStreamConfig(
-        max_memory=_size(block, "max_mem_store", ("max_memory_store", "max_mem_store", "max_mem"), -1),
-        max_storage=_size(block, "max_file_store", ("max_file_store", "max_file"), -1),
+        max_memory=_parse_size(block, "max_mem_store", ("max_memory_store", "max_mem_store", "max_mem"), -1),
+        max_storage=_parse_size(block, "max_file_store", ("max_file_store", "max_file"), -1),
         domain=block.text("domain"),
         extension_hint=block.text("extension_hint"),
-        strict=_strict(block),
+        strict=_parse_strict(block),
         sync_interval=interval,
         sync_always=always,
         unique_tag=block.text("unique_tag").strip(),
@@ -71,7 +71,7 @@ def _block(block: Block) -> JetStreamBlock:
         info_queue_limit=max(size(block, "info_queue_limit"), 0),
         by_block=True,
     )
-    config = _limits(block, _encryption(block, config))
+    config = _parse_limits(block, _parse_encryption(block, config))
     found = JetStreamBlock(
         block.flag("enabled", "enable", default=True), block.path("store_dir", "storedir", "store"), store_at, config
     )
@@ -79,7 +79,7 @@ def _block(block: Block) -> JetStreamBlock:
     return found
 
 
-def _encryption(block: Block, config: JetStreamConfig) -> JetStreamConfig:
+def _parse_encryption(block: Block, config: JetStreamConfig) -> JetStreamConfig:
     """Parse the settings for encryption at rest (CFG-JS-005)."""
     key, prev_key = block.text("encryption_key", "key", "ek"), block.text("prev_key", "prev_ek", "prev_encryption_key")
     at = block.location_of("cipher")
@@ -94,19 +94,19 @@ def _encryption(block: Block, config: JetStreamConfig) -> JetStreamConfig:
     return replace(config, cipher=_CIPHERS.get(cipher.lower(), "chacha"), key=key, prev_key=prev_key)
 
 
-def _take_what_has_no_effect(block: Block) -> None:
+def _skip_tuning_settings(block: Block) -> None:
     """Validate and ignore the settings that only tune nats-server's internals."""
     for name in ("max_outstanding_catchup", "max_buffered_size", "meta_compact_size"):
         value = block.peek(name)
-        if _size(block, name, (name,), 0) < 0 and name == "meta_compact_size" and value is not None:
+        if _parse_size(block, name, (name,), 0) < 0 and name == "meta_compact_size" and value is not None:
             block.note(value, f"Expected an absolute size for {go_quote(name)}, got {go_value(value.content)}")
     size(block, "max_buffered_msgs")
-    _absolute(block, "meta_compact", "", (0, 1 << 63))
-    _absolute(block, "max_concurrent_io", f" between {_IO[0]} and {_IO[1]}", _IO)
+    _check_integer_range(block, "meta_compact", "", (0, 1 << 63))
+    _check_integer_range(block, "max_concurrent_io", f" between {_IO[0]} and {_IO[1]}", _IO)
     block.flag("meta_compact_sync")
 
 
-def _absolute(block: Block, name: str, range_text: str, within: tuple[int, int]) -> None:
+def _check_integer_range(block: Block, name: str, range_text: str, within: tuple[int, int]) -> None:
     value = block.take(name)
     if value is None:
         return
@@ -116,7 +116,7 @@ def _absolute(block: Block, name: str, range_text: str, within: tuple[int, int])
         block.note(value, f"Expected an absolute size for {go_quote(name)}{range_text}, got {go_value(number)}")
 
 
-def _size(block: Block, called: str, names: tuple[str, ...], default: int) -> int:
+def _parse_size(block: Block, called: str, names: tuple[str, ...], default: int) -> int:
     """Parse a size, which is an integer or a string with the suffix K, M, G or T (powers of 1024)."""
     value = block.take(*names)
     if value is None:
@@ -145,7 +145,7 @@ def _size(block: Block, called: str, names: tuple[str, ...], default: int) -> in
     return default
 
 
-def _strict(block: Block) -> bool:
+def _parse_strict(block: Block) -> bool:
     value = block.take("strict")
     if value is None or isinstance(value.content, bool):
         return value is None or value.content is True
@@ -154,7 +154,7 @@ def _strict(block: Block) -> bool:
     return True
 
 
-def _sync(block: Block) -> tuple[Nanos, bool]:
+def _parse_sync_interval(block: Block) -> tuple[Nanos, bool]:
     names = ("sync", "sync_interval")
     value = block.peek(*names)
     if value is not None and isinstance(value.content, str) and value.content.lower() == "always":
@@ -163,7 +163,7 @@ def _sync(block: Block) -> tuple[Nanos, bool]:
     return block.interval(*names, default=_SYNC_INTERVAL), False
 
 
-def _limits(outer: Block, config: JetStreamConfig) -> JetStreamConfig:
+def _parse_limits(outer: Block, config: JetStreamConfig) -> JetStreamConfig:
     value = outer.take("limits")
     if value is None:
         return config
@@ -176,15 +176,15 @@ def _limits(outer: Block, config: JetStreamConfig) -> JetStreamConfig:
         max_ack_pending=block.integer("max_ack_pending"),
         max_ha_assets=block.integer("max_ha_assets"),
         max_request_batch=block.integer("max_request_batch"),
-        duplicate_window=_bare_duration(block, "duplicate_window"),
+        duplicate_window=_parse_duration_field(block, "duplicate_window"),
         default_max_consumers=block.integer("default_max_consumers"),
-        batches=_batch(block),
+        batches=_parse_batch_limits(block),
     )
     block.finish()
     return limited
 
 
-def _batch(outer: Block) -> BatchLimits:
+def _parse_batch_limits(outer: Block) -> BatchLimits:
     value = outer.take("batch")
     if value is None:
         return BatchLimits()
@@ -196,13 +196,13 @@ def _batch(outer: Block) -> BatchLimits:
         block.integer("max_inflight_per_stream"),
         block.integer("max_inflight_total"),
         block.integer("max_msgs"),
-        _bare_duration(block, "timeout"),
+        _parse_duration_field(block, "timeout"),
     )
     block.finish()
     return limits
 
 
-def _bare_duration(block: Block, name: str) -> Nanos:
+def _parse_duration_field(block: Block, name: str) -> Nanos:
     location = block.location_of(name)
     text = block.text(name)
     if not text:

@@ -34,7 +34,7 @@ def leafnodes(value: Value | None, notes: Notes) -> LeafConfig | None:
         return None
     block = Block(value, notes)
     where = leafnode_address(block)
-    auth = _authorization(block.take("authorization"), notes)
+    auth = _parse_authorization(block.take("authorization"), notes)
     remotes = block.take("remotes")
     dial_timeout = block.interval("dial_timeout", default=0)
     write_timeout(block)
@@ -50,11 +50,11 @@ def leafnodes(value: Value | None, notes: Notes) -> LeafConfig | None:
         users=auth.users,
         auth_timeout=auth.auth_timeout,
         tls=tls(block.take("tls"), notes),
-        remotes=() if remotes is None else _remotes(remotes, notes, dial_timeout),
+        remotes=() if remotes is None else _parse_remotes(remotes, notes, dial_timeout),
         reconnect=block.interval(
             "reconnect", "reconnect_delay", "reconnect_interval", default=SECOND, called="reconnect"
         ),
-        min_version=_min_version(block),
+        min_version=_parse_min_version(block),
         compression=compression(block),
         isolate_leafnode_interest=block.flag("isolate_leafnode_interest", "isolate"),
         write_deadline=block.duration("write_deadline"),
@@ -65,7 +65,7 @@ def leafnodes(value: Value | None, notes: Notes) -> LeafConfig | None:
     return config
 
 
-def _min_version(block: Block) -> str:
+def _parse_min_version(block: Block) -> str:
     location = block.location_of("min_version", "minimum_version")
     version = block.text("min_version", "minimum_version")
     if not version:
@@ -81,7 +81,7 @@ def _min_version(block: Block) -> str:
 # -- users ---------------------------------------------------------------------------------------------------
 
 
-def _authorization(value: Value | None, notes: Notes) -> LeafConfig:
+def _parse_authorization(value: Value | None, notes: Notes) -> LeafConfig:
     if value is None:
         return LeafConfig()
     if not isinstance(value.content, dict):
@@ -94,7 +94,7 @@ def _authorization(value: Value | None, notes: Notes) -> LeafConfig:
         password=block.text("pass", "password"),
         nkey=block.text("nkey"),
         account=block.text("account"),
-        users=() if listed is None else _users(listed, notes),
+        users=() if listed is None else _parse_users(listed, notes),
         auth_timeout=timeout(block, "leafnode authorization")[0],
     )
     if block.flag("proxy_required"):
@@ -112,7 +112,7 @@ def _authorization(value: Value | None, notes: Notes) -> LeafConfig:
     return auth
 
 
-def _users(value: Value, notes: Notes) -> tuple[LeafUser, ...]:
+def _parse_users(value: Value, notes: Notes) -> tuple[LeafUser, ...]:
     if not isinstance(value.content, list):
         notes.add(value.location, f"Expected users field to be an array, got {go_value(value.content)}")
         return ()
@@ -133,31 +133,31 @@ def _users(value: Value, notes: Notes) -> tuple[LeafUser, ...]:
 # -- remotes ------------------------------------------------------------------------------------------------
 
 
-def _remotes(value: Value, notes: Notes, dial_timeout: Nanos) -> tuple[LeafRemote, ...]:
+def _parse_remotes(value: Value, notes: Notes, dial_timeout: Nanos) -> tuple[LeafRemote, ...]:
     if not isinstance(value.content, list):
         notes.add(value.location, f"Expected remotes field to be an array, got {go_type(value.content)}")
         return ()
     found: list[LeafRemote] = []
     for entry in value.content:
         if isinstance(entry.content, dict):
-            found.append(_remote(entry, notes, dial_timeout))
+            found.append(_parse_remote(entry, notes, dial_timeout))
         else:
             shown = go_value(entry.content)
             notes.add(entry.location, f"Expected remote leafnode entry to be a map/struct, got {shown}")
     return tuple(found)
 
 
-def _remote(value: Value, notes: Notes, dial_timeout: Nanos) -> LeafRemote:
+def _parse_remote(value: Value, notes: Notes, dial_timeout: Nanos) -> LeafRemote:
     block = Block(value, notes)
     denied_imports = block.take("deny_imports", "deny_import")
     denied_exports = block.take("deny_exports", "deny_export")
-    _migrate(block)
+    _check_cluster_migrate(block)
     needs_proxy = _needs_proxy(block)
     remote = LeafRemote(
-        urls=_urls(block),
+        urls=_parse_urls(block),
         account=block.text("account", "local"),
         credentials=_credentials_path(block),
-        nkey=_seed(block),
+        nkey=_parse_nkey_seed(block),
         tls=tls(block.take("tls"), notes, outgoing=True),
         hub=block.flag("hub"),
         deny_imports=() if denied_imports is None else subjects(denied_imports, notes),
@@ -185,7 +185,7 @@ def _credentials_path(block: Block) -> str:
     return path if "\0" in path else os.path.expanduser(os.path.expandvars(path))  # noqa: PTH111 - works without a home directory
 
 
-def _urls(block: Block) -> tuple[str, ...]:
+def _parse_urls(block: Block) -> tuple[str, ...]:
     urls: list[tuple[str, Location]] = []
     for name in ("url", "urls"):
         value = block.peek(name)
@@ -206,7 +206,7 @@ def _urls(block: Block) -> tuple[str, ...]:
     return tuple(url for url, _ in urls)
 
 
-def _seed(block: Block) -> str:
+def _parse_nkey_seed(block: Block) -> str:
     value = block.take("nkey", "seed")
     if value is None:
         return ""
@@ -220,7 +220,7 @@ def _seed(block: Block) -> str:
     return value.content
 
 
-def _migrate(block: Block) -> None:
+def _check_cluster_migrate(block: Block) -> None:
     """Validate and ignore the ``jetstream_cluster_migrate`` setting.
 
     In nats-server, ``jetstream_cluster_migrate`` moves stream leadership away from a leaf node that has lost its hub

@@ -20,11 +20,11 @@ _ORIGINS: Final = ("allowed_origins", "allowed_origin", "allow_origins", "allow_
 def monitor(block: Block) -> MonitorConfig:
     """Parse the settings of the monitoring listeners."""
     plain, secured = monitor_addresses(block)
-    base_path = _base_path(block.text("http_base_path"))
+    base_path = _normalize_base_path(block.text("http_base_path"))
     return MonitorConfig(plain.host or "", plain.port, secured.host or "", secured.port, base_path)
 
 
-def _base_path(path: str) -> str:
+def _normalize_base_path(path: str) -> str:
     return "/" + path.strip("/") if path.strip("/") else ""
 
 
@@ -37,7 +37,7 @@ def websocket(value: Value | None, notes: Notes) -> tuple[WebSocketConfig | None
         return None, False
     block = Block(value, notes)
     where = host_and_port(block)
-    credentials = _credentials(block)
+    credentials = _parse_credentials(block)
     no_tls = block.flag("no_tls")
     config = WebSocketConfig(
         host=where.host or ANY_HOST,
@@ -47,8 +47,8 @@ def websocket(value: Value | None, notes: Notes) -> tuple[WebSocketConfig | None
         same_origin=block.flag("same_origin"),
         allowed_origins=block.texts(*_ORIGINS, of="allowed origins") or (),
         compression=block.flag("compression", "compress"),
-        handshake_timeout=_handshake_timeout(block),
-        headers=_headers(block),
+        handshake_timeout=_parse_handshake_timeout(block),
+        headers=_parse_headers(block),
         jwt_cookie=block.text("jwt_cookie"),
         user_cookie=block.text("user_cookie"),
         password_cookie=block.text("pass_cookie"),
@@ -71,7 +71,7 @@ class _Credentials(NamedTuple):
     timeout: Nanos = 0
 
 
-def _credentials(outer: Block) -> _Credentials:
+def _parse_credentials(outer: Block) -> _Credentials:
     value = outer.take("authorization", "authentication")
     if value is None:
         return _Credentials()
@@ -88,7 +88,7 @@ def _credentials(outer: Block) -> _Credentials:
     return found
 
 
-def _handshake_timeout(block: Block) -> Nanos:
+def _parse_handshake_timeout(block: Block) -> Nanos:
     value = block.take("handshake_timeout")
     if value is None:
         return _HANDSHAKE_TIMEOUT
@@ -108,7 +108,7 @@ def _handshake_timeout(block: Block) -> Nanos:
     return _HANDSHAKE_TIMEOUT
 
 
-def _headers(block: Block) -> tuple[tuple[str, str], ...]:
+def _parse_headers(block: Block) -> tuple[tuple[str, str], ...]:
     value = block.take("headers")
     if value is None:
         return ()

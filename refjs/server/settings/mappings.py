@@ -32,27 +32,31 @@ def mappings(value: Value | None, notes: Notes, account: str = GLOBAL) -> tuple[
             continue
         try:
             hashed = with_hashes(source, {OWN: account})
-            found.append(MappingConfig(hashed, _targets(hashed, _hashed(target, account), notes)))
+            found.append(
+                MappingConfig(hashed, _parse_destinations(hashed, _expand_account_hashes(target, account), notes))
+            )
         except AccountHashError as error:
             to = f" to {go_quote(target.content)}" if isinstance(target.content, str) else ""
             notes.add(target.location, f"Error adding mapping for {go_quote(source)}{to} : {error}")
     return tuple(found)
 
 
-def _hashed(value: Value, account: str) -> Value:
+def _expand_account_hashes(value: Value, account: str) -> Value:
     """Replace the account hash placeholders in the destinations of a subject mapping with the account's hash."""
     match value.content:
         case str():
             return Value(with_hashes(value.content, {OWN: account}), value.location)
         case dict():
-            return Value({key: _hashed(item, account) for key, item in value.content.items()}, value.location)
+            return Value(
+                {key: _expand_account_hashes(item, account) for key, item in value.content.items()}, value.location
+            )
         case list():
-            return Value([_hashed(item, account) for item in value.content], value.location)
+            return Value([_expand_account_hashes(item, account) for item in value.content], value.location)
         case _:
             return value
 
 
-def _targets(source: str, value: Value, notes: Notes) -> tuple[MapTarget, ...]:
+def _parse_destinations(source: str, value: Value, notes: Notes) -> tuple[MapTarget, ...]:
     match value.content:
         case str():
             wrong = parse_transform(source.encode(), value.content.encode())
@@ -62,44 +66,44 @@ def _targets(source: str, value: Value, notes: Notes) -> tuple[MapTarget, ...]:
                     f"Error adding mapping for {go_quote(source)} to {go_quote(value.content)} : {wrong}",
                 )
             single = (MapTarget(value.content),)
-            _check(MappingConfig(source, single), value, notes, f" to {go_quote(value.content)}")
+            _check_mapping(MappingConfig(source, single), value, notes, f" to {go_quote(value.content)}")
             return single
         case dict():
-            targets = [_target(value, notes)]
+            targets = [_parse_destination(value, notes)]
         case list():
             targets = []
             for item in value.content:
                 if isinstance(item.content, dict):
-                    targets.append(_target(item, notes))
+                    targets.append(_parse_destination(item, notes))
                 else:
                     notes.add(item.location, _NO_ENTRY)
         case _:
             notes.add(value.location, _NO_ENTRY)
             return ()
-    _check(MappingConfig(source, tuple(targets)), value, notes)
+    _check_mapping(MappingConfig(source, tuple(targets)), value, notes)
     return tuple(targets)
 
 
-def _check(config: MappingConfig, value: Value, notes: Notes, to: str = "") -> None:
+def _check_mapping(config: MappingConfig, value: Value, notes: Notes, to: str = "") -> None:
     fault = "" if notes else find_mapping_fault(config)
     if fault:
         notes.add(value.location, f"Error adding mapping for {go_quote(config.source)}{to} : {fault}")
 
 
-def _target(value: Value, notes: Notes) -> MapTarget:
+def _parse_destination(value: Value, notes: Notes) -> MapTarget:
     faults = len(notes)
     block = Block(value, notes, "Unknown field {} for mapping destination")
     subject, cluster = block.text("dest", "destination"), block.text("cluster")
     weight, weigh = _ALL, block.take("weight")
     if weigh is not None:
-        weight = _weight(weigh, notes)
+        weight = _parse_weight(weigh, notes)
     block.finish()
     if weigh is None and len(notes) == faults:
         notes.add(value.location, f"Missing weight for mapping destination {go_quote(subject)}")
     return MapTarget(subject, weight, cluster)
 
 
-def _weight(value: Value, notes: Notes) -> int:
+def _parse_weight(value: Value, notes: Notes) -> int:
     content = value.content
     weight: int | None = None
     if isinstance(content, str):

@@ -31,13 +31,13 @@ _NO_RESOLVER: Final = (
 
 def operator_mode(block: Block) -> ResolverConfig:
     """Parse the top-level operator mode settings, including the ``resolver`` block."""
-    config = _resolver(block)
+    config = _parse_resolver(block)
     pinned = block.texts("resolver_pinned_accounts", of="resolver_pinned_accounts")
     return replace(
         config,
-        operators=_operators(block),
-        trusted_keys=_trusted_keys(block),
-        preload=_preload(block),
+        operators=_parse_operators(block),
+        trusted_keys=_parse_trusted_keys(block),
+        preload=_parse_resolver_preload(block),
         pinned_accounts=frozenset(pinned or ()),
         tls=tls(block.take("resolver_tls"), block.notes, outgoing=True),
         default_sentinel=block.text("default_sentinel"),
@@ -64,18 +64,18 @@ def allowed_algorithms(block: Block) -> tuple[str, ...]:
     return tuple(found)
 
 
-def _operators(block: Block) -> tuple[str, ...]:
+def _parse_operators(block: Block) -> tuple[str, ...]:
     value = block.take(*_OPERATORS)
     if value is None:
         return ()
     named = block.texts_in(value, of="operators")
-    return tuple(_operator(name, value, block.notes) for name in named)
+    return tuple(_load_operator_jwt(name, value, block.notes) for name in named)
 
 
-def _operator(name: str, value: Value, notes: Notes) -> str:
+def _load_operator_jwt(name: str, value: Value, notes: Notes) -> str:
     try:
         token = name if name.startswith(_JWT_HEAD) else token_in(Path(name))
-        read_token(token, _verify())
+        read_token(token, _load_verifier())
     except OSError as error:
         reason = (error.strerror or str(error)).lower()
         notes.add(value.location, f"error parsing operator JWT: open {name}: {reason}")
@@ -86,7 +86,7 @@ def _operator(name: str, value: Value, notes: Notes) -> str:
     return ""
 
 
-def _trusted_keys(block: Block) -> tuple[str, ...]:
+def _parse_trusted_keys(block: Block) -> tuple[str, ...]:
     names = ("trusted_keys", "trusted")
     found: list[str] = []
     for name in names:
@@ -98,7 +98,7 @@ def _trusted_keys(block: Block) -> tuple[str, ...]:
     return tuple(found)
 
 
-def _preload(block: Block) -> tuple[tuple[str, str], ...]:
+def _parse_resolver_preload(block: Block) -> tuple[tuple[str, str], ...]:
     value = block.take("resolver_preload")
     if value is None:
         return ()
@@ -111,7 +111,7 @@ def _preload(block: Block) -> tuple[tuple[str, str], ...]:
             block.note(entry, "preload map value should be a string JWT")
             continue
         try:
-            read_token(entry.content, _verify())
+            read_token(entry.content, _load_verifier())
         except (ClaimsError, ValueError):
             block.note(entry, "invalid account JWT")
         found.append((key, entry.content))
@@ -121,7 +121,7 @@ def _preload(block: Block) -> tuple[tuple[str, str], ...]:
 # -- the resolver ------------------------------------------------------------------------------------------------------
 
 
-def _resolver(block: Block) -> ResolverConfig:
+def _parse_resolver(block: Block) -> ResolverConfig:
     value = block.take("resolver", "account_resolver", "accounts_resolver")
     if value is None:
         return ResolverConfig()
@@ -134,13 +134,13 @@ def _resolver(block: Block) -> ResolverConfig:
                 return ResolverConfig(kind=ResolverKind.URL, url=url[1])
             block.note(value, _NO_RESOLVER)
         case dict():
-            return _stored(Block(value, block.notes))
+            return _parse_directory_resolver(Block(value, block.notes))
         case _:
             block.note(value, f"error parsing operator resolver, wrong type {go_type(value.content)}")
     return ResolverConfig()
 
 
-def _stored(block: Block) -> ResolverConfig:
+def _parse_directory_resolver(block: Block) -> ResolverConfig:
     """Parse the settings of a resolver that stores JWTs in a directory, ignoring any unknown settings."""
     said = {name for name in ("interval", "ttl", "allow_delete", "hard_delete") if block.has(name)}
     kind = block.text("type").upper()
@@ -149,10 +149,10 @@ def _stored(block: Block) -> ResolverConfig:
         directory=block.path("dir"),
         allow_delete=block.flag("allow_delete"),
         hard_delete=block.flag("hard_delete"),
-        interval=_duration(block, "interval") or MINUTE,
+        interval=_parse_duration_field(block, "interval") or MINUTE,
         limit=block.integer("limit"),
-        ttl=_duration(block, "ttl"),
-        timeout=_duration(block, "timeout"),
+        ttl=_parse_duration_field(block, "ttl"),
+        timeout=_parse_duration_field(block, "timeout"),
     )
     notes = block.notes
     match kind:
@@ -165,7 +165,7 @@ def _stored(block: Block) -> ResolverConfig:
                 notes.add(block.location, "hard_delete has no effect without delete")
             config = replace(config, kind=ResolverKind.FULL)
         case "CACHE":
-            _refuse_for_cache(said, block.location, notes)
+            _check_cache_settings(said, block.location, notes)
             config = replace(config, kind=ResolverKind.CACHE)
         case _:
             if block.is_valid:
@@ -176,13 +176,13 @@ def _stored(block: Block) -> ResolverConfig:
     return config
 
 
-def _refuse_for_cache(said: set[str], location: Location, notes: Notes) -> None:
+def _check_cache_settings(said: set[str], location: Location, notes: Notes) -> None:
     for name, word in (("interval", "sync"), ("allow_delete", "allow_delete"), ("hard_delete", "hard_delete")):
         if name in said:
             notes.add(location, f"CACHE does not accept {word}")
 
 
-def _duration(block: Block, name: str) -> Nanos:
+def _parse_duration_field(block: Block, name: str) -> Nanos:
     text = block.text(name)
     if not text:
         return 0
@@ -192,7 +192,7 @@ def _duration(block: Block, name: str) -> Nanos:
     return max(duration or 0, 0)
 
 
-def _verify() -> Verify:
+def _load_verifier() -> Verify:
     """Return the signature verification function, which is imported only if the configuration contains JWTs."""
     from refjs.server.machine.crypto import LibraryCrypto  # noqa: PLC0415 - only operator mode needs it
 

@@ -25,9 +25,9 @@ def permissions(value: Value, notes: Notes, *, bare: bool = False) -> Permission
         note(value.location, f"Expected permissions to be a map/struct, got {go_value(value.content)}")
         return Permissions()
     block = Block(value, notes, "Unknown field {} parsing permissions")
-    publish = _rule(block.take("pub", "publish", "import"), notes, queues=False)
-    subscribe = _rule(block.take("sub", "subscribe", "export"), notes, queues=True)
-    responses = _responses(block.take("allow_responses", "publish_allow_responses"), notes)
+    publish = _parse_subject_rule(block.take("pub", "publish", "import"), notes, queues=False)
+    subscribe = _parse_subject_rule(block.take("sub", "subscribe", "export"), notes, queues=True)
+    responses = _parse_allow_responses(block.take("allow_responses", "publish_allow_responses"), notes)
     block.finish()
     if responses is not None and publish.allow is None:
         # With ``allow_responses`` and no allow list, the user may only publish replies (PRO-PRM-006).
@@ -35,7 +35,7 @@ def permissions(value: Value, notes: Notes, *, bare: bool = False) -> Permission
     return Permissions(publish, subscribe, responses)
 
 
-def _rule(value: Value | None, notes: Notes, *, queues: bool) -> SubjectRule:
+def _parse_subject_rule(value: Value | None, notes: Notes, *, queues: bool) -> SubjectRule:
     if value is None:
         return SubjectRule()
     if not isinstance(value.content, dict):
@@ -66,13 +66,13 @@ def subjects(value: Value, notes: Notes, *, queues: bool = False, bare: bool = F
         case _:
             kind = go_type(value.content)
             note(value.location, f"Expected subject permissions to be a subject, or array of subjects, got {kind}")
-    wrong = next((wrong for wrong in (_wrong(entry, queues=queues) for entry in found) if wrong), "")
+    wrong = next((wrong for wrong in (_find_entry_error(entry, queues=queues) for entry in found) if wrong), "")
     if wrong:
         note(value.location, wrong)
     return tuple(found)
 
 
-def _wrong(entry: str, *, queues: bool) -> str:
+def _find_entry_error(entry: str, *, queues: bool) -> str:
     """Return an error message for an invalid permission entry, or an empty string if the entry is valid."""
     words = entry.split()
     if queues and len(words) == _SUBJECT_AND_QUEUE:
@@ -85,20 +85,20 @@ def _wrong(entry: str, *, queues: bool) -> str:
     return f"subject {go_quote(entry)} is not a valid subject"
 
 
-def _responses(value: Value | None, notes: Notes) -> ResponseRule | None:
+def _parse_allow_responses(value: Value | None, notes: Notes) -> ResponseRule | None:
     if value is None:
         return None
     match value.content:
         case bool():
             return _DEFAULT_RULE if value.content else None
         case dict():
-            return _response_rule(value, notes)
+            return _parse_response_rule(value, notes)
         case _:
             notes.add(value.location, "error parsing response permissions, expected a boolean or a map")
             return None
 
 
-def _response_rule(value: Value, notes: Notes) -> ResponseRule:
+def _parse_response_rule(value: Value, notes: Notes) -> ResponseRule:
     block = Block(value, notes, "Unknown field {} parsing permissions")
     most = block.integer("max", "max_msgs", "max_messages", "max_responses")
     expires = _DEFAULT_RULE.expires

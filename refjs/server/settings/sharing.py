@@ -61,8 +61,8 @@ class _Service(NamedTuple):
 def exports(value: Value | None, notes: Notes) -> Exports:
     """Parse an array of exports."""
     found = Exports()
-    for item in _items(value, notes, "Export"):
-        _export(item, notes, found)
+    for item in _parse_map_list(value, notes, "Export"):
+        _parse_export(item, notes, found)
     return found
 
 
@@ -70,12 +70,12 @@ def imports(value: Value | None, notes: Notes) -> Imports:
     """Parse an array of imports."""
     found = Imports()
     services: dict[str, ServiceImport] = {}
-    for item in _items(value, notes, "Import"):
-        _import(item, notes, found, services)
+    for item in _parse_map_list(value, notes, "Import"):
+        _parse_import(item, notes, found, services)
     return found
 
 
-def _items(value: Value | None, notes: Notes, what: str) -> list[Value]:
+def _parse_map_list(value: Value | None, notes: Notes, what: str) -> list[Value]:
     if value is None:
         return []
     if not isinstance(value.content, list):
@@ -91,10 +91,10 @@ def _items(value: Value | None, notes: Notes, what: str) -> list[Value]:
 # -- exports -----------------------------------------------------------------------------------------------------------
 
 
-def _export(value: Value, notes: Notes, found: Exports) -> None:
+def _parse_export(value: Value, notes: Notes, found: Exports) -> None:
     block = Block(value, notes)
     stream, service = block.take("stream"), block.take("service")
-    only = _only_of_services(block, is_stream=stream is not None)
+    only = _parse_service_options(block, is_stream=stream is not None)
     listed = block.plain_texts("accounts")
     accounts = None if listed is None else tuple(name for name, _ in listed)
     position = block.integer("account_token_position")
@@ -124,10 +124,10 @@ def _export(value: Value, notes: Notes, found: Exports) -> None:
         )
 
 
-def _only_of_services(block: Block, *, is_stream: bool) -> _Service:
-    response, threshold = _response(block), _threshold(block)
+def _parse_service_options(block: Block, *, is_stream: bool) -> _Service:
+    response, threshold = _parse_response_type(block), _parse_response_threshold(block)
     latency_at = block.take("latency")
-    latency = None if latency_at is None else _latency(latency_at, block.notes)
+    latency = None if latency_at is None else _parse_latency(latency_at, block.notes)
     trace_at = block.peek("allow_trace")
     trace = block.flag("allow_trace")
     if is_stream:
@@ -143,7 +143,7 @@ def _quoted_content(value: Value) -> str:
     return go_quote(value.content) if isinstance(value.content, str) else go_type(value.content)
 
 
-def _response(block: Block) -> tuple[ResponseType | None, Value | None]:
+def _parse_response_type(block: Block) -> tuple[ResponseType | None, Value | None]:
     value = block.take("response", "response_type")
     if value is None:
         return None, None
@@ -156,7 +156,7 @@ def _response(block: Block) -> tuple[ResponseType | None, Value | None]:
     return found, value
 
 
-def _threshold(block: Block) -> tuple[Nanos | None, Value | None]:
+def _parse_response_threshold(block: Block) -> tuple[Nanos | None, Value | None]:
     value = block.take("response_threshold", "threshold", "response_max_time", "response_time")
     if value is None:
         return None, None
@@ -170,7 +170,7 @@ def _threshold(block: Block) -> tuple[Nanos | None, Value | None]:
     return found, value
 
 
-def _latency(value: Value, notes: Notes) -> LatencyConfig | None:
+def _parse_latency(value: Value, notes: Notes) -> LatencyConfig | None:
     if isinstance(value.content, str):
         return LatencyConfig(value.content)
     if not isinstance(value.content, dict):
@@ -184,10 +184,10 @@ def _latency(value: Value, notes: Notes) -> LatencyConfig | None:
     if not isinstance(subject.content, str):
         notes.add(subject.location, f"Expected latency subject to be a string, got {go_type(subject.content)}")
         return None
-    return LatencyConfig(subject.content, _ALL if sampling is None else _sampling(sampling, notes))
+    return LatencyConfig(subject.content, _ALL if sampling is None else _parse_sampling(sampling, notes))
 
 
-def _sampling(value: Value, notes: Notes) -> int:
+def _parse_sampling(value: Value, notes: Notes) -> int:
     content = value.content
     if isinstance(content, str):
         if content.strip().lower() == "headers":
@@ -211,7 +211,7 @@ def _sampling(value: Value, notes: Notes) -> int:
 # -- imports -----------------------------------------------------------------------------------------------------------
 
 
-def _import(value: Value, notes: Notes, found: Imports, services: dict[str, ServiceImport]) -> None:
+def _parse_import(value: Value, notes: Notes, found: Imports, services: dict[str, ServiceImport]) -> None:
     block = Block(value, notes)
     stream, service = block.take("stream"), block.take("service")
     to, prefix, share = block.text("to"), block.text("prefix"), block.flag("share")
@@ -227,18 +227,20 @@ def _import(value: Value, notes: Notes, found: Imports, services: dict[str, Serv
     if trace_at is not None and service is not None and isinstance(trace_at.content, bool):
         notes.add(trace_at.location, "Detected allow_trace directive on a non-stream")
     if stream is not None:
-        source = _source(stream, notes, "Stream")
+        source = _parse_import_source(stream, notes, "Stream")
         if source is not None:
             found.streams.append(StreamImport(*source, to, prefix, allow_trace=trace))
     if service is not None:
-        source = _source(service, notes, "Service")
+        source = _parse_import_source(service, notes, "Service")
         if source is not None:
             wanted = ServiceImport(*source, to, share)
-            _check_once(wanted, value, notes, services)
+            _check_duplicate_import(wanted, value, notes, services)
             found.services.append(wanted)
 
 
-def _check_once(wanted: ServiceImport, value: Value, notes: Notes, services: dict[str, ServiceImport]) -> None:
+def _check_duplicate_import(
+    wanted: ServiceImport, value: Value, notes: Notes, services: dict[str, ServiceImport]
+) -> None:
     local = wanted.to or wanted.subject
     before = services.setdefault(local, wanted)
     if before is not wanted:
@@ -249,7 +251,7 @@ def _check_once(wanted: ServiceImport, value: Value, notes: Notes, services: dic
         )
 
 
-def _source(value: Value, notes: Notes, what: str) -> tuple[str, str] | None:
+def _parse_import_source(value: Value, notes: Notes, what: str) -> tuple[str, str] | None:
     if not isinstance(value.content, dict):
         notes.add(value.location, f"{what} entry should be an account map, got {go_type(value.content)}")
         return None

@@ -89,9 +89,9 @@ def tls(value: Value | None, notes: Notes, *, outgoing: bool = False, of_routes:
         notes.add(value.location, conversion(value, MAP))
         return None
     inner = Notes()
-    config = _read(Block(value, inner, _UNKNOWN), of_routes=of_routes)
+    config = _parse_block(Block(value, inner, _UNKNOWN), of_routes=of_routes)
     if not inner:
-        _check_together(config, value, inner)
+        _check_conflicts(config, value, inner)
     if not inner:
         try:
             (contexts.client_context if outgoing else contexts.server_context)(config)
@@ -105,32 +105,32 @@ def tls(value: Value | None, notes: Notes, *, outgoing: bool = False, of_routes:
     return config
 
 
-def _read(block: Block, *, of_routes: bool) -> TlsConfig:
-    first, fallback = _handshake_first(block)
-    allow_insecure, verify = _flag(block, "allow_insecure_cipher_suites"), _verify(block)
+def _parse_block(block: Block, *, of_routes: bool) -> TlsConfig:
+    first, fallback = _parse_handshake_first(block)
+    allow_insecure, verify = _parse_bool(block, "allow_insecure_cipher_suites"), _parse_verify(block)
     config = TlsConfig(
-        cert_file=_file(block, "cert_file"),
-        key_file=_file(block, "key_file"),
-        ca_file=_file(block, "ca_file"),
-        certificates=_certificates(block),
+        cert_file=_parse_file_path(block, "cert_file"),
+        key_file=_parse_file_path(block, "key_file"),
+        ca_file=_parse_file_path(block, "ca_file"),
+        certificates=_parse_certificates(block),
         verify=verify is True,
         verify_optional=verify is None,
-        verify_and_map=_flag(block, "verify_and_map"),
-        insecure=_flag(block, "insecure"),
+        verify_and_map=_parse_bool(block, "verify_and_map"),
+        insecure=_parse_bool(block, "insecure"),
         timeout=block.timeout("timeout", _DEFAULT_TIMEOUT, where="tls")[0],
-        cipher_suites=_ciphers(block, allow_insecure=allow_insecure),
-        curve_preferences=_curves(block),
-        min_version=_min_version(block),
-        pinned_certs=_pins(block),
+        cipher_suites=_parse_cipher_suites(block, allow_insecure=allow_insecure),
+        curve_preferences=_parse_curves(block),
+        min_version=_parse_min_version(block),
+        pinned_certs=_parse_pinned_certs(block),
         handshake_first=first,
         handshake_first_fallback=fallback,
-        connection_rate_limit=_rate_limit(block),
+        connection_rate_limit=_parse_rate_limit(block),
     )
     location = block.location_of("verify_cert_and_check_known_urls")
-    if _flag(block, "verify_cert_and_check_known_urls"):
+    if _parse_bool(block, "verify_cert_and_check_known_urls"):
         why = "is not supported by refjs" if of_routes else "not supported in this context"
         block.notes.add(location, f"verify_cert_and_check_known_urls {why}")
-    _flag(block, "cert_match_skip_invalid", error_text="expected '{}' to be a boolean")
+    _parse_bool(block, "cert_match_skip_invalid", error_text="expected '{}' to be a boolean")
     for name in _UNSUPPORTED:
         value = block.take(name)
         if value is not None and value.content is not False:
@@ -139,7 +139,7 @@ def _read(block: Block, *, of_routes: bool) -> TlsConfig:
     return config
 
 
-def _check_together(config: TlsConfig, value: Value, notes: Notes) -> None:
+def _check_conflicts(config: TlsConfig, value: Value, notes: Notes) -> None:
     if config.certificates and (config.cert_file or config.key_file):
         notes.add(value.location, "error parsing tls config, cannot combine 'cert_file' option with 'certs' option")
     elif config.verify_optional and config.verify_and_map:
@@ -151,7 +151,7 @@ def _check_together(config: TlsConfig, value: Value, notes: Notes) -> None:
         notes.add(value.location, "missing 'cert_file' in TLS configuration")
 
 
-def _file(block: Block, name: str) -> str:
+def _parse_file_path(block: Block, name: str) -> str:
     value = block.take(name)
     if value is None:
         return ""
@@ -163,7 +163,7 @@ def _file(block: Block, name: str) -> str:
     return ""
 
 
-def _flag(
+def _parse_bool(
     block: Block, name: str, *, error_text: str = "error parsing tls config, expected '{}' to be a boolean"
 ) -> bool:
     value = block.take(name)
@@ -173,7 +173,7 @@ def _flag(
     return False
 
 
-def _verify(block: Block) -> bool | None:
+def _parse_verify(block: Block) -> bool | None:
     """Parse whether peers must present a certificate. Return ``None`` if a certificate is optional."""
     value = block.take("verify")
     if value is None or isinstance(value.content, bool):
@@ -184,7 +184,7 @@ def _verify(block: Block) -> bool | None:
     return False
 
 
-def _rate_limit(block: Block) -> int:
+def _parse_rate_limit(block: Block) -> int:
     value = block.take("connection_rate_limit")
     if value is None:
         return 0
@@ -194,7 +194,7 @@ def _rate_limit(block: Block) -> int:
     return 0
 
 
-def _certificates(block: Block) -> tuple[tuple[str, str], ...]:
+def _parse_certificates(block: Block) -> tuple[tuple[str, str], ...]:
     value = block.take("certs", "certificates")
     if value is None:
         return ()
@@ -222,7 +222,7 @@ def _certificates(block: Block) -> tuple[tuple[str, str], ...]:
     return tuple(pairs)
 
 
-def _known(block: Block, name: str, known: tuple[str, ...], what: str) -> tuple[str, ...]:
+def _parse_known_names(block: Block, name: str, known: tuple[str, ...], what: str) -> tuple[str, ...]:
     if not block.has(name):
         return ()
     location, before = block.location_of(name), len(block.notes)
@@ -238,9 +238,9 @@ def _known(block: Block, name: str, known: tuple[str, ...], what: str) -> tuple[
     return tuple(text for text, _ in texts)
 
 
-def _ciphers(block: Block, *, allow_insecure: bool) -> tuple[str, ...]:
+def _parse_cipher_suites(block: Block, *, allow_insecure: bool) -> tuple[str, ...]:
     location = block.location_of("cipher_suites")
-    suites = _known(block, "cipher_suites", CIPHERS + INSECURE_CIPHERS, "cipher")
+    suites = _parse_known_names(block, "cipher_suites", CIPHERS + INSECURE_CIPHERS, "cipher")
     insecure = [suite for suite in suites if suite in INSECURE_CIPHERS]
     if insecure and not allow_insecure:
         option = "'allow_insecure_cipher_suites' option set"
@@ -254,20 +254,20 @@ def _ciphers(block: Block, *, allow_insecure: bool) -> tuple[str, ...]:
     return spoken
 
 
-def _curves(block: Block) -> tuple[str, ...]:
+def _parse_curves(block: Block) -> tuple[str, ...]:
     """Parse the ``curve_preferences`` setting.
 
     If OpenSSL cannot apply the configured curves, report the setting as unsupported and use OpenSSL's default curves.
     """
     location = block.location_of("curve_preferences")
-    curves = _known(block, "curve_preferences", CURVES, "curve preference")
+    curves = _parse_known_names(block, "curve_preferences", CURVES, "curve preference")
     if contexts.knows_curves(curves):
         return curves
     block.notes.lack(location, f"curve_preferences [{' '.join(curves)}]")
     return ()
 
 
-def _min_version(block: Block) -> str:
+def _parse_min_version(block: Block) -> str:
     value = block.take("min_version")
     if value is None:
         return "1.2"
@@ -282,7 +282,7 @@ def _min_version(block: Block) -> str:
     return "1.2"
 
 
-def _pins(block: Block) -> frozenset[str]:
+def _parse_pinned_certs(block: Block) -> frozenset[str]:
     what = "hex-encoded sha256 of DER encoded SubjectPublicKeyInfo"
     location = block.location_of("pinned_certs")
     value = block.take("pinned_certs")
@@ -305,7 +305,7 @@ def _pins(block: Block) -> frozenset[str]:
     return frozenset(pins)
 
 
-def _handshake_first(block: Block) -> tuple[bool, Nanos]:
+def _parse_handshake_first(block: Block) -> tuple[bool, Nanos]:
     found = block.taken("handshake_first", "first", "immediate")
     if found is None:
         return False, 0

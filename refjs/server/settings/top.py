@@ -84,7 +84,7 @@ def _options(values: dict[str, Value], path: str, notes: Notes) -> ServerOptions
     auth_at = block.take("authorization")
     auth = authorization(auth_at, notes)
     secured = tls(block.take("tls"), notes)
-    security = _security(block, auth_at, auth)
+    security = _parse_security(block, auth_at, auth)
     if secured is not None:
         limit = security.timeout if auth.timeout_said else secured.timeout + SECOND
         security = replace(security, verify_and_map=secured.verify_and_map, timeout=limit)
@@ -94,9 +94,9 @@ def _options(values: dict[str, Value], path: str, notes: Notes) -> ServerOptions
     options = ServerOptions(
         host=where.host or ANY_HOST,
         port=where.port or DEFAULT_PORT,
-        name=_server_name(block),
+        name=_parse_server_name(block),
         jetstream=js.enabled,
-        store_dir=_store_dir(block, js),
+        store_dir=_parse_store_dir(block, js),
         debug=block.flag("debug"),
         trace=block.flag("trace") | block.has("trace_verbose"),
         trace_system=block.flag("trace_verbose"),
@@ -112,13 +112,13 @@ def _options(values: dict[str, Value], path: str, notes: Notes) -> ServerOptions
         config_file=path,
         config_digest=digest(values),
         client_advertise=block.text("client_advertise"),
-        tags=_tags(block),
-        metadata=_text_map(block, "server_metadata", "parsing metadata"),
+        tags=_parse_server_tags(block),
+        metadata=_parse_string_map(block, "server_metadata", "parsing metadata"),
         no_header_support=block.flag("no_header_support"),
         no_fast_producer_stall=block.flag("no_fast_producer_stall"),
-        default_js_domains=_text_map(block, "default_js_domain", "default_js_domain config"),
-        feature_flags=_feature_flags(block),
-        limits=_limits(block),
+        default_js_domains=_parse_string_map(block, "default_js_domain", "default_js_domain config"),
+        feature_flags=_parse_feature_flags(block),
+        limits=_parse_limits(block),
         security=security,
         single_user=bool(auth.user),
         tls=secured,
@@ -132,10 +132,10 @@ def _options(values: dict[str, Value], path: str, notes: Notes) -> ServerOptions
         js=js.config,
     )
     block.finish()
-    return _with_room_for_jwts(options)
+    return _raise_connect_line_limit(options)
 
 
-def _with_room_for_jwts(options: ServerOptions) -> ServerOptions:
+def _raise_connect_line_limit(options: ServerOptions) -> ServerOptions:
     """Raise the default ``max_connect_line`` if clients log in with JWTs or through an auth callout (PRO-OPS-012)."""
     limits = options.limits
     is_default = not limits.max_connect_line and MAX_CONTROL_LINE <= limits.max_control_line < _JWT_CONNECT_LINE
@@ -147,7 +147,7 @@ def _with_room_for_jwts(options: ServerOptions) -> ServerOptions:
 # -- security ----------------------------------------------------------------------------------------------------------
 
 
-def _security(block: Block, auth_at: Value | None, auth: Authorization) -> SecurityConfig:
+def _parse_security(block: Block, auth_at: Value | None, auth: Authorization) -> SecurityConfig:
     notes = block.notes
     accounts_at = block.take("accounts")
     found = accounts(accounts_at, notes)
@@ -170,23 +170,25 @@ def _security(block: Block, auth_at: Value | None, auth: Authorization) -> Secur
         if auth_at
         else block.location
     )
-    _check_once(auth.users, found, location, notes)
+    _check_duplicate_users(auth.users, found, location, notes)
     alone = (UserConfig(auth.user, auth.password),) if auth.user else ()
     return SecurityConfig(
-        accounts=(*found, *_global(mappings(block.take("mappings", "maps"), notes), found)),
+        accounts=(*found, *_parse_global_account(mappings(block.take("mappings", "maps"), notes), found)),
         users=alone or auth.users,
         token=auth.token,
         timeout=auth.timeout,
         default_permissions=auth.default_permissions,
         no_auth_user=block.text("no_auth_user"),
-        system_account=_system_account(block),
+        system_account=_parse_system_account(block),
         callout=auth.callout,
         allowed_algorithms=allowed_algorithms(block),
         requires_login=auth_at is not None and not (alone or auth.users or auth.token),
     )
 
 
-def _global(found: tuple[MappingConfig, ...], accounts: tuple[AccountConfig, ...]) -> tuple[AccountConfig, ...]:
+def _parse_global_account(
+    found: tuple[MappingConfig, ...], accounts: tuple[AccountConfig, ...]
+) -> tuple[AccountConfig, ...]:
     """Return the global account ``$G`` if the configuration has top-level subject mappings."""
     if not found:
         return ()
@@ -194,7 +196,7 @@ def _global(found: tuple[MappingConfig, ...], accounts: tuple[AccountConfig, ...
     return (AccountConfig(GLOBAL, mappings=found, jetstream=None if explicit else JetStreamLimits()),)
 
 
-def _check_once(
+def _check_duplicate_users(
     users: tuple[UserConfig, ...], found: tuple[AccountConfig, ...], location: Location, notes: Notes
 ) -> None:
     """Report duplicate users across all accounts and the ``authorization`` block."""
@@ -206,7 +208,7 @@ def _check_once(
         seen.add(name)
 
 
-def _system_account(block: Block) -> str:
+def _parse_system_account(block: Block) -> str:
     value = block.take("system_account", "system")
     if value is None:
         return SYSTEM
@@ -219,7 +221,7 @@ def _system_account(block: Block) -> str:
 # -- other settings ------------------------------------------------------------------------------------------------
 
 
-def _server_name(block: Block) -> str:
+def _parse_server_name(block: Block) -> str:
     location = block.location_of("server_name")
     name = block.text("server_name")
     if " " in name:
@@ -241,7 +243,7 @@ def _location_of_store(values: dict[str, Value]) -> Location:
     return top.location_of("store_dir", "storedir")
 
 
-def _store_dir(block: Block, js: JetStreamBlock) -> str:
+def _parse_store_dir(block: Block, js: JetStreamBlock) -> str:
     location = block.location_of("store_dir", "storedir")
     found = block.path("store_dir", "storedir")
     if found and js.store_dir and js.store_at is not None:
@@ -249,7 +251,7 @@ def _store_dir(block: Block, js: JetStreamBlock) -> str:
     return found or js.store_dir
 
 
-def _tags(block: Block) -> tuple[str, ...]:
+def _parse_server_tags(block: Block) -> tuple[str, ...]:
     value = block.take("server_tags")
     if value is None:
         return ()
@@ -257,7 +259,7 @@ def _tags(block: Block) -> tuple[str, ...]:
     return tuple(dict.fromkeys(tag.strip().lower() for tag in named if tag.strip()))
 
 
-def _text_map(block: Block, name: str, what: str) -> tuple[tuple[str, str], ...]:
+def _parse_string_map(block: Block, name: str, what: str) -> tuple[tuple[str, str], ...]:
     value = block.take(name)
     if value is None:
         return ()
@@ -273,7 +275,7 @@ def _text_map(block: Block, name: str, what: str) -> tuple[tuple[str, str], ...]
     return tuple(found)
 
 
-def _feature_flags(block: Block) -> tuple[tuple[str, bool], ...]:
+def _parse_feature_flags(block: Block) -> tuple[tuple[str, bool], ...]:
     value = block.take("feature_flags")
     if value is None:
         return ()
@@ -292,26 +294,26 @@ def _feature_flags(block: Block) -> tuple[tuple[str, bool], ...]:
     return tuple(found)
 
 
-def _limits(block: Block) -> Limits:
+def _parse_limits(block: Block) -> Limits:
     write_timeout(block)
     return Limits(
-        max_payload=_bounded(block, "max_payload") or MAX_PAYLOAD,
-        max_control_line=_bounded(block, "max_control_line") or MAX_CONTROL_LINE,
-        max_connect_line=_connect_line(block),
+        max_payload=_parse_int32(block, "max_payload") or MAX_PAYLOAD,
+        max_control_line=_parse_int32(block, "max_control_line") or MAX_CONTROL_LINE,
+        max_connect_line=_parse_max_connect_line(block),
         max_pending=block.integer("max_pending") or MAX_PENDING,
         max_connections=block.integer("max_connections", "max_conn", default=_DEFAULTS.max_connections) or _NO_CLIENTS,
         max_subscriptions=block.integer("max_subscriptions", "max_subs"),
-        max_subject_tokens=_tokens(block),
+        max_subject_tokens=_parse_max_sub_tokens(block),
         max_closed_clients=block.integer("max_closed_clients") or _DEFAULTS.max_closed_clients,
         ping_interval=block.duration("ping_interval") or _DEFAULTS.ping_interval,
         ping_max=block.integer("ping_max") or _DEFAULTS.ping_max,
         write_deadline=block.duration("write_deadline") or _DEFAULTS.write_deadline,
-        lame_duck_duration=_lame_duck_duration(block),
-        lame_duck_grace_period=_lame_duck_grace_period(block),
+        lame_duck_duration=_parse_lame_duck_duration(block),
+        lame_duck_grace_period=_parse_lame_duck_grace(block),
     )
 
 
-def _bounded(block: Block, name: str) -> int:
+def _parse_int32(block: Block, name: str) -> int:
     location = block.location_of(name)
     size = block.integer(name)
     if size > _INT32_MAX:
@@ -319,15 +321,15 @@ def _bounded(block: Block, name: str) -> int:
     return size
 
 
-def _connect_line(block: Block) -> int:
+def _parse_max_connect_line(block: Block) -> int:
     location = block.location_of("max_connect_line")
-    size = _bounded(block, "max_connect_line")
+    size = _parse_int32(block, "max_connect_line")
     if size < 0:
         block.notes.add(location, "max_connect_line value cannot be negative")
     return size
 
 
-def _tokens(block: Block) -> int:
+def _parse_max_sub_tokens(block: Block) -> int:
     names = ("max_sub_tokens", "max_subscription_tokens")
     value = block.peek(*names)
     if value is None:
@@ -339,7 +341,7 @@ def _tokens(block: Block) -> int:
     return most
 
 
-def _duration_text(block: Block, name: str, default: Nanos) -> Nanos:
+def _parse_duration_string(block: Block, name: str, default: Nanos) -> Nanos:
     value = block.peek(name)
     if value is not None and not isinstance(value.content, str):
         block.take(name)
@@ -348,18 +350,18 @@ def _duration_text(block: Block, name: str, default: Nanos) -> Nanos:
     return block.duration(name, default=default)
 
 
-def _lame_duck_duration(block: Block) -> Nanos:
+def _parse_lame_duck_duration(block: Block) -> Nanos:
     location = block.location_of("lame_duck_duration")
-    duration = _duration_text(block, "lame_duck_duration", _DEFAULTS.lame_duck_duration)
+    duration = _parse_duration_string(block, "lame_duck_duration", _DEFAULTS.lame_duck_duration)
     if duration < _LAME_DUCK_MIN:
         shown = format_duration(duration)
         block.notes.add(location, f"invalid lame_duck_duration of {shown}, minimum is 30 seconds")
     return duration
 
 
-def _lame_duck_grace_period(block: Block) -> Nanos:
+def _parse_lame_duck_grace(block: Block) -> Nanos:
     location = block.location_of("lame_duck_grace_period")
-    period = _duration_text(block, "lame_duck_grace_period", _DEFAULTS.lame_duck_grace_period)
+    period = _parse_duration_string(block, "lame_duck_grace_period", _DEFAULTS.lame_duck_grace_period)
     if period < 0:
         block.notes.add(location, "invalid lame_duck_grace_period, needs to be positive")
     return period or _DEFAULTS.lame_duck_grace_period

@@ -46,7 +46,7 @@ def read_url(text: str) -> Url | None:
         path = re.split("[/?#]", rest, maxsplit=1)[0]
         return Url(scheme) if scheme or ":" not in path else None
     user, at, address = re.split("[/?#]", rest[2:], maxsplit=1)[0].rpartition("@")
-    where = _address(address)
+    where = _split_host_port(address)
     if where is None or _USER.fullmatch(user) is None:
         return None
     name, colon, password = user.partition(":")
@@ -69,7 +69,7 @@ def redacted(text: str) -> str:
     return f"{credentials[:start]}{user + colon if colon else ''}xxxxx@{address}"
 
 
-def _address(text: str) -> tuple[str, int] | None:
+def _split_host_port(text: str) -> tuple[str, int] | None:
     """Split ``host:port`` into host and port, or return ``None`` if the address is invalid."""
     if text.startswith("["):
         inside, _, after = text[1:].rpartition("]")
@@ -77,11 +77,11 @@ def _address(text: str) -> tuple[str, int] | None:
         port = _PORT.fullmatch(after)
         if port is None or not _is_ipv6(host) or "%" in host:
             return None
-        return (f"{host}%{unquote(zone)}" if zone else host), _number(port[1])
+        return (f"{host}%{unquote(zone)}" if zone else host), _parse_digits(port[1])
     host, colon, digits = text.rpartition(":") if ":" in text else (text, "", "")
     if _HOST.fullmatch(host) is None or (colon and not re.fullmatch("[0-9]*", digits)):
         return None
-    return unquote(host), _number(digits)
+    return unquote(host), _parse_digits(digits)
 
 
 def _is_ipv6(text: str) -> bool:
@@ -92,5 +92,5 @@ def _is_ipv6(text: str) -> bool:
     return True
 
 
-def _number(digits: str | None) -> int:
+def _parse_digits(digits: str | None) -> int:
     return int(digits[:9]) if digits else 0

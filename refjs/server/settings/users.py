@@ -27,14 +27,14 @@ def users(value: Value, notes: Notes, *, bare: bool = False) -> tuple[UserConfig
     for entry in value.content:
         before = len(notes)
         if isinstance(entry.content, dict):
-            user = _user(entry, notes)
+            user = _parse_user(entry, notes)
             found += [user] if len(notes) == before else []
         else:
             notes.add(entry.location, f"Expected user entry to be a map/struct, got {go_value(entry.content)}")
     return tuple(found)
 
 
-def _user(value: Value, notes: Notes) -> UserConfig:
+def _parse_user(value: Value, notes: Notes) -> UserConfig:
     block = Block(value, notes)
     anywhere = block.first_location()
     name, password = block.text("user", "username"), block.text("pass", "password")

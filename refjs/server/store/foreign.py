@@ -24,7 +24,7 @@ def check_foreign(root: Path) -> str:
 
     Raise ``StartError`` if it holds only nats-server's data, because refjs would look like an empty server.
     """
-    found = _describe(root)
+    found = _describe_foreign_data(root)
     if not found:
         return ""
     text = f"store directory {go_quote(str(root))} holds {found}, which refjs cannot read"
@@ -33,31 +33,31 @@ def check_foreign(root: Path) -> str:
     raise StartError(f"Can't start JetStream: {text}; {_HOW_TO_MIGRATE}; no file was changed")
 
 
-def _describe(root: Path) -> str:
+def _describe_foreign_data(root: Path) -> str:
     """Return a description of nats-server's data in ``root``, or an empty string if there is none."""
-    accounts = _names(root)
+    accounts = _list_directory(root)
     streams = [
         f"{account} > {stream}"
         for account in accounts
-        for stream in _names(root / account / "streams")
-        if {"meta.inf", "msgs"} & set(_names(root / account / "streams" / stream))
+        for stream in _list_directory(root / account / "streams")
+        if {"meta.inf", "msgs"} & set(_list_directory(root / account / "streams" / stream))
     ]
     if streams:
         shown = ", ".join(go_quote(name) for name in streams[:_NAMES_SHOWN])
         more = f" and {len(streams) - _NAMES_SHOWN} more" if len(streams) > _NAMES_SHOWN else ""
         return f"{len(streams)} {'stream' if len(streams) == 1 else 'streams'} of nats-server ({shown}{more})"
-    is_member = any(_names(root / account / "_js_" / "_meta_") for account in accounts)
+    is_member = any(_list_directory(root / account / "_js_" / "_meta_") for account in accounts)
     return "the metadata of a nats-server cluster" if is_member else ""
 
 
 def _has_own_data(root: Path) -> bool:
     """Return whether ``root`` holds the metadata of a refjs cluster or a file of a standalone refjs stream."""
-    if any(name.startswith("log") for name in _names(root / "_meta_")):
+    if any(name.startswith("log") for name in _list_directory(root / "_meta_")):
         return True
     return any(name.endswith((".seg", ".log")) for _, _, names in os.walk(root / "streams") for name in names)
 
 
-def _names(directory: Path) -> list[str]:
+def _list_directory(directory: Path) -> list[str]:
     """Return the sorted names in a directory, or an empty list if it is missing or cannot be listed."""
     try:
         return sorted(entry.name for entry in directory.iterdir())

@@ -68,8 +68,8 @@ class AskedServer:
     def answer(self, question: Question) -> dict[str, Json]:
         """Execute an oracle request and return the response. Raise ``QuestionError`` if the request fails."""
         self._sent = []
-        self._do(question)
-        self._collect()
+        self._run_operation(question)
+        self._collect_output()
         due = self._server.broker.next_deadline()
         return {
             "now": self._server.now - EPOCH,
@@ -77,14 +77,14 @@ class AskedServer:
             "next": None if due is None else max(due, self._server.now) - EPOCH,
         }
 
-    def _do(self, question: Question) -> None:
+    def _run_operation(self, question: Question) -> None:
         match question.op:
             case "connect" | "open":
                 self._connect(question)
             case "close":
-                self._connections.pop(self._connection(question).name).client.close()
+                self._connections.pop(self._find_connection(question).name).client.close()
             case "send":
-                self._connection(question).client.send(question.data)
+                self._find_connection(question).client.send(question.data)
             case "sub":
                 self._subscribe(question, question.text("subject"))
             case "unsub":
@@ -94,7 +94,7 @@ class AskedServer:
             case "request":
                 self._request(question)
             case "wait":
-                self._wait(question.duration("time") if question.has("time") else None)
+                self._advance_clock(question.duration("time") if question.has("time") else None)
             case "restart":
                 self._restart(question.duration("time"))
             case _:
@@ -112,15 +112,15 @@ class AskedServer:
         if not is_raw:
             client.send(wire.connect(question.options() or _OPTIONS))
 
-    def _connection(self, question: Question) -> _Connection:
+    def _find_connection(self, question: Question) -> _Connection:
         name = question.text("on", "c")
         connection = self._connections.get(name)
         if connection is None:
             raise QuestionError(f'There is no open connection "{name}": send {{"op":"connect","on":"{name}"}} first.')
         return connection
 
-    def _parsed(self, question: Question) -> _Connection:
-        connection = self._connection(question)
+    def _find_parsed_connection(self, question: Question) -> _Connection:
+        connection = self._find_connection(question)
         if connection.parser is None:
             raise QuestionError(
                 f'The connection "{connection.name}" is raw: to use "{question.op}", open it with "connect".'
@@ -130,11 +130,11 @@ class AskedServer:
     # -- messages -----------------------------------------------------------------------------------------------
 
     def _subscribe(self, question: Question, subject: str) -> None:
-        connection = self._parsed(question)
+        connection = self._find_parsed_connection(question)
         self._sids += 1
         sid = b"%d" % self._sids
         connection.subscriptions[sid] = question.text("sub", question.text("subject"))
-        connection.client.send(wire.sub(_bytes(subject), sid, _bytes(question.text("queue"))))
+        connection.client.send(wire.sub(_encode_text(subject), sid, _encode_text(question.text("queue"))))
 
     def _unsubscribe(self, question: Question) -> None:
         name = question.text("sub")
@@ -150,19 +150,21 @@ class AskedServer:
         self._publish(question, inbox)
 
     def _publish(self, question: Question, reply: str) -> None:
-        client, subject = self._parsed(question).client, _bytes(question.text("subject"))
-        block = _bytes(question.text("header_block"))
-        pairs = [(_bytes(name), _bytes(value)) for name, values in question.headers().items() for value in values]
+        client, subject = self._find_parsed_connection(question).client, _encode_text(question.text("subject"))
+        block = _encode_text(question.text("header_block"))
+        pairs = [
+            (_encode_text(name), _encode_text(value)) for name, values in question.headers().items() for value in values
+        ]
         if pairs:
             block = headers.build(b"", pairs)
         if block:
-            client.send(wire.hpub(subject, block, question.data, _bytes(reply)))
+            client.send(wire.hpub(subject, block, question.data, _encode_text(reply)))
         else:
-            client.send(wire.pub(subject, question.data, _bytes(reply)))
+            client.send(wire.pub(subject, question.data, _encode_text(reply)))
 
     # -- time ---------------------------------------------------------------------------------------------------
 
-    def _wait(self, time: Nanos | None) -> None:
+    def _advance_clock(self, time: Nanos | None) -> None:
         """Advance the clock by ``time``, or to the server's next timer deadline if ``time`` is None."""
         server = self._server
         due = server.broker.next_deadline()
@@ -173,42 +175,42 @@ class AskedServer:
                 server.advance_to(max(until, server.now))
                 return
             server.advance_to(max(due, server.now))
-            self._collect()
+            self._collect_output()
             due = server.broker.next_deadline()
 
     def _restart(self, time: Nanos) -> None:
         _check_clock(self._server.now + time)
-        self._collect()
+        self._collect_output()
         self._server.now += time
         self._server.restart()
 
     # -- received data ---------------------------------------------------------------------------------------------
 
-    def _collect(self) -> None:
-        """Record the data that the server has sent to each connection since ``_collect`` was last called."""
+    def _collect_output(self) -> None:
+        """Record the data that the server has sent to each connection since ``_collect_output`` was last called."""
         for connection in list(self._connections.values()):
             while data := connection.client.receive():
                 if connection.parser is None:
-                    self._note(connection, _payload(data))
+                    self._record_output(connection, _payload_json(data))
                 else:
-                    self._take(connection, connection.parser.feed(data))
+                    self._handle_events(connection, connection.parser.feed(data))
             if connection.client.closed:
                 del self._connections[connection.name]
-                self._note(connection, {"closed": True})
+                self._record_output(connection, {"closed": True})
 
-    def _take(self, connection: _Connection, events: list[wire.ServerEvent]) -> None:
+    def _handle_events(self, connection: _Connection, events: list[wire.ServerEvent]) -> None:
         for event in events:
             match event:
                 case MsgReceived():
-                    self._note(connection, _message(event, connection.subscriptions.get(event.sid, "")))
+                    self._record_output(connection, _message_json(event, connection.subscriptions.get(event.sid, "")))
                 case ErrReceived():
-                    self._note(connection, {"error": event.text})
+                    self._record_output(connection, {"error": event.text})
                 case PingReceived():
                     connection.client.send(wire.PONG)
                 case _:
                     pass  # The oracle hides INFO, PONG and +OK, as a client library would.
 
-    def _note(self, connection: _Connection, what: dict[str, Json]) -> None:
+    def _record_output(self, connection: _Connection, what: dict[str, Json]) -> None:
         self._sent.append({"at": self._server.now - EPOCH, "on": connection.name, **what})
 
 
@@ -217,7 +219,7 @@ def _check_clock(time: Nanos) -> None:
         raise QuestionError("The server clock cannot go beyond the year 2116.")
 
 
-def _message(message: MsgReceived, sub: str) -> dict[str, Json]:
+def _message_json(message: MsgReceived, sub: str) -> dict[str, Json]:
     reported: dict[str, Json] = {"sub": sub, "subject": text_of(message.subject)}
     if message.reply:
         reported["reply"] = text_of(message.reply)
@@ -227,15 +229,15 @@ def _message(message: MsgReceived, sub: str) -> dict[str, Json]:
     found = headers_of(message.headers)
     if found:
         reported["headers"] = found
-    return reported | _payload(message.payload)
+    return reported | _payload_json(message.payload)
 
 
-def _payload(data: bytes) -> dict[str, Json]:
+def _payload_json(data: bytes) -> dict[str, Json]:
     try:
         return {"text": data.decode()}
     except UnicodeDecodeError:
         return {"base64": base64.b64encode(data).decode()}
 
 
-def _bytes(text: str) -> bytes:
+def _encode_text(text: str) -> bytes:
     return text.encode("utf-8", "surrogateescape")

@@ -54,14 +54,14 @@ class Oracle:
         If the input line is invalid, the response contains only an ``error`` field.
         """
         try:
-            return self._answer(read(line))
+            return self._answer_question(read(line))
         except QuestionError as error:
             return {"error": str(error)}
 
-    def _answer(self, question: Question) -> dict[str, Json]:
+    def _answer_question(self, question: Question) -> dict[str, Json]:
         name = question.text("server")
         if question.op == "new" or name not in self._servers:
-            self._servers[name] = self._start(question)
+            self._servers[name] = self._start_server(question)
         try:
             return self._servers[name].answer(question)
         except QuestionError:
@@ -71,7 +71,7 @@ class Oracle:
             reason = f"{type(error).__name__}: {error}"
             raise QuestionError(f"This is a bug in refjs, and the server was discarded: {reason}.") from error
 
-    def _start(self, question: Question) -> AskedServer:
+    def _start_server(self, question: Question) -> AskedServer:
         try:
             release = profile(question.text("as")) if question.has("as") else self._release
         except ValueError as error:
@@ -109,13 +109,13 @@ def run(args: argparse.Namespace) -> int:
         )
     questions, answers = sys.stdin.buffer, sys.stdout.buffer
     while line := questions.readline(SIZE_MAX):
-        answer = _too_long(line, questions) or oracle.answer(line)
+        answer = _check_line_length(line, questions) or oracle.answer(line)
         answers.write(json.dumps(answer, separators=(",", ":")).encode() + b"\n")
         answers.flush()
     return _OK
 
 
-def _too_long(line: bytes, questions: IO[bytes]) -> dict[str, Json] | None:
+def _check_line_length(line: bytes, questions: IO[bytes]) -> dict[str, Json] | None:
     """If an input line is too long, discard the rest of the line and return an error. Otherwise return None."""
     if len(line) < SIZE_MAX or line.endswith(b"\n"):
         return None

@@ -51,7 +51,7 @@ class QuestionError(Exception):
 
 
 def _is_text(value: Json) -> bool:
-    return isinstance(value, str) and _encoded(value) is not None
+    return isinstance(value, str) and _encode_utf8(value) is not None
 
 
 def _is_count(value: Json) -> bool:
@@ -97,18 +97,20 @@ class Question:
         self._members = members
         self.op: Final = str(members.get("op", ""))
         if self.op not in OPS:
-            raise QuestionError(f'"op" must be one of {", ".join(OPS)}, not {_shown(members.get("op"))}.')
+            raise QuestionError(f'"op" must be one of {", ".join(OPS)}, not {_format_value(members.get("op"))}.')
         for name, value in members.items():
             if name not in {"op", "server", *OPS[self.op]}:
                 known = ", ".join(OPS[self.op])
-                raise QuestionError(f'"{self.op}" has no field {_shown(name)}: its fields are {known}, and server.')
+                raise QuestionError(
+                    f'"{self.op}" has no field {_format_value(name)}: its fields are {known}, and server.'
+                )
             fits, kind = _TYPES.get(name, _TEXT)
             if not fits(value):
-                raise QuestionError(f'"{name}" must be {kind}, not {_shown(value)}.')
+                raise QuestionError(f'"{name}" must be {kind}, not {_format_value(value)}.')
         needed = _NEEDED.get(self.op)
         if needed is not None and needed not in members:
             raise QuestionError(f'"{self.op}" needs "{needed}".')
-        self.data: Final = self._data()
+        self.data: Final = self._build_payload()
         """The bytes to send."""
 
     def has(self, name: str) -> bool:
@@ -138,28 +140,28 @@ class Question:
 
     def options(self) -> bytes | None:
         """Return the CONNECT options as JSON, or None if the oracle request specifies no options."""
-        return _written(self._members["options"]) if "options" in self._members else None
+        return _encode_json(self._members["options"]) if "options" in self._members else None
 
-    def _data(self) -> bytes:
+    def _build_payload(self) -> bytes:
         given = [name for name in _BYTES if name in self._members]
         if len(given) > 1:
             raise QuestionError(f"Give the payload in only one field, not in {' and '.join(given)}.")
-        data = self._describe(given[0]) if given else b""
+        data = self._decode_payload(given[0]) if given else b""
         times = self.count("repeat", 1)
         if max(len(data), 1) * times > SIZE_MAX:
             raise QuestionError(f"One question can send at most {SIZE_MAX} bytes.")
         return data * times
 
-    def _describe(self, how: str) -> bytes:
+    def _decode_payload(self, how: str) -> bytes:
         value = self._members[how]
         if how == "json":
-            return _written(value)
+            return _encode_json(value)
         if how == "text":
-            return _encoded(str(value)) or b""
+            return _encode_utf8(str(value)) or b""
         try:
             return base64.b64decode(str(value), validate=True)
         except ValueError as error:
-            raise QuestionError(f"{_shown(value)} is not base64.") from error
+            raise QuestionError(f"{_format_value(value)} is not base64.") from error
 
 
 def read(line: bytes) -> Question:
@@ -170,12 +172,16 @@ def read(line: bytes) -> Question:
         members = json.loads(line)
         if isinstance(members, dict):
             return Question(members)
-        raise QuestionError(f'A question must be a JSON object, such as {{"op":"connect"}}, not {_shown(members)}.')
+        raise QuestionError(
+            f'A question must be a JSON object, such as {{"op":"connect"}}, not {_format_value(members)}.'
+        )
     except (ValueError, RecursionError) as error:
-        raise QuestionError(f"A question must be a JSON object on one line, but {_why(error)}.") from error
+        raise QuestionError(
+            f"A question must be a JSON object on one line, but {_describe_parse_error(error)}."
+        ) from error
 
 
-def _why(error: Exception) -> str:
+def _describe_parse_error(error: Exception) -> str:
     if isinstance(error, json.JSONDecodeError):
         return f"this line is invalid at character {error.pos + 1}: {error.msg}"
     if isinstance(error, UnicodeDecodeError):
@@ -183,20 +189,20 @@ def _why(error: Exception) -> str:
     return "this line is nested too deeply or has a number with too many digits"
 
 
-def _written(value: Json) -> bytes:
+def _encode_json(value: Json) -> bytes:
     """Encode a value as JSON without whitespace, as NATS client libraries do."""
     try:
-        data = _encoded(json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":")))
+        data = _encode_utf8(json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":")))
     except (ValueError, RecursionError) as error:
         raise QuestionError(
-            f"{_shown(value)} cannot be sent: it contains a number that JSON cannot represent."
+            f"{_format_value(value)} cannot be sent: it contains a number that JSON cannot represent."
         ) from error
     if data is None:
         raise QuestionError("A string contains an unpaired surrogate.")
     return data
 
 
-def _encoded(text: str) -> bytes | None:
+def _encode_utf8(text: str) -> bytes | None:
     """Encode text as UTF-8 with ``surrogateescape``. Return None if a lone surrogate cannot be encoded."""
     try:
         return text.encode("utf-8", "surrogateescape")
@@ -204,6 +210,6 @@ def _encoded(text: str) -> bytes | None:
         return None
 
 
-def _shown(value: Json) -> str:
+def _format_value(value: Json) -> str:
     text = json.dumps(value)
     return text if len(text) <= _SHOWN else f"{text[:_SHOWN]}..."

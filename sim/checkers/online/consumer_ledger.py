@@ -86,10 +86,10 @@ class _ConsumerModel:
                     self.unacked.pop(seq, None)
             case InProgress() if entry.seq in self.unacked:
                 known = self.unacked[entry.seq]
-                known.until, known.is_delayed = entry.timestamp + self._wait(known.count), False
+                known.until, known.is_delayed = entry.timestamp + self._ack_wait_for(known.count), False
             case Nak() if entry.seq in self.unacked:
                 known = self.unacked[entry.seq]
-                grown = self._wait(known.count) - self._wait(1)
+                grown = self._ack_wait_for(known.count) - self._ack_wait_for(1)
                 known.until = entry.timestamp + entry.delay + grown if entry.delay > 0 else None
                 known.is_delayed = entry.delay > 0
             case Reset():
@@ -111,12 +111,12 @@ class _ConsumerModel:
         known = self.unacked.get(seq)
         if known is not None:
             known.count += 1
-            known.until, known.is_delayed = timestamp + self._wait(known.count), False
+            known.until, known.is_delayed = timestamp + self._ack_wait_for(known.count), False
         elif seq > self._highest:  # A lower sequence belongs to a message that was already acknowledged.
             self._highest = seq
-            self.unacked[seq] = _Delivery(timestamp + self._wait(1))
+            self.unacked[seq] = _Delivery(timestamp + self._ack_wait_for(1))
 
-    def _wait(self, count: int) -> Nanos:
+    def _ack_wait_for(self, count: int) -> Nanos:
         backoff = self._config.backoff
         return max(MILLISECOND, backoff[min(count, len(backoff)) - 1] if backoff else self._config.ack_wait)
 

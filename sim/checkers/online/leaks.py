@@ -62,14 +62,14 @@ def check_leaks(history: History, server: str, disk: SimDisk, core: Broker | Nod
         folders = [f"{group.name}/" for group in core.groups()]
     else:
         folders = [f"streams/{each.group}" for each in broker.jetstream.assignments()]
-    found = [*_left_on_disk(disk, folders), *_left_in_memory(core, hosts)]
-    found += [what for host in hosts for what in _wasted(disk, host)]
+    found = [*_find_leaked_files(disk, folders), *_find_leaked_objects(core, hosts)]
+    found += [what for host in hosts for what in _find_wasted_space(disk, host)]
     erased = [each.text for each in history.of(Erased)]
     found += find_erased(disk.files(""), keys, erased) if erased else []
     history.add(LeaksChecked(history.now, server, tuple(found)))
 
 
-def _left_on_disk(disk: SimDisk, folders: list[str]) -> list[str]:
+def _find_leaked_files(disk: SimDisk, folders: list[str]) -> list[str]:
     needed = (*folders, f"{META}/", LEFT, "meta", RESERVE)
     return [
         f"the file {name}, which belongs to none of its streams"
@@ -84,7 +84,7 @@ def find_erased(files: Mapping[str, bytes], keys: Keyring | None, texts: list[st
     return [f"the erased {text!r} in {name}" for text in texts for name in plain if text.encode() in plain[name]]
 
 
-def _wasted(disk: SimDisk, host: StreamHost) -> Iterator[str]:
+def _find_wasted_space(disk: SimDisk, host: StreamHost) -> Iterator[str]:
     """Yield descriptions of wasted space in a stream's segments and of errors in the server's usage accounting."""
     store = host.replica.stream.store
     if not isinstance(store.body_store, StreamBodies | GroupBodies):
@@ -116,7 +116,7 @@ def _wasted(disk: SimDisk, host: StreamHost) -> Iterator[str]:
         yield f"purged messages of {host.name} in memory"
 
 
-def _left_in_memory(core: Broker | Node, hosts: list[StreamHost]) -> list[str]:
+def _find_leaked_objects(core: Broker | Node, hosts: list[StreamHost]) -> list[str]:
     """Return a description of a deleted stream or consumer that is still reachable from the core, if there is one."""
     needed: set[int] = set()
     for host in hosts:
@@ -127,7 +127,7 @@ def _left_in_memory(core: Broker | Node, hosts: list[StreamHost]) -> list[str]:
         holder = ahead.pop()
         by = type(holder).__name__ if type(holder).__module__.startswith("refjs.") else seen[id(holder)][1]
         for each in holder.__closure__ or () if isinstance(holder, FunctionType) else gc.get_referents(holder):
-            if id(each) in seen or isinstance(each, _NOT_ENTERED) or _is_idle(each):
+            if id(each) in seen or isinstance(each, _NOT_ENTERED) or _is_idle_timer(each):
                 continue
             if isinstance(each, _STATES) and id(each) not in needed:
                 return [f"a deleted {type(each).__name__} in memory, because {by} still refers to it"]
@@ -136,7 +136,7 @@ def _left_in_memory(core: Broker | Node, hosts: list[StreamHost]) -> list[str]:
     return []
 
 
-def _is_idle(thing: object) -> bool:
+def _is_idle_timer(thing: object) -> bool:
     """Return whether an object is a timer with no deadline.
 
     The timer queue keeps references to a few inactive timers, so objects reachable from an inactive timer are not

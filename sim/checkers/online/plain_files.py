@@ -36,21 +36,24 @@ def read_plain(files: Mapping[str, bytes], keys: Keyring | None = None) -> dict[
     The names in ``files`` are relative to the store directory. The result is meant to be searched, not parsed. A file
     may be damaged or partly written. An encrypted record is revealed only if it is complete and ``keys`` has its key.
     """
-    return {name: b"".join([data, *_reveal(name.removesuffix(".tmp"), data, keys)]) for name, data in files.items()}
+    return {
+        name: b"".join([data, *_extract_plaintext(name.removesuffix(".tmp"), data, keys)])
+        for name, data in files.items()
+    }
 
 
-def _reveal(name: str, data: bytes, keys: Keyring | None) -> Iterator[bytes]:
+def _extract_plaintext(name: str, data: bytes, keys: Keyring | None) -> Iterator[bytes]:
     ciphers = _list_ciphers(name, keys)
     if name.endswith(".seg" + SUFFIX):
         name = name.removesuffix(SUFFIX)
         blocks = [_expand_block(name, start, block, ciphers) for start, block in _find_blocks(data)]
         yield from blocks
-        data = _join_pieces(blocks)
+        data = _join_block_contents(blocks)
     elif ciphers:
         for record in find_records(data):
-            yield _decrypt(record.data, [RECORD, CONTEXT.pack(_number_of(name), record.at)], ciphers)
+            yield _decrypt(record.data, [RECORD, CONTEXT.pack(_segment_number_of(name), record.at)], ciphers)
     if ciphers:
-        yield _decrypt(_find_checkpoint(data), [b"preface", CONTEXT.pack(_number_of(name), 0)], ciphers)
+        yield _decrypt(_find_checkpoint(data), [b"preface", CONTEXT.pack(_segment_number_of(name), 0)], ciphers)
 
 
 def _list_ciphers(name: str, keys: Keyring | None) -> list[Cipher]:
@@ -74,7 +77,7 @@ def _decrypt(sealed: bytes, contexts: list[bytes], ciphers: list[Cipher]) -> byt
     return b""
 
 
-def _number_of(name: str) -> int:
+def _segment_number_of(name: str) -> int:
     number = name.rpartition("/")[2].removesuffix(".seg")
     return int(number) if number.isdigit() else 0
 
@@ -128,7 +131,7 @@ def _inflate(data: bytes) -> bytes:
     return b"".join(pieces)
 
 
-def _join_pieces(blocks: list[bytes]) -> bytes:
+def _join_block_contents(blocks: list[bytes]) -> bytes:
     """Return the contents of the blocks without their tables. The result starts with the file's header."""
     pieces: list[bytes] = []
     for block in blocks:

@@ -102,26 +102,30 @@ class Auditor:
         copy, server, state = disk_of(store.disk.files(f"{group}/")), store.server, raft.state
         position = log_of(copy, group, store.keys).open_with_current_key()
         found, log = DiskStore(copy, group, position, state_elsewhere=group != META).recover(), state.memory_log
-        stored = {entry.index: _facts_of_entry(entry) for entry in found.entries}
+        stored = {entry.index: _entry_fields(entry) for entry in found.entries}
         first = log.base_index + 1 if found.snapshot is None else max(log.base_index, found.snapshot.index) + 1
-        held = {entry.index: _facts_of_entry(entry) for entry in log.slice(first, log.last_index)}
+        held = {entry.index: _entry_fields(entry) for entry in log.slice(first, log.last_index)}
         here = {"damage": "", "term and vote": state.hard_state, "log": tuple(held.items())}
         there = {"damage": found.damage, "term and vote": found.hard_state}
         there["log"] = tuple([(index, facts) for index, facts in stored.items() if index >= first])
         self._compare(server, group, log.last_index, here, "its disk", there)
         if live is not None and here["log"] == there["log"] and not found.damage:
-            replica = _restarted(bodies_of(copy, group, *position), found, live, state.applied)
-            whole = _facts_with_bodies(live), "its disk", _facts_with_bodies(replica)
+            replica = _rebuild_from_log(bodies_of(copy, group, *position), found, live, state.applied)
+            whole = _fields_with_bodies(live), "its disk", _fields_with_bodies(replica)
             self._compare(server, group, state.applied, *whole)
 
     def read_files(self, store: Store, host: StreamHost) -> None:
         """Compare a standalone server's stream with the state that the server would recover from disk now."""
-        whole = _facts_with_bodies(host.replica), "its disk", _facts_with_bodies(_opened(store, host, durable=False))
+        whole = (
+            _fields_with_bodies(host.replica),
+            "its disk",
+            _fields_with_bodies(_recover_from_files(store, host, durable=False)),
+        )
         self._compare(store.server, host.assignment.group, host.replica.stream.store.last_seq, *whole)
 
     def read_durable(self, store: Store, host: StreamHost) -> None:
         """Record a violation if a power failure would lose messages or acks that a standalone server has confirmed."""
-        reported, stored = promises_of(host.replica), promises_of(_opened(store, host, durable=True))
+        reported, stored = promises_of(host.replica), promises_of(_recover_from_files(store, host, durable=True))
         who = self._history.now, store.server, host.assignment.group
         if stored.last_seq < reported.last_seq:
             self._history.add(Promised(*who, "stream", reported.last_seq, stored.last_seq))
@@ -156,7 +160,7 @@ class Auditor:
         self.due[group] = index + EVERY
         ledger = self._ledgers.get(group)
         for field, here, there in () if ledger is None else ledger.differences(index, replica):
-            reported = _where_they_part(here, there)
+            reported = _format_difference(here, there)
             self._history.add(Unequal(self._history.now, server, group, index, field, *reported, "its log"))
 
     def look(self, server: str, group: str, index: int, state: Replica | JetStream) -> None:
@@ -179,7 +183,7 @@ class Auditor:
     def read_back(self, server: str, group: str, index: int, state: Replica | JetStream) -> None:
         """Check that restoring a snapshot of ``state`` gives the same state, unless a message is unreadable."""
         if isinstance(state, JetStream):
-            restored = _facts_of_streams(read_assignments(state.snapshot()))
+            restored = _fields_by_stream(read_assignments(state.snapshot()))
         elif any(message.find_loss() is not None for message in state.stream.store.messages()):
             return
         else:
@@ -190,7 +194,7 @@ class Auditor:
         for field in {**here, **there}:
             mine, theirs = here.get(field, _ABSENT), there.get(field, _ABSENT)
             if mine != theirs:
-                reported = _where_they_part(mine, theirs)
+                reported = _format_difference(mine, theirs)
                 self._history.add(Unequal(self._history.now, server, group, index, field, *reported, other))
 
 
@@ -202,7 +206,7 @@ def disk_of(files: Mapping[str, bytes]) -> MemoryDisk:
     return disk
 
 
-def _opened(store: Store, host: StreamHost, *, durable: bool) -> Replica:
+def _recover_from_files(store: Store, host: StreamHost, *, durable: bool) -> Replica:
     """Return the replica that a standalone server would recover from a stream's files.
 
     If ``durable`` is true, recovery uses only the data that has been fsynced.
@@ -211,7 +215,7 @@ def _opened(store: Store, host: StreamHost, *, durable: bool) -> Replica:
     return StreamFiles(copy, store.keys, host.assignment).open(live.stream.config, live.profile, set).replica
 
 
-def _restarted(body_store: GroupBodies, found: Recovered, live: Replica, upto: int) -> Replica:
+def _rebuild_from_log(body_store: GroupBodies, found: Recovered, live: Replica, upto: int) -> Replica:
     """Return the replica that a server would rebuild from the snapshot and log entries in ``found``."""
     codec = GroupCodec()
     if found.snapshot is None:
@@ -224,7 +228,7 @@ def _restarted(body_store: GroupBodies, found: Recovered, live: Replica, upto: i
     return replica
 
 
-def _facts_with_bodies(replica: Replica) -> Facts:
+def _fields_with_bodies(replica: Replica) -> Facts:
     bodies = tuple([(message.seq, message.ts, crc32(message.body)) for message in replica.stream.store.messages()])
     return {**facts_of(replica), "contents": bodies}
 
@@ -232,18 +236,18 @@ def _facts_with_bodies(replica: Replica) -> Facts:
 def facts_of(state: Replica | JetStream) -> Facts:
     """Return the fields of a replica or of the metadata, without the messages, which the state digests cover."""
     if isinstance(state, JetStream):
-        return _facts_of_streams(state.assignments())
+        return _fields_by_stream(state.assignments())
     facts: dict[str, object] = {"revision": state.revision, "restore flag": state.restoring}
-    facts |= _facts_of_stream(state.stream)
+    facts |= _stream_fields(state.stream)
     for key in (MIRROR, *map(source_key, state.stream.config.sources or ())):
         copied = state.positions.find(key)
         facts[f"position in the origin {key}".strip()] = None if copied is None else (copied.seq, copied.identity)
     for name, consumer in state.consumers.items():
-        facts |= {f"{field} of {name}": value for field, value in _facts_of_consumer(consumer).items()}
+        facts |= {f"{field} of {name}": value for field, value in _consumer_fields(consumer).items()}
     return facts
 
 
-def _facts_of_stream(stream: Stream) -> Facts:
+def _stream_fields(stream: Stream) -> Facts:
     store, window = stream.store, stream.window
     return {
         "configuration": stream.config,
@@ -262,7 +266,7 @@ def _facts_of_stream(stream: Stream) -> Facts:
     }
 
 
-def _facts_of_consumer(consumer: Consumer) -> Facts:
+def _consumer_fields(consumer: Consumer) -> Facts:
     return {
         "configuration": consumer.config,
         "creation": consumer.created,
@@ -270,8 +274,8 @@ def _facts_of_consumer(consumer: Consumer) -> Facts:
         "revision": consumer.revision,
         "next sequence": consumer.next_seq,
         "last_per_subject backlog": tuple(consumer.first),
-        "last delivery": _position(consumer.delivered),
-        "ack floor": _position(consumer.ack_floor),
+        "last delivery": _position_fields(consumer.delivered),
+        "ack floor": _position_fields(consumer.ack_floor),
         "num_pending": consumer.num_pending,
         "pending acks": tuple([(seq, each.consumer_seq, each.deadline) for seq, each in consumer.pending.items()]),
         "redelivery queue": tuple(consumer.pending.due()),
@@ -280,19 +284,19 @@ def _facts_of_consumer(consumer: Consumer) -> Facts:
     }
 
 
-def _facts_of_entry(entry: Entry) -> tuple[int, int, int]:
+def _entry_fields(entry: Entry) -> tuple[int, int, int]:
     return entry.term, entry.kind, crc32(entry.data)
 
 
-def _position(position: SequenceInfo) -> tuple[int, int, Nanos]:
+def _position_fields(position: SequenceInfo) -> tuple[int, int, Nanos]:
     return position.consumer_seq, position.stream_seq, position.last_active
 
 
-def _facts_of_streams(assignments: list[AssignStream]) -> Facts:
-    return {f"stream {each.account} > {each.name}": _facts_of_assignment(each) for each in assignments}
+def _fields_by_stream(assignments: list[AssignStream]) -> Facts:
+    return {f"stream {each.account} > {each.name}": _assignment_fields(each) for each in assignments}
 
 
-def _facts_of_assignment(each: AssignStream) -> tuple[object, ...]:
+def _assignment_fields(each: AssignStream) -> tuple[object, ...]:
     """Return the fields of a stream assignment, except the creating client's reply address, which snapshots omit."""
     move = None if each.move is None else (tuple(each.move.origin), each.move.config, each.move.began)
     upload = None if each.upload is None else (each.upload.reply, each.upload.subject, each.upload.client)
@@ -300,15 +304,15 @@ def _facts_of_assignment(each: AssignStream) -> tuple[object, ...]:
     return each.config, each.group, peers, each.timestamp, each.revision, each.term, move, upload
 
 
-def _where_they_part(mine: object, theirs: object) -> tuple[str, str]:
+def _format_difference(mine: object, theirs: object) -> tuple[str, str]:
     """Format two values as text. If both values are tuples, their common prefix is omitted."""
     if isinstance(mine, tuple) and isinstance(theirs, tuple):
         same = next((i for i, (one, other) in enumerate(zip(mine, theirs, strict=False)) if one != other), None)
         after = min(len(mine), len(theirs)) if same is None else same
         mine, theirs = mine[after:], theirs[after:]
-    return _text(mine), _text(theirs)
+    return _format_value(mine), _format_value(theirs)
 
 
-def _text(value: object) -> str:
+def _format_value(value: object) -> str:
     text = str(value)
     return text if len(text) <= _TEXT_MAX else f"{text[:_TEXT_MAX]}..."

@@ -51,61 +51,61 @@ def _first(trace: TraceBuilder, text: str) -> None:
     trace.ack(_OWNER, 0, text)
 
 
-def _middle(trace: TraceBuilder, text: str) -> None:
+def _ack_middle(trace: TraceBuilder, text: str) -> None:
     trace.ack(_OWNER, 1, text)
 
 
-def _last(trace: TraceBuilder, text: str) -> None:
+def _ack_last(trace: TraceBuilder, text: str) -> None:
     trace.ack(_OWNER, -1, text)
 
 
-def _twice(trace: TraceBuilder, text: str) -> None:
+def _ack_twice(trace: TraceBuilder, text: str) -> None:
     trace.ack(_OWNER, 1, text)
     trace.ack(_OWNER, 1, text)
 
 
-def _backwards(trace: TraceBuilder, text: str) -> None:
+def _ack_in_reverse(trace: TraceBuilder, text: str) -> None:
     for nth in (2, 1, 0):
         trace.ack(_OWNER, nth, text)
 
 
-def _after_ack(trace: TraceBuilder, text: str) -> None:
+def _ack_already_acked(trace: TraceBuilder, text: str) -> None:
     trace.ack(_OWNER, 1)
     trace.ack(_OWNER, 1, text)
 
 
-def _beyond_floor(trace: TraceBuilder, text: str) -> None:
+def _ack_below_floor(trace: TraceBuilder, text: str) -> None:
     trace.ack(_OWNER, 0)
     trace.ack(_OWNER, 1)
     trace.ack(_OWNER, 0, text)
 
 
-def _deleted(trace: TraceBuilder, text: str) -> None:
+def _ack_deleted(trace: TraceBuilder, text: str) -> None:
     delete(trace, 2)
     trace.ack(_OWNER, 1, text)
 
 
-def _purged(trace: TraceBuilder, text: str) -> None:
+def _ack_purged(trace: TraceBuilder, text: str) -> None:
     trace.ask("STREAM.PURGE.%S", {"seq": 3})
     trace.ack(_OWNER, 0, text)
     trace.ack(_OWNER, 2, text)
 
 
-def _redelivered(trace: TraceBuilder, text: str) -> None:
+def _ack_first_delivery(trace: TraceBuilder, text: str) -> None:
     """Respond to a redelivered message by using the ack subject of its first delivery."""
     trace.ack(_OWNER, 1, "-NAK")
     pull(trace)
     trace.ack(_OWNER, 1, text)
 
 
-def _beside_redelivered(trace: TraceBuilder, text: str) -> None:
+def _ack_last_after_redelivery(trace: TraceBuilder, text: str) -> None:
     """Respond to the last message after the first message has been redelivered."""
     trace.ack(_OWNER, 0, "-NAK")
     pull(trace)
     trace.ack(_OWNER, 2, text)
 
 
-def _second_delivery(trace: TraceBuilder, text: str) -> None:
+def _ack_second_delivery(trace: TraceBuilder, text: str) -> None:
     trace.ack(_OWNER, 1, "-NAK")
     pull(trace)
     trace.ack(_OWNER, -1, text)
@@ -113,17 +113,17 @@ def _second_delivery(trace: TraceBuilder, text: str) -> None:
 
 _SCENES: Final[Mapping[str, Callable[[TraceBuilder, str], None]]] = {
     "first": _first,
-    "middle": _middle,
-    "last": _last,
-    "twice": _twice,
-    "backwards": _backwards,
-    "after-ack": _after_ack,
-    "behind-floor": _beyond_floor,
-    "deleted": _deleted,
-    "purged": _purged,
-    "redelivered": _redelivered,
-    "beside-redelivered": _beside_redelivered,
-    "second-delivery": _second_delivery,
+    "middle": _ack_middle,
+    "last": _ack_last,
+    "twice": _ack_twice,
+    "backwards": _ack_in_reverse,
+    "after-ack": _ack_already_acked,
+    "behind-floor": _ack_below_floor,
+    "deleted": _ack_deleted,
+    "purged": _ack_purged,
+    "redelivered": _ack_first_delivery,
+    "beside-redelivered": _ack_last_after_redelivery,
+    "second-delivery": _ack_second_delivery,
 }
 _SETTINGS: Final[Sequence[Object]] = (
     {"retention": "limits", "ack_policy": "explicit"},
@@ -159,15 +159,15 @@ def cases() -> Iterator[Case]:
     for scene, act in _SCENES.items():
         for kind, text in _TEXTS.items():
             for setting in _SETTINGS:
-                if not _is_left_out(scene, setting):
+                if not _should_skip(scene, setting):
                     number += 1
-                    yield _case(scene, act, kind, text, setting, "file" if number % 2 else "memory")
+                    yield _build_case(scene, act, kind, text, setting, "file" if number % 2 else "memory")
     for scene, act in _SCENES.items():
         for kind in _OF_ONCE:
-            yield _case(scene, act, kind, _TEXTS[kind], _ONCE, "memory" if kind in {"ack", "nak"} else "file")
+            yield _build_case(scene, act, kind, _TEXTS[kind], _ONCE, "memory" if kind in {"ack", "nak"} else "file")
 
 
-def _case(
+def _build_case(
     scene: str, act: Callable[[TraceBuilder, str], None], kind: str, text: str, setting: Object, storage: str
 ) -> Case:
     trace = TraceBuilder()
@@ -188,7 +188,7 @@ def _case(
     return trace.case(name, title, _RULES[kind], "CON-POS-011", "CON-POS-010")
 
 
-def _is_left_out(scene: str, setting: Object) -> bool:
+def _should_skip(scene: str, setting: Object) -> bool:
     """Return whether to skip a scenario that is redundant or triggers a known nats-server bug (CON-PRG-007)."""
     if setting["ack_policy"] == "none":
         return scene not in {"first", "last"}

@@ -132,20 +132,20 @@ def cases() -> Iterator[Case]:
     """Yield cases that create and update a consumer with each field value, and cases for each pair of options."""
     for field, (rules, values, pushes) in FIELDS.items():
         for value in values:
-            for kind, base in _bases(field, pushes=pushes):
+            for kind, base in _base_configs(field, pushes=pushes):
                 name = f"consumers/config/{name_part({field: value})}/{kind}"
-                yield _created(name, {**base, field: value}, rules)
-                yield _updated(name, base, {field: value}, rules)
-            yield _refused_or_not(f"consumers/config/{name_part({field: value})}", {field: value}, rules)
+                yield _create_case(name, {**base, field: value}, rules)
+                yield _update_case(name, base, {field: value}, rules)
+            yield _request_forms_case(f"consumers/config/{name_part({field: value})}", {field: value}, rules)
     for first, second in pairs(OPTIONS):
         config = {**first, **second}
         if config.keys() >= _STARTS_LATE:
             continue
         name = f"consumers/options/{name_part(first)}/{name_part(second)}"
-        yield _together(name, config, " and ".join(config))
+        yield _combined_fields_case(name, config, " and ".join(config))
 
 
-def _bases(field: str, *, pushes: bool) -> Iterator[tuple[str, Object]]:
+def _base_configs(field: str, *, pushes: bool) -> Iterator[tuple[str, Object]]:
     """Yield the name and base configuration of each kind of consumer on which ``field`` is tested."""
     yield "pull", {}
     if pushes and field != "deliver_subject":
@@ -154,16 +154,16 @@ def _bases(field: str, *, pushes: bool) -> Iterator[tuple[str, Object]]:
         yield "prioritized", {"priority_policy": "overflow", **_GROUPED}
 
 
-def _created(name: str, config: Object, rules: tuple[str, ...]) -> Case:
+def _create_case(name: str, config: Object, rules: tuple[str, ...]) -> Case:
     trace = TraceBuilder()
     trace.create()
     publish(trace, "abca")
     create_consumer(trace, config)
-    _use(trace, config)
+    _exercise_consumer(trace, config)
     return trace.case(f"{name}/create", "A consumer is created with the tested field value and then used.", *rules)
 
 
-def _updated(name: str, base: Object, change: Object, rules: tuple[str, ...]) -> Case:
+def _update_case(name: str, base: Object, change: Object, rules: tuple[str, ...]) -> Case:
     trace = TraceBuilder()
     trace.create(storage="file")
     publish(trace, "abca")
@@ -171,7 +171,7 @@ def _updated(name: str, base: Object, change: Object, rules: tuple[str, ...]) ->
     if not base:
         pull(trace)
     create_consumer(trace, {**base, **change})
-    _use(trace, base, no_wait=True)  # A waiting pull would be served late after a filter change.
+    _exercise_consumer(trace, base, no_wait=True)  # A waiting pull would be served late after a filter change.
     create_consumer(trace, base)
     info(trace)
     return trace.case(
@@ -181,7 +181,7 @@ def _updated(name: str, base: Object, change: Object, rules: tuple[str, ...]) ->
     )
 
 
-def _refused_or_not(name: str, config: Object, rules: tuple[str, ...]) -> Case:
+def _request_forms_case(name: str, config: Object, rules: tuple[str, ...]) -> Case:
     """Send ``config`` in every form of create and update request. The first valid request creates the consumer."""
     trace = TraceBuilder()
     trace.create()
@@ -199,16 +199,16 @@ def _refused_or_not(name: str, config: Object, rules: tuple[str, ...]) -> Case:
     )
 
 
-def _together(name: str, config: Object, words: str) -> Case:
+def _combined_fields_case(name: str, config: Object, words: str) -> Case:
     trace = TraceBuilder()
     trace.create()
     publish(trace, "abca")
     create_consumer(trace, config)
-    _use(trace, config)
+    _exercise_consumer(trace, config)
     return trace.case(name, f"A consumer create request combines the fields {words}.", "CON-CFG-032", "CON-API-011")
 
 
-def _use(trace: TraceBuilder, config: Object, **request: Json) -> None:
+def _exercise_consumer(trace: TraceBuilder, config: Object, **request: Json) -> None:
     """Pull and ack messages if the consumer allows pulls, and then request the consumer info.
 
     No pull request is sent to a consumer with the replay policy ``original``, because its deliveries depend on timing.

@@ -53,16 +53,16 @@ def cases() -> Iterator[Case]:
     """Yield the test cases for ordered consumers, consumer naming and flow control acks."""
     for start in _STARTS:
         for pushes in (False, True):
-            yield _ordered(start, pushes=pushes)
+            yield _ordered_consumer_case(start, pushes=pushes)
     for subject in _SUBJECTS:
         for named in _NAMED:
-            yield _created(subject, named)
+            yield _create_subject_case(subject, named)
     for most in (1, 2, 3, 1000):
         for told_of in (("{consumer}", "{stream}"), ("1", "1"), ("", "")):
-            yield _acked_by_flow(most, *told_of)
+            yield _flow_control_ack_case(most, *told_of)
 
 
-def _ordered(start: Object, *, pushes: bool) -> Case:
+def _ordered_consumer_case(start: Object, *, pushes: bool) -> Case:
     """Build a case that reads from an ordered consumer and recreates it, as clients do after a missed message."""
     trace = TraceBuilder()
     trace.create()
@@ -84,7 +84,7 @@ def _ordered(start: Object, *, pushes: bool) -> Case:
     return trace.case(f"consumers/ordered/{kind}", title, "CON-ORD-001", "CON-API-011")
 
 
-def _created(subject: str, named: Object) -> Case:
+def _create_subject_case(subject: str, named: Object) -> Case:
     trace = TraceBuilder()
     trace.create()
     publish(trace, "ab")
@@ -100,7 +100,7 @@ def _created(subject: str, named: Object) -> Case:
     )
 
 
-def _acked_by_flow(most: int, consumer: str, stream: str) -> Case:
+def _flow_control_ack_case(most: int, consumer: str, stream: str) -> Case:
     """Build a case in which the client replies to one flow control request.
 
     The consumer sends a heartbeat every second, so the result of the test case depends on the timing of its steps.

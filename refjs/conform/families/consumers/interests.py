@@ -40,28 +40,28 @@ After the purge, nats-server raises the consumer's ack floor above messages that
 _KEEPS: Final = {"interest": "STR-RET-005", "workqueue": "STR-RET-001"}
 
 
-def _in_order(trace: TraceBuilder) -> str:
+def _ack_in_order(trace: TraceBuilder) -> str:
     for nth in (0, 1):
         trace.ack(_C, nth)
         trace.ack(_D, nth)
     return "STR-RET-005"
 
 
-def _backwards(trace: TraceBuilder) -> str:
+def _ack_in_reverse(trace: TraceBuilder) -> str:
     for consumer in (_C, _D):
         for nth in (-1, 0):
             trace.ack(consumer, nth)
     return "STR-RET-005"
 
 
-def _terminated(trace: TraceBuilder) -> str:
+def _terminate_messages(trace: TraceBuilder) -> str:
     trace.ack(_C, 0, "+TERM")
     trace.ack(_D, 0, "+TERM no")
     trace.ack(_D, -1, "-NAK")
     return "CON-ACK-008"
 
 
-def _given_up(trace: TraceBuilder) -> str:
+def _exhaust_deliveries(trace: TraceBuilder) -> str:
     trace.ack(_C, 0, "-NAK")
     pull(trace, 1, no_wait=True)
     for nth in (0, 1, 2):
@@ -72,14 +72,14 @@ def _given_up(trace: TraceBuilder) -> str:
     return "CON-ACK-012"
 
 
-def _one_deleted(trace: TraceBuilder) -> str:
+def _delete_one_consumer(trace: TraceBuilder) -> str:
     trace.ack(_D, 0)
     trace.ask("CONSUMER.DELETE.%S.C")
     publish(trace, "a")
     return "STR-RET-006"
 
 
-def _all_deleted(trace: TraceBuilder) -> str:
+def _delete_all_consumers(trace: TraceBuilder) -> str:
     trace.ack(_C, 0)
     trace.ask("CONSUMER.DELETE.%S.C")
     trace.ask("CONSUMER.DELETE.%S.D")
@@ -87,7 +87,7 @@ def _all_deleted(trace: TraceBuilder) -> str:
     return "STR-RET-006"
 
 
-def _created_again(trace: TraceBuilder) -> str:
+def _recreate_consumer(trace: TraceBuilder) -> str:
     trace.ack(_C, 0)
     trace.ask("CONSUMER.DELETE.%S.C")
     create_consumer(trace, _A)
@@ -95,7 +95,7 @@ def _created_again(trace: TraceBuilder) -> str:
     return "STR-RET-003"
 
 
-def _removed(trace: TraceBuilder) -> str:
+def _delete_messages(trace: TraceBuilder) -> str:
     delete(trace, 1)
     trace.ack(_C, 0)
     trace.ack(_D, 0)
@@ -103,30 +103,30 @@ def _removed(trace: TraceBuilder) -> str:
     return "CON-PRG-004"
 
 
-def _purged_subject(trace: TraceBuilder) -> str:
+def _purge_subject(trace: TraceBuilder) -> str:
     trace.ask("STREAM.PURGE.%S", {"filter": "%.a"})
     trace.ack(_C, -1)
     trace.ack(_D, -1)
     return "CON-PRG-003"
 
 
-def _next(trace: TraceBuilder) -> str:
+def _ack_with_next(trace: TraceBuilder) -> str:
     trace.ack(_C, 0, "+NXT 1")
     trace.ack(_D, -1, "+NXT")
     return "CON-ACK-009"
 
 
 _SCENES: Final[Mapping[str, Callable[[TraceBuilder], str]]] = {
-    "in-order": _in_order,
-    "backwards": _backwards,
-    "terminated": _terminated,
-    "given-up": _given_up,
-    "one-deleted": _one_deleted,
-    "all-deleted": _all_deleted,
-    "created-again": _created_again,
-    "removed": _removed,
-    "purged-subject": _purged_subject,
-    "next": _next,
+    "in-order": _ack_in_order,
+    "backwards": _ack_in_reverse,
+    "terminated": _terminate_messages,
+    "given-up": _exhaust_deliveries,
+    "one-deleted": _delete_one_consumer,
+    "all-deleted": _delete_all_consumers,
+    "created-again": _recreate_consumer,
+    "removed": _delete_messages,
+    "purged-subject": _purge_subject,
+    "next": _ack_with_next,
 }
 _EVENTS: Final = {
     "in-order": "messages are acked in order",
@@ -149,17 +149,17 @@ def cases() -> Iterator[Case]:
     In most cases, the first of two consumers pulls two messages and the second consumer pulls all messages.
     """
     for number, acked in enumerate(product(range(3), repeat=3)):
-        yield _one_of_three_goes(acked, ("memory", "file")[number % 2])
-    yield _one_deleted_after_a_gap()
-    yield from map(_given_up_under_all, range(3))
+        yield _delete_third_consumer_case(acked, ("memory", "file")[number % 2])
+    yield _delete_after_ack_gap_case()
+    yield from map(_max_deliver_ack_all_case, range(3))
     for retention, settings in (("interest", _INTERESTS), ("workqueue", _QUEUES)):
         for first, second in settings:
             for scene, act in _SCENES.items():
                 for storage in ("memory", "file"):
-                    if not _is_wrong(scene, first, second):
+                    if not _hits_known_bug(scene, first, second):
                         trace = TraceBuilder()
                         trace.create(retention=retention, storage=storage)
-                        rule = _play(trace, act, first, second)
+                        rule = _add_scenario(trace, act, first, second)
                         kind = f"{retention}/{scene}/{name_part(first) or 'all'}/{name_part(second) or 'all'}/{storage}"
                         title = (
                             f"A stream with {retention} retention and two consumers retains the correct messages when "
@@ -168,7 +168,7 @@ def cases() -> Iterator[Case]:
                         yield trace.case(f"consumers/retention/{kind}", title, rule, _KEEPS[retention], "CON-POS-011")
 
 
-def _one_deleted_after_a_gap() -> Case:
+def _delete_after_ack_gap_case() -> Case:
     trace = TraceBuilder()
     trace.create(retention="interest")
     create_consumer(trace)
@@ -183,7 +183,7 @@ def _one_deleted_after_a_gap() -> Case:
     return trace.case("consumers/retention/one-goes-behind-a-gap", title, "STR-RET-006")
 
 
-def _given_up_under_all(nth: int) -> Case:
+def _max_deliver_ack_all_case(nth: int) -> Case:
     trace = TraceBuilder()
     trace.create(retention="interest")
     create_consumer(trace, {"ack_policy": "all", "max_deliver": 1, "ack_wait": ms(200)})
@@ -198,7 +198,7 @@ def _given_up_under_all(nth: int) -> Case:
     return trace.case(f"consumers/retention/given-up-under-all/{nth}", title, "CON-ACK-016")
 
 
-def _one_of_three_goes(acked: tuple[int, ...], storage: str) -> Case:
+def _delete_third_consumer_case(acked: tuple[int, ...], storage: str) -> Case:
     """Build a case that deletes the last of three consumers. ``acked`` gives each consumer's number of acks."""
     trace = TraceBuilder()
     trace.create(retention="interest", storage=storage)
@@ -217,7 +217,7 @@ def _one_of_three_goes(acked: tuple[int, ...], storage: str) -> Case:
     return trace.case(name, title, "STR-RET-006", "STR-RET-005")
 
 
-def _play(trace: TraceBuilder, act: Callable[[TraceBuilder], str], first: Object, second: Object) -> str:
+def _add_scenario(trace: TraceBuilder, act: Callable[[TraceBuilder], str], first: Object, second: Object) -> str:
     create_consumer(trace, first)
     create_consumer(trace, second, "D")
     publish(trace, "abcba")
@@ -229,7 +229,7 @@ def _play(trace: TraceBuilder, act: Callable[[TraceBuilder], str], first: Object
     return rule
 
 
-def _is_wrong(scene: str, first: Object, second: Object) -> bool:
+def _hits_known_bug(scene: str, first: Object, second: Object) -> bool:
     """Return whether a scenario triggers a known nats-server bug with these consumers.
 
     See docs/reference/divergences.md.

@@ -14,10 +14,10 @@ _GAP: Final = 400
 
 def cases() -> Iterator[Case]:
     """Yield one replay case for a push consumer and one for a pull consumer."""
-    yield from map(_replayed, ("push", "pull"))
+    yield from map(_original_replay_case, ("push", "pull"))
 
 
-def _replayed(kind: str) -> Case:
+def _original_replay_case(kind: str) -> Case:
     trace = TraceBuilder()
     trace.create()
     for subject in "abc":

@@ -24,27 +24,27 @@ from refjs.conform.traces.builder import Case, Object, TraceBuilder
 _LAST: Final = 7
 
 
-def _gapped(trace: TraceBuilder) -> None:
+def _fill_with_gaps(trace: TraceBuilder) -> None:
     publish(trace, "abcabca")
     delete(trace, 2, 4, 6)
 
 
-def _ends_deleted(trace: TraceBuilder) -> None:
+def _fill_and_delete_ends(trace: TraceBuilder) -> None:
     publish(trace, "abcabca")
     delete(trace, 1, 2, 7)
 
 
-def _purged(trace: TraceBuilder) -> None:
+def _fill_and_purge(trace: TraceBuilder) -> None:
     publish(trace, "abcabca")
     trace.ask("STREAM.PURGE.%S")
 
 
-def _purged_below(trace: TraceBuilder) -> None:
+def _fill_and_purge_below(trace: TraceBuilder) -> None:
     publish(trace, "abcabca")
     trace.ask("STREAM.PURGE.%S", {"seq": 4})
 
 
-def _purged_subject(trace: TraceBuilder) -> None:
+def _fill_and_purge_subject(trace: TraceBuilder) -> None:
     publish(trace, "abcabca")
     trace.ask("STREAM.PURGE.%S", {"filter": "%.a"})
 
@@ -52,11 +52,11 @@ def _purged_subject(trace: TraceBuilder) -> None:
 _FILLINGS: Final[Mapping[str, tuple[Object, Callable[[TraceBuilder], None]]]] = {
     "empty": ({}, lambda _: None),
     "full": ({}, lambda trace: publish(trace, "abcabca")),
-    "gapped": ({}, _gapped),
-    "without-ends": ({}, _ends_deleted),
-    "purged": ({}, _purged),
-    "purged-below": ({}, _purged_below),
-    "purged-subject": ({}, _purged_subject),
+    "gapped": ({}, _fill_with_gaps),
+    "without-ends": ({}, _fill_and_delete_ends),
+    "purged": ({}, _fill_and_purge),
+    "purged-below": ({}, _fill_and_purge_below),
+    "purged-subject": ({}, _fill_and_purge_subject),
     "latest-of-each": ({"max_msgs_per_subject": 1}, lambda trace: publish(trace, "abcabca")),
     "latest": ({"max_msgs": 3}, lambda trace: publish(trace, "abcabca")),
     "first-seq": ({"first_seq": 5}, lambda trace: publish(trace, "abc")),
@@ -98,19 +98,19 @@ def cases() -> Iterator[Case]:
     for number, (filling, (config, fill)) in enumerate(_FILLINGS.items()):
         for position, policy in enumerate(_POLICIES):
             for index, filters in enumerate(_FILTERS):
-                if not _is_wrong(filling, policy, filters):
+                if not _hits_known_bug(filling, policy, filters):
                     trace = TraceBuilder()
                     storage = "file" if (number + position + index) % 2 else "memory"
                     trace.create(storage=storage, **config)
                     fill(trace)
-                    yield _read(trace, filling, policy, filters)
+                    yield _start_position_case(trace, filling, policy, filters)
     for policy in _POLICIES[:5]:
         for most in (1, 2, 4):
-            yield _held_back(policy, most, pushed=False)
-            yield _held_back(policy, most, pushed=True)
+            yield _max_ack_pending_case(policy, most, pushed=False)
+            yield _max_ack_pending_case(policy, most, pushed=True)
 
 
-def _held_back(policy: Object, most: int, *, pushed: bool) -> Case:
+def _max_ack_pending_case(policy: Object, most: int, *, pushed: bool) -> Case:
     """Build a case in which a consumer reaches ``max_ack_pending`` and the client then acks one message at a time."""
     trace, config = TraceBuilder(), {**policy, "filter_subject": "%.*", "max_ack_pending": most}
     trace.create()
@@ -134,7 +134,7 @@ def _held_back(policy: Object, most: int, *, pushed: bool) -> Case:
     )
 
 
-def _read(trace: TraceBuilder, filling: str, policy: Object, filters: Object) -> Case:
+def _start_position_case(trace: TraceBuilder, filling: str, policy: Object, filters: Object) -> Case:
     """Create the consumer, publish one more message, and pull all available messages."""
     create_consumer(trace, {**policy, **filters})
     publish(trace, "a")
@@ -152,7 +152,7 @@ def _read(trace: TraceBuilder, filling: str, policy: Object, filters: Object) ->
     )
 
 
-def _is_wrong(filling: str, policy: Object, filters: Object) -> bool:
+def _hits_known_bug(filling: str, policy: Object, filters: Object) -> bool:
     """Return whether this stream content, deliver policy and filter trigger a known nats-server bug."""
     kind = policy["deliver_policy"]
     return (kind == "by_start_time" and "filter_subjects" in filters) or (

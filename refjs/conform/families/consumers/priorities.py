@@ -28,24 +28,24 @@ _GROUPS: Final[Sequence[Object]] = ({}, {"group": "g"}, {"group": "h"}, {"group"
 def cases() -> Iterator[Case]:
     """Yield cases in which two or three clients pull from a priority group in different orders."""
     for first, second in product(_CONDITIONS, repeat=2):
-        yield _overflow(first, second)
+        yield _overflow_case(first, second)
     for condition, kind in product(_CONDITIONS, _KINDS):
-        yield _overflow_only(condition, kind)
-        yield _overflow_again(condition, kind)
+        yield _overflow_threshold_case(condition, kind)
+        yield _overflow_redelivery_case(condition, kind)
     for order in sorted({*permutations((0, 1, 2)), (1, 1, 0), (9, 0, 9), (5, 5, 5)}):
         for batch in (1, 2):
-            yield _prioritized(order, batch)
+            yield _prioritized_case(order, batch)
     for kind, ids in product(_KINDS, (("", ""), ("", "{pin}"), ("", "nobody"), ("nobody", ""), ("{pin}", "{pin}"))):
-        yield _pinned(kind, ids)
+        yield _pinned_client_case(kind, ids)
     for policy in _POLICIES:
         for request in _GROUPS:
-            yield _grouped(policy, request)
-        yield _unpinned(policy)
+            yield _group_field_case(policy, request)
+        yield _unpin_case(policy)
         for other in (*_POLICIES, "none"):
-            yield _changed(policy, other)
+            yield _policy_change_case(policy, other)
 
 
-def _begin(policy: str, subjects: str = "", **config: str) -> TraceBuilder:
+def _begin_trace(policy: str, subjects: str = "", **config: str) -> TraceBuilder:
     trace = TraceBuilder()
     trace.create()
     create_consumer(trace, {"priority_policy": policy, "priority_groups": ["g", "h"], **config})
@@ -54,9 +54,9 @@ def _begin(policy: str, subjects: str = "", **config: str) -> TraceBuilder:
     return trace
 
 
-def _overflow(first: Object, second: Object) -> Case:
+def _overflow_case(first: Object, second: Object) -> Case:
     """Build a case in which two pull requests wait while messages are published one at a time."""
-    trace = _begin("overflow")
+    trace = _begin_trace("overflow")
     pull(trace, 2, **_GROUP, **first)
     pull(trace, 2, **_GROUP, **second)
     publish(trace, "aaa")
@@ -73,8 +73,8 @@ def _overflow(first: Object, second: Object) -> Case:
     )
 
 
-def _overflow_only(condition: Object, kind: Object) -> Case:
-    trace = _begin("overflow", "aa")
+def _overflow_threshold_case(condition: Object, kind: Object) -> Case:
+    trace = _begin_trace("overflow", "aa")
     pull(trace, 1, **_GROUP)
     pull(trace, 2, **_GROUP, **condition, **kind)
     info(trace)
@@ -90,9 +90,9 @@ def _overflow_only(condition: Object, kind: Object) -> Case:
     )
 
 
-def _overflow_again(condition: Object, kind: Object) -> Case:
+def _overflow_redelivery_case(condition: Object, kind: Object) -> Case:
     """Build a case in which an overflow consumer redelivers messages before and after a new publish."""
-    trace = _begin("overflow", "aa")
+    trace = _begin_trace("overflow", "aa")
     pull(trace, 2, **_GROUP)
     trace.ack("%S.C", 0, "-NAK")
     pull(trace, 2, **_GROUP, **condition, **kind)
@@ -106,8 +106,8 @@ def _overflow_again(condition: Object, kind: Object) -> Case:
     )
 
 
-def _prioritized(order: Sequence[int], batch: int) -> Case:
-    trace = _begin("prioritized")
+def _prioritized_case(order: Sequence[int], batch: int) -> Case:
+    trace = _begin_trace("prioritized")
     for priority in order:
         pull(trace, batch, **_GROUP, priority=priority)
     publish(trace, "aabab")
@@ -117,9 +117,9 @@ def _prioritized(order: Sequence[int], batch: int) -> Case:
     return trace.case(name, "The pull request with the lowest priority number is served first.", "CON-PRI-007")
 
 
-def _pinned(kind: Object, ids: tuple[str, str]) -> Case:
+def _pinned_client_case(kind: Object, ids: tuple[str, str]) -> Case:
     """Build a case that sends two pull requests with the given pin IDs, and then one request without an ID."""
-    trace = _begin("pinned_client", "aa")
+    trace = _begin_trace("pinned_client", "aa")
     for each in ids:
         pull(trace, 1, **_GROUP, **kind, **({"id": each} if each else {}))
     pull(trace, 1, **_GROUP)
@@ -137,8 +137,8 @@ def _pinned(kind: Object, ids: tuple[str, str]) -> Case:
     )
 
 
-def _grouped(policy: str, request: Object) -> Case:
-    trace = _begin(policy, "ab")
+def _group_field_case(policy: str, request: Object) -> Case:
+    trace = _begin_trace(policy, "ab")
     pull(trace, 1, **request)
     pull(trace, 1, no_wait=True, **request)
     trace.ask("CONSUMER.MSG.NEXT.%S.C", text="1")
@@ -150,8 +150,8 @@ def _grouped(policy: str, request: Object) -> Case:
     )
 
 
-def _unpinned(policy: str) -> Case:
-    trace = _begin(policy, "ab")
+def _unpin_case(policy: str) -> Case:
+    trace = _begin_trace(policy, "ab")
     for body in ({"group": "g"}, {"group": "g"}, {}, {"group": "x"}, {"group": 1}):
         trace.ask("CONSUMER.UNPIN.%S.C", body)
     trace.ask("CONSUMER.UNPIN.%S.C")
@@ -161,9 +161,9 @@ def _unpinned(policy: str) -> Case:
     return trace.case(name, "An unpin request must name an existing priority group.", "CON-PRI-005", "CON-PRI-004")
 
 
-def _changed(policy: str, other: str) -> Case:
+def _policy_change_case(policy: str, other: str) -> Case:
     """Build a case that changes the priority policy while no pull request is waiting."""
-    trace = _begin(policy, "abab")
+    trace = _begin_trace(policy, "abab")
     pull(trace, 1, **_GROUP)
     groups: Object = {} if other == "none" else {"priority_groups": ["g"]}
     create_consumer(trace, {"priority_policy": other, **groups})

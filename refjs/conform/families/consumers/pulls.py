@@ -76,32 +76,32 @@ _BODIES: Final = (
 def cases() -> Iterator[Case]:
     """Yield cases for pull requests on empty and non-empty streams, followed by cases for waiting requests."""
     for text in _BODIES:
-        yield _body(text)
+        yield _request_body_case(text)
     for fields in FIELDS:
         for filled in (True, False):
-            yield _asked(fields, filled=filled)
+            yield _request_fields_case(fields, filled=filled)
     for first, second in pairs(FIELDS):
-        yield _asked({**first, **second}, filled=len(name_part(first)) % 2 == 0)
+        yield _request_fields_case({**first, **second}, filled=len(name_part(first)) % 2 == 0)
     for limit in _LIMITS:
         for fields in FIELDS:
-            yield _limited(limit, fields)
+            yield _consumer_limit_case(limit, fields)
     for batch in (1, 2, 3):
         for headers_only in (False, True):
-            yield _sized(batch, headers_only=headers_only)
+            yield _max_bytes_case(batch, headers_only=headers_only)
     for name, wait in _WAITING.items():
         for filters in ({}, {"filter_subject": "%.a"}):
-            yield _waited(name, wait, filters)
+            yield _waiting_pull_case(name, wait, filters)
 
 
-def _begin(subjects: str = "abc") -> TraceBuilder:
+def _begin_trace(subjects: str = "abc") -> TraceBuilder:
     trace = TraceBuilder()
     trace.create()
     publish(trace, subjects)
     return trace
 
 
-def _body(text: str) -> Case:
-    trace = _begin()
+def _request_body_case(text: str) -> Case:
+    trace = _begin_trace()
     create_consumer(trace)
     trace.ask("CONSUMER.MSG.NEXT.%S.C", text=text)
     info(trace)
@@ -113,9 +113,9 @@ def _body(text: str) -> Case:
     )
 
 
-def _asked(fields: Object, *, filled: bool) -> Case:
+def _request_fields_case(fields: Object, *, filled: bool) -> Case:
     """Build a case that sends a pull request with ``fields`` and then publishes messages to serve it."""
-    trace = _begin("abc" if filled else "")
+    trace = _begin_trace("abc" if filled else "")
     create_consumer(trace)
     _pull(trace, fields)
     info(trace)
@@ -124,12 +124,14 @@ def _asked(fields: Object, *, filled: bool) -> Case:
     info(trace)
     name = f"consumers/pulls/{name_part(fields)}/{'filled' if filled else 'empty'}"
     return trace.case(
-        name, f"A client sends a pull request that sets the field {' and the field '.join(fields)}.", *_rules(fields)
+        name,
+        f"A client sends a pull request that sets the field {' and the field '.join(fields)}.",
+        *_rules_for_fields(fields),
     )
 
 
-def _limited(limit: Object, fields: Object) -> Case:
-    trace = _begin()
+def _consumer_limit_case(limit: Object, fields: Object) -> Case:
+    trace = _begin_trace()
     create_consumer(trace, limit)
     _pull(trace, fields)
     _pull(trace, {"batch": 3, "expires": FAR})
@@ -139,12 +141,12 @@ def _limited(limit: Object, fields: Object) -> Case:
     info(trace)
     name = f"consumers/pulls/limit/{name_part(limit)}/{name_part(fields)}"
     title = f"A consumer with the option {next(iter(limit))} receives a pull request that sets {' and '.join(fields)}."
-    return trace.case(name, title, "CON-CFG-019", *_rules(fields))
+    return trace.case(name, title, "CON-CFG-019", *_rules_for_fields(fields))
 
 
-def _sized(batch: int, *, headers_only: bool) -> Case:
+def _max_bytes_case(batch: int, *, headers_only: bool) -> Case:
     """Build a case that raises ``max_bytes`` one byte at a time until the next messages fit."""
-    trace = _begin("ababababa")
+    trace = _begin_trace("ababababa")
     create_consumer(trace, {"headers_only": headers_only})
     least = _LEAST + (_HEADER if headers_only else 0)
     for room in range(_ROOM):
@@ -170,14 +172,14 @@ _RULES: Final[Mapping[str, str]] = {
 }
 
 
-def _rules(fields: Object) -> tuple[str, ...]:
+def _rules_for_fields(fields: Object) -> tuple[str, ...]:
     return tuple(dict.fromkeys(_RULES.get(field, "CON-PRI-001") for field in fields))
 
 
 # -- waiting requests
 
 
-def _waited(name: str, wait: Callable[[TraceBuilder], tuple[str, ...]], filters: Mapping[str, Json]) -> Case:
+def _waiting_pull_case(name: str, wait: Callable[[TraceBuilder], tuple[str, ...]], filters: Mapping[str, Json]) -> Case:
     trace = TraceBuilder()
     trace.create()
     create_consumer(trace, {"max_waiting": 3, **filters})
@@ -188,7 +190,7 @@ def _waited(name: str, wait: Callable[[TraceBuilder], tuple[str, ...]], filters:
     return trace.case(f"consumers/waiting/{name}/{kind}", _TITLES[name], *rules)
 
 
-def _served_in_turn(trace: TraceBuilder) -> tuple[str, ...]:
+def _serve_pulls_in_turn(trace: TraceBuilder) -> tuple[str, ...]:
     pull(trace, 2)
     pull(trace, 2, expires=FAR)
     info(trace)
@@ -196,7 +198,7 @@ def _served_in_turn(trace: TraceBuilder) -> tuple[str, ...]:
     return ("CON-PUL-012", "CON-PUL-018")
 
 
-def _larger_first(trace: TraceBuilder) -> tuple[str, ...]:
+def _pull_larger_batch_first(trace: TraceBuilder) -> tuple[str, ...]:
     pull(trace, 3)
     pull(trace, 1)
     pull(trace, 2)
@@ -204,7 +206,7 @@ def _larger_first(trace: TraceBuilder) -> tuple[str, ...]:
     return ("CON-PUL-012", "CON-PUL-018")
 
 
-def _beyond_max_waiting(trace: TraceBuilder) -> tuple[str, ...]:
+def _exceed_max_waiting(trace: TraceBuilder) -> tuple[str, ...]:
     for _ in range(4):
         pull(trace)
     pull(trace, no_wait=True)
@@ -215,7 +217,7 @@ def _beyond_max_waiting(trace: TraceBuilder) -> tuple[str, ...]:
     return ("CON-PUL-011", "CON-PUL-018")
 
 
-def _no_wait_after_others(trace: TraceBuilder) -> tuple[str, ...]:
+def _pull_no_wait_after_others(trace: TraceBuilder) -> tuple[str, ...]:
     pull(trace, 2)
     pull(trace, 1, no_wait=True)
     publish(trace, "a")
@@ -225,7 +227,7 @@ def _no_wait_after_others(trace: TraceBuilder) -> tuple[str, ...]:
     return ("CON-PUL-007", "CON-PUL-008")
 
 
-def _consumer_deleted(trace: TraceBuilder) -> tuple[str, ...]:
+def _delete_consumer(trace: TraceBuilder) -> tuple[str, ...]:
     pull(trace, 2)
     pull(trace, 1, expires=FAR, max_bytes=1000)
     publish(trace, "a")
@@ -234,7 +236,7 @@ def _consumer_deleted(trace: TraceBuilder) -> tuple[str, ...]:
     return ("CON-PUL-017", "CON-PUL-016")
 
 
-def _stream_deleted(trace: TraceBuilder) -> tuple[str, ...]:
+def _delete_stream(trace: TraceBuilder) -> tuple[str, ...]:
     pull(trace, 2)
     pull(trace, 1, expires=FAR)
     trace.ask("STREAM.DELETE.%S")
@@ -242,7 +244,7 @@ def _stream_deleted(trace: TraceBuilder) -> tuple[str, ...]:
     return ("CON-PUL-017", "CON-PUL-016")
 
 
-def _stream_purged(trace: TraceBuilder) -> tuple[str, ...]:
+def _purge_stream(trace: TraceBuilder) -> tuple[str, ...]:
     publish(trace, "ab")
     pull(trace, 3)
     trace.ask("STREAM.PURGE.%S")
@@ -250,7 +252,7 @@ def _stream_purged(trace: TraceBuilder) -> tuple[str, ...]:
     return ("CON-PRG-001", "CON-PUL-012")
 
 
-def _client_gone(trace: TraceBuilder) -> tuple[str, ...]:
+def _unsubscribe_waiting(trace: TraceBuilder) -> tuple[str, ...]:
     lane = pull(trace, 2)
     pull(trace, 1)
     trace.unsubscribe(lane)
@@ -259,7 +261,7 @@ def _client_gone(trace: TraceBuilder) -> tuple[str, ...]:
     return ("CON-PUL-013", "CON-PUL-018")
 
 
-def _client_gone_between(trace: TraceBuilder) -> tuple[str, ...]:
+def _unsubscribe_mid_batch(trace: TraceBuilder) -> tuple[str, ...]:
     publish(trace, "a")
     lane = pull(trace, 2)
     trace.unsubscribe(lane)
@@ -269,7 +271,7 @@ def _client_gone_between(trace: TraceBuilder) -> tuple[str, ...]:
     return ("CON-PUL-013", "CON-POS-009")
 
 
-def _consumer_updated(trace: TraceBuilder) -> tuple[str, ...]:
+def _update_consumer(trace: TraceBuilder) -> tuple[str, ...]:
     pull(trace, 3)
     publish(trace, "a")
     create_consumer(trace, {"max_waiting": 3, "filter_subject": "%.>", "max_ack_pending": 2})
@@ -278,14 +280,14 @@ def _consumer_updated(trace: TraceBuilder) -> tuple[str, ...]:
     return ("CON-CFG-034", "CON-DLV-007")
 
 
-def _too_small(trace: TraceBuilder) -> tuple[str, ...]:
+def _pull_too_few_bytes(trace: TraceBuilder) -> tuple[str, ...]:
     pull(trace, 2, max_bytes=10)
     pull(trace, 2, max_bytes=1000)
     publish(trace, "aaa")
     return ("CON-PUL-009", "CON-PUL-005")
 
 
-def _acks_make_room(trace: TraceBuilder) -> tuple[str, ...]:
+def _ack_to_make_room(trace: TraceBuilder) -> tuple[str, ...]:
     create_consumer(trace, {"max_waiting": 3, "max_ack_pending": 1, "filter_subject": "%.a"})
     publish(trace, "aaa")
     pull(trace, 2)
@@ -298,7 +300,7 @@ def _acks_make_room(trace: TraceBuilder) -> tuple[str, ...]:
     return ("CON-DLV-007", "CON-PUL-012")
 
 
-def _deleted_before(trace: TraceBuilder) -> tuple[str, ...]:
+def _delete_before_pull(trace: TraceBuilder) -> tuple[str, ...]:
     publish(trace, "aba")
     delete(trace, 1)
     pull(trace, 2)
@@ -310,19 +312,19 @@ def _deleted_before(trace: TraceBuilder) -> tuple[str, ...]:
 
 
 _WAITING: Final[Mapping[str, Callable[[TraceBuilder], tuple[str, ...]]]] = {
-    "served-in-turn": _served_in_turn,
-    "larger-first": _larger_first,
-    "beyond-max-waiting": _beyond_max_waiting,
-    "no-wait-behind-others": _no_wait_after_others,
-    "consumer-deleted": _consumer_deleted,
-    "stream-deleted": _stream_deleted,
-    "stream-purged": _stream_purged,
-    "client-gone": _client_gone,
-    "client-gone-between": _client_gone_between,
-    "consumer-updated": _consumer_updated,
-    "too-small": _too_small,
-    "acks-make-room": _acks_make_room,
-    "deleted-before": _deleted_before,
+    "served-in-turn": _serve_pulls_in_turn,
+    "larger-first": _pull_larger_batch_first,
+    "beyond-max-waiting": _exceed_max_waiting,
+    "no-wait-behind-others": _pull_no_wait_after_others,
+    "consumer-deleted": _delete_consumer,
+    "stream-deleted": _delete_stream,
+    "stream-purged": _purge_stream,
+    "client-gone": _unsubscribe_waiting,
+    "client-gone-between": _unsubscribe_mid_batch,
+    "consumer-updated": _update_consumer,
+    "too-small": _pull_too_few_bytes,
+    "acks-make-room": _ack_to_make_room,
+    "deleted-before": _delete_before_pull,
 }
 _TITLES: Final = {
     "served-in-turn": "Two waiting pull requests are served in turn.",

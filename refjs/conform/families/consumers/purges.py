@@ -40,7 +40,7 @@ _TAKEN: Final = (0, 1, 2, 9)
 def cases() -> Iterator[Case]:
     """Yield a case for each purge and each consumer, with and without an ack of the first message."""
     for number, (filters, purge, taken, acked) in enumerate(product(_FILTERS, _PURGES, _TAKEN, (False, True))):
-        if (acked and not taken) or (taken and "filter" in purge and not _is_inside(filters)):
+        if (acked and not taken) or (taken and "filter" in purge and not _is_within_purge_filter(filters)):
             continue
         trace = TraceBuilder()
         trace.create(storage=("memory", "file")[number // 2 % 2])
@@ -59,14 +59,14 @@ def cases() -> Iterator[Case]:
             f"{name_part(purge) or 'all'}/{name_part(filters) or 'unfiltered'}/taken={taken}{',acked' if acked else ''}"
         )
         title = "After a purge, a consumer counts the remaining messages and skips the purged messages."
-        yield trace.case(f"consumers/purges/{kind}", title, _rule(purge), "CON-POS-009", "CON-POS-011")
+        yield trace.case(f"consumers/purges/{kind}", title, _rule_for_purge(purge), "CON-POS-009", "CON-POS-011")
 
 
-def _is_inside(filters: Object) -> bool:
+def _is_within_purge_filter(filters: Object) -> bool:
     return filters.get("filter_subject") == "%.b"
 
 
-def _rule(purge: Object) -> str:
+def _rule_for_purge(purge: Object) -> str:
     if "filter" in purge:
         return "CON-PRG-003"
     return "CON-PRG-002" if purge else "CON-PRG-001"

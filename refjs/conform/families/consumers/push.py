@@ -36,7 +36,7 @@ OPTIONS: Final[tuple[Object, ...]] = (
 )
 
 
-def _subscribed_first(trace: TraceBuilder, config: Object) -> str:
+def _subscribe_before_create(trace: TraceBuilder, config: Object) -> str:
     trace.subscribe(_INBOX)
     create_consumer(trace, config)
     publish(trace, "ab")
@@ -44,7 +44,7 @@ def _subscribed_first(trace: TraceBuilder, config: Object) -> str:
     return "CON-PSH-001"
 
 
-def _subscribed_later(trace: TraceBuilder, config: Object) -> str:
+def _subscribe_after_create(trace: TraceBuilder, config: Object) -> str:
     create_consumer(trace, config)
     info(trace)
     trace.subscribe(_INBOX)
@@ -53,7 +53,7 @@ def _subscribed_later(trace: TraceBuilder, config: Object) -> str:
     return "CON-PSH-002"
 
 
-def _refused(trace: TraceBuilder, config: Object) -> str:
+def _nak_messages(trace: TraceBuilder, config: Object) -> str:
     create_consumer(trace, config)
     trace.subscribe(_INBOX)
     trace.ack(_OWNER, 1, "-NAK")
@@ -63,7 +63,7 @@ def _refused(trace: TraceBuilder, config: Object) -> str:
     return "CON-ACK-005"
 
 
-def _terminated(trace: TraceBuilder, config: Object) -> str:
+def _terminate_messages(trace: TraceBuilder, config: Object) -> str:
     create_consumer(trace, config)
     trace.subscribe(_INBOX)
     trace.ack(_OWNER, 0, "+TERM")
@@ -71,7 +71,7 @@ def _terminated(trace: TraceBuilder, config: Object) -> str:
     return "CON-ACK-008"
 
 
-def _left_and_back(trace: TraceBuilder, config: Object) -> str:
+def _resubscribe(trace: TraceBuilder, config: Object) -> str:
     create_consumer(trace, config)
     lane = trace.subscribe(_INBOX)
     trace.unsubscribe(lane)
@@ -81,7 +81,7 @@ def _left_and_back(trace: TraceBuilder, config: Object) -> str:
     return "CON-PSH-002"
 
 
-def _removed_meanwhile(trace: TraceBuilder, config: Object) -> str:
+def _delete_messages(trace: TraceBuilder, config: Object) -> str:
     create_consumer(trace, config)
     delete(trace, 2)
     trace.subscribe(_INBOX)
@@ -90,7 +90,7 @@ def _removed_meanwhile(trace: TraceBuilder, config: Object) -> str:
     return "CON-PRG-005"
 
 
-def _two_subscribers(trace: TraceBuilder, config: Object) -> str:
+def _subscribe_twice(trace: TraceBuilder, config: Object) -> str:
     trace.subscribe(_INBOX)
     trace.subscribe(_INBOX)
     create_consumer(trace, config)
@@ -99,7 +99,7 @@ def _two_subscribers(trace: TraceBuilder, config: Object) -> str:
     return "CON-PSH-001"
 
 
-def _group(trace: TraceBuilder, config: Object) -> str:
+def _use_deliver_group(trace: TraceBuilder, config: Object) -> str:
     create_consumer(trace, {**config, "deliver_group": "g"})
     trace.subscribe(_INBOX)
     info(trace)
@@ -110,7 +110,7 @@ def _group(trace: TraceBuilder, config: Object) -> str:
     return "CON-PSH-002"
 
 
-def _moved(trace: TraceBuilder, config: Object) -> str:
+def _change_deliver_subject(trace: TraceBuilder, config: Object) -> str:
     create_consumer(trace, config)
     trace.subscribe("%d.D")
     create_consumer(trace, {**config, "deliver_subject": "%d.D"})
@@ -121,15 +121,15 @@ def _moved(trace: TraceBuilder, config: Object) -> str:
 
 
 _SCENES: Final[Mapping[str, Callable[[TraceBuilder, Object], str]]] = {
-    "subscribed-first": _subscribed_first,
-    "subscribed-later": _subscribed_later,
-    "refused": _refused,
-    "terminated": _terminated,
-    "left-and-back": _left_and_back,
-    "removed-meanwhile": _removed_meanwhile,
-    "two-subscribers": _two_subscribers,
-    "group": _group,
-    "moved": _moved,
+    "subscribed-first": _subscribe_before_create,
+    "subscribed-later": _subscribe_after_create,
+    "refused": _nak_messages,
+    "terminated": _terminate_messages,
+    "left-and-back": _resubscribe,
+    "removed-meanwhile": _delete_messages,
+    "two-subscribers": _subscribe_twice,
+    "group": _use_deliver_group,
+    "moved": _change_deliver_subject,
 }
 _EVENTS: Final = {
     "subscribed-first": "a client subscribes before the consumer is created",
@@ -149,7 +149,7 @@ def cases() -> Iterator[Case]:
     """Yield a case for each scenario with each consumer option."""
     for scene, act in _SCENES.items():
         for number, options in enumerate(OPTIONS):
-            if not _is_wrong(scene, options):
+            if not _hits_known_bug(scene, options):
                 trace = TraceBuilder()
                 trace.create(storage=("file", "memory")[number % 2])
                 trace.listen()
@@ -162,7 +162,7 @@ def cases() -> Iterator[Case]:
                 )
 
 
-def _is_wrong(scene: str, options: Object) -> bool:
+def _hits_known_bug(scene: str, options: Object) -> bool:
     """Return whether the case hits a known nats-server bug when a pending or undelivered message is removed."""
     return scene == "removed-meanwhile" and (
         options.get("ack_policy") == "all" or options.get("deliver_policy") == "last_per_subject"

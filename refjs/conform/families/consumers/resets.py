@@ -37,19 +37,19 @@ def cases() -> Iterator[Case]:
     """Yield cases for resets, pauses, paged lists, and consumers on mirrored or sourced streams."""
     for start in _STARTS:
         for target in _TARGETS:
-            yield _reset(start, target)
-    yield _reset_after_max_deliver()
+            yield _reset_case(start, target)
+    yield _max_deliver_reset_case()
     for first in _TIMES:
         for created in (None, _NEVER, "{@0}", _LATER):
-            yield _paused(created, first)
+            yield _pause_case(created, first)
     for page in _PAGES:
-        yield _listed(page)
+        yield _list_consumers_case(page)
     for start in _STARTS:
         for kind in ("mirror", "sources"):
-            yield _copied(kind, start)
+            yield _mirror_or_source_case(kind, start)
 
 
-def _reset(start: Object, target: Json) -> Case:
+def _reset_case(start: Object, target: Json) -> Case:
     trace = TraceBuilder()
     trace.create()
     publish(trace, "abaa")
@@ -69,7 +69,7 @@ def _reset(start: Object, target: Json) -> Case:
     )
 
 
-def _paused(created: str | None, until: Json) -> Case:
+def _pause_case(created: str | None, until: Json) -> Case:
     trace = TraceBuilder()
     trace.create()
     trace.listen()
@@ -87,7 +87,7 @@ def _paused(created: str | None, until: Json) -> Case:
     return trace.case(name, "A paused consumer delivers no messages.", "CON-PAU-001", "CON-PAU-002", "CON-CFG-027")
 
 
-def _listed(page: Json) -> Case:
+def _list_consumers_case(page: Json) -> Case:
     trace = TraceBuilder()
     trace.create()
     trace.ask("CONSUMER.NAMES.%S", page)
@@ -106,7 +106,7 @@ def _listed(page: Json) -> Case:
     )
 
 
-def _copied(kind: str, start: Object) -> Case:
+def _mirror_or_source_case(kind: str, start: Object) -> Case:
     """Build a case that consumes from a mirror or a sourcing stream after one of its messages is deleted."""
     trace = TraceBuilder()
     trace.create("%T")
@@ -129,7 +129,7 @@ def _copied(kind: str, start: Object) -> Case:
     )
 
 
-def _reset_after_max_deliver() -> Case:
+def _max_deliver_reset_case() -> Case:
     trace = TraceBuilder()
     trace.create()
     publish(trace, "abab")

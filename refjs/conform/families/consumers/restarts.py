@@ -34,42 +34,42 @@ _CONFIGS: Final[Sequence[Object]] = (
 )
 
 
-def _nothing(trace: TraceBuilder, request: Object) -> None:
+def _do_nothing(trace: TraceBuilder, request: Object) -> None:
     del trace, request
 
 
-def _taken(trace: TraceBuilder, request: Object) -> None:
+def _pull_three(trace: TraceBuilder, request: Object) -> None:
     pull(trace, 3, no_wait=True, **request)
 
 
-def _first_acked(trace: TraceBuilder, request: Object) -> None:
-    _taken(trace, request)
+def _pull_and_ack_first(trace: TraceBuilder, request: Object) -> None:
+    _pull_three(trace, request)
     trace.ack(_OWNER, 0)
 
 
-def _last_acked(trace: TraceBuilder, request: Object) -> None:
-    _taken(trace, request)
+def _pull_and_ack_last(trace: TraceBuilder, request: Object) -> None:
+    _pull_three(trace, request)
     trace.ack(_OWNER, -1)
 
 
-def _all_acked(trace: TraceBuilder, request: Object) -> None:
-    _taken(trace, request)
+def _pull_and_ack_all(trace: TraceBuilder, request: Object) -> None:
+    _pull_three(trace, request)
     for nth in range(3):
         trace.ack(_OWNER, nth)
 
 
-def _removed(trace: TraceBuilder, request: Object) -> None:
-    _taken(trace, request)
+def _pull_and_delete(trace: TraceBuilder, request: Object) -> None:
+    _pull_three(trace, request)
     delete(trace, 2, 4)
 
 
 _HISTORIES: Final[Mapping[str, Callable[[TraceBuilder, Object], None]]] = {
-    "nothing-taken": _nothing,
-    "three-taken": _taken,
-    "first-acked": _first_acked,
-    "last-acked": _last_acked,
-    "all-acked": _all_acked,
-    "removed": _removed,
+    "nothing-taken": _do_nothing,
+    "three-taken": _pull_three,
+    "first-acked": _pull_and_ack_first,
+    "last-acked": _pull_and_ack_last,
+    "all-acked": _pull_and_ack_all,
+    "removed": _pull_and_delete,
 }
 _WHEN: Final = {
     "nothing-taken": "before any message is pulled",
@@ -88,14 +88,14 @@ def cases() -> Iterator[Case]:
     for number, config in enumerate(_CONFIGS):
         for turn in range(3):
             history = names[(number + 2 * turn) % len(names)]
-            if not _is_wrong(history, config):
-                yield _restarted("limits", history, config, kill=(number + turn) % 2 == 1)
+            if not _hits_known_bug(history, config):
+                yield _restart_case("limits", history, config, kill=(number + turn) % 2 == 1)
     for retention in ("workqueue", "interest"):
         for number, history in enumerate(names):
-            yield _restarted(retention, history, {}, kill=number % 2 == 1)
+            yield _restart_case(retention, history, {}, kill=number % 2 == 1)
 
 
-def _restarted(retention: str, history: str, config: Object, *, kill: bool) -> Case:
+def _restart_case(retention: str, history: str, config: Object, *, kill: bool) -> Case:
     trace = TraceBuilder()
     trace.create(storage="file", retention=retention)
     if retention == "interest":
@@ -122,6 +122,6 @@ def _restarted(retention: str, history: str, config: Object, *, kill: bool) -> C
     return trace.case(name, title, "CON-POS-012", "CON-POS-013")
 
 
-def _is_wrong(history: str, config: Object) -> bool:
+def _hits_known_bug(history: str, config: Object) -> bool:
     """Return whether a restart case would trigger a known nats-server bug (CON-PRG-007)."""
     return history == "removed" and config.get("ack_policy") == "all"

@@ -56,17 +56,17 @@ _ASKED: Final[Sequence[Object]] = (
 def cases() -> Iterator[Case]:
     """Yield the test cases for work-queue filters, retention rules, ``consumer_limits`` and ``max_consumers``."""
     for first, second in product(_FILTERS, repeat=2):
-        yield _side_by_side(first, second)
+        yield _two_consumers_case(first, second)
     for retention in ("workqueue", "interest"):
         for config in _QUEUED:
-            yield _queued(retention, config)
+            yield _retention_case(retention, config)
     for limits, asked in product(_LIMITS, _ASKED):
-        yield _limited(limits, asked)
+        yield _consumer_limits_case(limits, asked)
     for most in (-1, 0, 1, 2):
-        yield _counted(most)
+        yield _max_consumers_case(most)
 
 
-def _side_by_side(first: Object, second: Object) -> Case:
+def _two_consumers_case(first: Object, second: Object) -> Case:
     """Build a case that creates two work-queue consumers, deletes the first, and retries creating the second."""
     trace = TraceBuilder()
     trace.create(retention="workqueue")
@@ -83,7 +83,7 @@ def _side_by_side(first: Object, second: Object) -> Case:
     )
 
 
-def _queued(retention: str, config: Object) -> Case:
+def _retention_case(retention: str, config: Object) -> Case:
     trace = TraceBuilder()
     trace.create(retention=retention)
     create_consumer(trace, config)
@@ -100,7 +100,7 @@ def _queued(retention: str, config: Object) -> Case:
     )
 
 
-def _limited(limits: Object, asked: Object) -> Case:
+def _consumer_limits_case(limits: Object, asked: Object) -> Case:
     trace = TraceBuilder()
     trace.create(consumer_limits=limits)
     create_consumer(trace, asked)
@@ -121,7 +121,7 @@ def _limited(limits: Object, asked: Object) -> Case:
     )
 
 
-def _counted(most: int) -> Case:
+def _max_consumers_case(most: int) -> Case:
     trace = TraceBuilder()
     trace.create(max_consumers=most)
     for name in ("C", "D", "C", "E"):

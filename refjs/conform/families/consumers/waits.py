@@ -29,38 +29,38 @@ _WAYS: Final = {"asks-late": "a later pull request", "waits": "a waiting pull re
 _LATE: Final = {"ack": "+ACK", "nak": "-NAK", "delay": '-NAK {"delay":2000000000}', "term": "+TERM", "working": "+WPI"}
 
 
-def _silence(trace: TraceBuilder) -> None:
+def _do_nothing(trace: TraceBuilder) -> None:
     del trace
 
 
-def _one_acked(trace: TraceBuilder) -> None:
+def _ack_one(trace: TraceBuilder) -> None:
     trace.ack(_OWNER, 1)
 
 
-def _refused(trace: TraceBuilder) -> None:
+def _nak_first(trace: TraceBuilder) -> None:
     trace.ack(_OWNER, 0, "-NAK")
 
 
-def _refused_for_a_while(trace: TraceBuilder) -> None:
+def _nak_with_delay(trace: TraceBuilder) -> None:
     trace.ack(_OWNER, 0, "-NAK 900ms")
 
 
-def _in_progress(trace: TraceBuilder) -> None:
+def _ack_in_progress(trace: TraceBuilder) -> None:
     trace.wait(150)
     trace.ack(_OWNER, 0, "+WPI")
 
 
-def _deleted(trace: TraceBuilder) -> None:
+def _delete_first(trace: TraceBuilder) -> None:
     delete(trace, 1)
 
 
 _ACTS: Final[Mapping[str, Callable[[TraceBuilder], None]]] = {
-    "silence": _silence,
-    "one-acked": _one_acked,
-    "refused": _refused,
-    "refused-for-a-while": _refused_for_a_while,
-    "in-progress": _in_progress,
-    "deleted": _deleted,
+    "silence": _do_nothing,
+    "one-acked": _ack_one,
+    "refused": _nak_first,
+    "refused-for-a-while": _nak_with_delay,
+    "in-progress": _ack_in_progress,
+    "deleted": _delete_first,
 }
 
 
@@ -71,8 +71,8 @@ def cases() -> Iterator[Case]:
             for most in _MOST:
                 for way in _WAYS:
                     if most == -1 or most >= least:
-                        yield _redelivered(name, act, {**limits, "max_deliver": most}, way)
-    yield from (_answered_when_due(name, nth) for name in _LATE for nth in (0, 1))
+                        yield _redelivery_case(name, act, {**limits, "max_deliver": most}, way)
+    yield from (_ack_when_due_case(name, nth) for name in _LATE for nth in (0, 1))
     for name, scene in _SCENES.items():
         trace = TraceBuilder()
         trace.create()
@@ -81,7 +81,7 @@ def cases() -> Iterator[Case]:
         yield trace.case(f"consumers/waits/{name}", _TITLES[name], *rules)
 
 
-def _answered_when_due(name: str, nth: int) -> Case:
+def _ack_when_due_case(name: str, nth: int) -> Case:
     trace = TraceBuilder()
     trace.create()
     create_consumer(trace, {"ack_wait": ms(600)})
@@ -96,7 +96,7 @@ def _answered_when_due(name: str, nth: int) -> Case:
     return trace.case(f"consumers/waits/answered-when-due/{name}/{nth}", title, "CON-ACK-005", "CON-ACK-010")
 
 
-def _redelivered(name: str, act: Callable[[TraceBuilder], None], config: Object, way: str) -> Case:
+def _redelivery_case(name: str, act: Callable[[TraceBuilder], None], config: Object, way: str) -> Case:
     """Build a case which checks that a message stays stored after it is redelivered or reaches ``max_deliver``."""
     retention = _RETENTIONS[len(name_part(config) + way + name) % len(_RETENTIONS)]
     trace = TraceBuilder()
@@ -125,7 +125,7 @@ def _redelivered(name: str, act: Callable[[TraceBuilder], None], config: Object,
 # -- other timers
 
 
-def _request_expires(trace: TraceBuilder) -> tuple[str, ...]:
+def _let_pull_expire(trace: TraceBuilder) -> tuple[str, ...]:
     create_consumer(trace)
     publish(trace, "a")
     pull(trace, 3, expires=ms(300))
@@ -135,7 +135,7 @@ def _request_expires(trace: TraceBuilder) -> tuple[str, ...]:
     return ("CON-PUL-006", "CON-PUL-004")
 
 
-def _request_has_heartbeats(trace: TraceBuilder) -> tuple[str, ...]:
+def _pull_with_heartbeats(trace: TraceBuilder) -> tuple[str, ...]:
     create_consumer(trace)
     pull(trace, 2, expires=ms(1000), idle_heartbeat=ms(400))
     trace.wait(600)
@@ -144,7 +144,7 @@ def _request_has_heartbeats(trace: TraceBuilder) -> tuple[str, ...]:
     return ("CON-PUL-010", "CON-PUL-006")
 
 
-def _request_waits_for_the_first(trace: TraceBuilder) -> tuple[str, ...]:
+def _pull_no_wait_with_expiry(trace: TraceBuilder) -> tuple[str, ...]:
     create_consumer(trace)
     pull(trace, 2, expires=ms(400), no_wait=True)
     pull(trace, 2, expires=ms(700), no_wait=True)
@@ -154,7 +154,7 @@ def _request_waits_for_the_first(trace: TraceBuilder) -> tuple[str, ...]:
     return ("CON-PUL-008", "CON-PUL-007")
 
 
-def _room_comes_late(trace: TraceBuilder) -> tuple[str, ...]:
+def _wait_at_max_ack_pending(trace: TraceBuilder) -> tuple[str, ...]:
     create_consumer(trace, {"max_ack_pending": 1, "ack_wait": ms(400), "max_deliver": 2})
     publish(trace, "ab")
     pull(trace, 5, expires=FAR)
@@ -162,7 +162,7 @@ def _room_comes_late(trace: TraceBuilder) -> tuple[str, ...]:
     return ("CON-DLV-007", "CON-ACK-012")
 
 
-def _late_ack(trace: TraceBuilder) -> tuple[str, ...]:
+def _ack_late(trace: TraceBuilder) -> tuple[str, ...]:
     create_consumer(trace, {"ack_wait": ms(300), "max_deliver": 1})
     publish(trace, "ab")
     pull(trace, 2)
@@ -173,7 +173,7 @@ def _late_ack(trace: TraceBuilder) -> tuple[str, ...]:
     return ("CON-ACK-016", "CON-ACK-012")
 
 
-def _late_ack_of_all(trace: TraceBuilder) -> tuple[str, ...]:
+def _ack_all_late(trace: TraceBuilder) -> tuple[str, ...]:
     create_consumer(trace, {"ack_policy": "all", "ack_wait": ms(300)})
     publish(trace, "abc")
     pull(trace, 3)
@@ -184,7 +184,7 @@ def _late_ack_of_all(trace: TraceBuilder) -> tuple[str, ...]:
     return ("CON-ACK-004", "CON-ACK-014")
 
 
-def _new_ack_wait(trace: TraceBuilder) -> tuple[str, ...]:
+def _shorten_ack_wait(trace: TraceBuilder) -> tuple[str, ...]:
     create_consumer(trace, {"ack_wait": ms(900)})
     publish(trace, "a")
     pull(trace, 5)
@@ -194,7 +194,7 @@ def _new_ack_wait(trace: TraceBuilder) -> tuple[str, ...]:
     return ("CON-CFG-034", "CON-ACK-010")
 
 
-def _pause_ends(trace: TraceBuilder) -> tuple[str, ...]:
+def _let_pause_end(trace: TraceBuilder) -> tuple[str, ...]:
     trace.listen()
     publish(trace, "a")
     create_consumer(trace, {"pause_until": "{@600}"})
@@ -206,7 +206,7 @@ def _pause_ends(trace: TraceBuilder) -> tuple[str, ...]:
     return ("CON-PAU-002", "CON-PAU-003")
 
 
-def _pause_of_push_ends(trace: TraceBuilder) -> tuple[str, ...]:
+def _let_push_pause_end(trace: TraceBuilder) -> tuple[str, ...]:
     trace.listen()
     trace.subscribe(_INBOX)
     create_consumer(trace, {"deliver_subject": _INBOX, "pause_until": "{@600}"})
@@ -216,7 +216,7 @@ def _pause_of_push_ends(trace: TraceBuilder) -> tuple[str, ...]:
     return ("CON-PAU-002", "CON-PAU-003")
 
 
-def _pin_ends(trace: TraceBuilder) -> tuple[str, ...]:
+def _let_pin_expire(trace: TraceBuilder) -> tuple[str, ...]:
     trace.listen()
     grouped: Object = {"priority_policy": "pinned_client", "priority_groups": ["g"], "priority_timeout": ms(400)}
     create_consumer(trace, grouped)
@@ -229,7 +229,7 @@ def _pin_ends(trace: TraceBuilder) -> tuple[str, ...]:
     return ("CON-PRI-004", "CON-PRI-003")
 
 
-def _pin_is_kept(trace: TraceBuilder) -> tuple[str, ...]:
+def _keep_pin_alive(trace: TraceBuilder) -> tuple[str, ...]:
     trace.listen()
     grouped: Object = {"priority_policy": "pinned_client", "priority_groups": ["g"], "priority_timeout": ms(500)}
     create_consumer(trace, grouped)
@@ -244,7 +244,7 @@ def _pin_is_kept(trace: TraceBuilder) -> tuple[str, ...]:
     return ("CON-PRI-004", "CON-PRI-003")
 
 
-def _push_heartbeats(trace: TraceBuilder) -> tuple[str, ...]:
+def _await_push_heartbeats(trace: TraceBuilder) -> tuple[str, ...]:
     lane = trace.subscribe(_INBOX)
     create_consumer(trace, {"deliver_subject": _INBOX, "idle_heartbeat": ms(400), "flow_control": True})
     publish(trace, "a")
@@ -254,7 +254,7 @@ def _push_heartbeats(trace: TraceBuilder) -> tuple[str, ...]:
     return ("CON-PSH-003",)
 
 
-def _start_time(trace: TraceBuilder) -> tuple[str, ...]:
+def _consume_from_start_time(trace: TraceBuilder) -> tuple[str, ...]:
     publish(trace, "ab")
     trace.wait(400)
     publish(trace, "ca")
@@ -268,7 +268,7 @@ def _start_time(trace: TraceBuilder) -> tuple[str, ...]:
     return ("CON-POS-005", "CON-POS-009")
 
 
-def _unused(trace: TraceBuilder) -> tuple[str, ...]:
+def _leave_consumers_inactive(trace: TraceBuilder) -> tuple[str, ...]:
     for name, config in {"C": {}, "D": {"inactive_threshold": ms(200)}, "E": {"inactive_threshold": FAR}}.items():
         create_consumer(trace, {**config, "durable_name": None if name == "E" else name}, name)
     trace.wait(1400)
@@ -276,7 +276,7 @@ def _unused(trace: TraceBuilder) -> tuple[str, ...]:
     return ("CON-INA-001", "CON-INA-002")
 
 
-def _unused_but_asked(trace: TraceBuilder) -> tuple[str, ...]:
+def _idle_with_waiting_pull(trace: TraceBuilder) -> tuple[str, ...]:
     create_consumer(trace, {"inactive_threshold": ms(400)})
     pull(trace, 1, expires=FAR)
     trace.wait(1500)
@@ -284,7 +284,7 @@ def _unused_but_asked(trace: TraceBuilder) -> tuple[str, ...]:
     return ("CON-INA-001",)
 
 
-def _message_ages(trace: TraceBuilder) -> tuple[str, ...]:
+def _let_messages_expire(trace: TraceBuilder) -> tuple[str, ...]:
     trace.ask("STREAM.CREATE.%T", {"name": "%T", "subjects": ["t%.>"], "storage": "memory", "max_age": ms(500)})
     for subject in ("t%.a", "t%.b"):
         trace.publish(subject, "x")
@@ -298,22 +298,22 @@ def _message_ages(trace: TraceBuilder) -> tuple[str, ...]:
 
 
 _SCENES: Final[Mapping[str, Callable[[TraceBuilder], tuple[str, ...]]]] = {
-    "request-expires": _request_expires,
-    "request-has-heartbeats": _request_has_heartbeats,
-    "request-waits-for-the-first": _request_waits_for_the_first,
-    "room-comes-late": _room_comes_late,
-    "late-ack": _late_ack,
-    "late-ack-of-all": _late_ack_of_all,
-    "new-ack-wait": _new_ack_wait,
-    "pause-ends": _pause_ends,
-    "pause-of-push-ends": _pause_of_push_ends,
-    "pin-ends": _pin_ends,
-    "pin-is-kept": _pin_is_kept,
-    "push-heartbeats": _push_heartbeats,
-    "start-time": _start_time,
-    "unused": _unused,
-    "unused-but-asked": _unused_but_asked,
-    "message-ages": _message_ages,
+    "request-expires": _let_pull_expire,
+    "request-has-heartbeats": _pull_with_heartbeats,
+    "request-waits-for-the-first": _pull_no_wait_with_expiry,
+    "room-comes-late": _wait_at_max_ack_pending,
+    "late-ack": _ack_late,
+    "late-ack-of-all": _ack_all_late,
+    "new-ack-wait": _shorten_ack_wait,
+    "pause-ends": _let_pause_end,
+    "pause-of-push-ends": _let_push_pause_end,
+    "pin-ends": _let_pin_expire,
+    "pin-is-kept": _keep_pin_alive,
+    "push-heartbeats": _await_push_heartbeats,
+    "start-time": _consume_from_start_time,
+    "unused": _leave_consumers_inactive,
+    "unused-but-asked": _idle_with_waiting_pull,
+    "message-ages": _let_messages_expire,
 }
 _TITLES: Final = {
     "request-expires": "A pull request expires before its batch is complete.",

@@ -29,7 +29,7 @@ _SIZES: Final = (None, None, 400, 500, 501, 1000, 1001, 2000, 3000)
 """The values of ``max_bytes``, which lie at and just beyond the limits."""
 
 
-def _change(trace: TraceBuilder, random: Random) -> None:
+def _add_random_operation(trace: TraceBuilder, random: Random) -> None:
     """Add one random operation on the stream and the consumer that both accounts have."""
     match random.randrange(8):
         case 0:
@@ -45,7 +45,7 @@ def _change(trace: TraceBuilder, random: Random) -> None:
             trace.publish(subject, f"from {trace.account or 'A'}", headers=identity)
 
 
-def _same_names(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
+def _use_same_names(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
     accounts = Account(name="A"), Account(name="B"), Account(name="C", limits=None)
     trace.restart(setup=Setup(accounts=accounts))
     for trace.account in ("", "B", "C"):
@@ -55,7 +55,7 @@ def _same_names(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
     for is_last in (False, True):
         for _ in range(8):
             trace.account = random.choice(("", "B"))
-            _change(trace, random)
+            _add_random_operation(trace, random)
         if is_last:
             trace.ask(random.choice(("STREAM.DELETE.%S", "CONSUMER.DELETE.%S.C")))
         else:
@@ -67,7 +67,7 @@ def _same_names(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
             trace.ask("INFO")
 
 
-def _imported_api(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
+def _import_api(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
     imports = (
         Import(kind="service", account="A", subject="$JS.API.>"),
         Import(kind="service", account="A", subject="$JS.ACK.>"),
@@ -80,7 +80,7 @@ def _imported_api(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
     for is_last in (False, True):
         for _ in range(7):
             trace.account = random.choice(("", "B", "B"))
-            _change(trace, random)
+            _add_random_operation(trace, random)
         if not is_last:
             restart(trace, kill=kill)
         trace.account = "B"
@@ -110,7 +110,7 @@ _ENDPOINTS: Final[Mapping[str, Object | None]] = {
 }
 
 
-def _imported_endpoint(endpoint: str) -> Case:
+def _imported_endpoint_case(endpoint: str) -> Case:
     """Import a single endpoint, because a server can route the response of each endpoint differently."""
     trace = TraceBuilder()
     imports = (Import(kind="service", account="A", subject=f"$JS.API.{endpoint}", to="other%"),)
@@ -126,7 +126,7 @@ def _imported_endpoint(endpoint: str) -> Case:
     return trace.case(f"accounts/endpoint/{endpoint}", title, "PRO-ACC-004")
 
 
-def _imported_messages(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
+def _import_messages(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
     subject, to = random.choice(
         (("%.>", ""), ("%.>", "%.in.>"), ("%.a", "%.b"), ("%.*", "%.in.*"), ("%.*.*", "%.$2.$1"))
     )
@@ -147,7 +147,7 @@ def _imported_messages(trace: TraceBuilder, random: Random, *, kill: bool) -> No
             trace.ask("STREAM.MSG.GET.%S", {"seq": 1})
 
 
-def _copied(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
+def _copy_across_accounts(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
     imports = (
         Import(kind="service", account="A", subject="$JS.API.CONSUMER.>", to="other.API.CONSUMER.>"),
         Import(kind="service", account="A", subject="$JS.FC.>"),
@@ -175,7 +175,7 @@ def _copied(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
         trace.ask(f"STREAM.MSG.GET.{name}", {"last_by_subj": subject})
 
 
-def _limited(tier: str) -> Callable[..., None]:
+def _account_limits_scenario(tier: str) -> Callable[..., None]:
     def scene(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
         limits = {name: random.choice(_LIMITS[name]) for name in random.sample([*_LIMITS], random.randint(1, 3))}
         limited = Account(name="A", limits=Limits(**limits), tier=tier)  # type: ignore[arg-type]
@@ -219,7 +219,7 @@ def _use_quota(
                 trace.publish(random.choice(("%S", name)), "x" * random.choice((10, 300, 450)))
 
 
-def _at_the_limit(limit: str, value: int, storage: str) -> Case:
+def _at_limit_case(limit: str, value: int, storage: str) -> Case:
     """Repeat each request at a limit, because a repeated request must not be counted twice."""
     trace = TraceBuilder()
     trace.restart(setup=Setup(accounts=(Account(name="A", limits=Limits(**{limit: value})),)))  # type: ignore[arg-type]
@@ -239,7 +239,7 @@ def _at_the_limit(limit: str, value: int, storage: str) -> Case:
     return trace.case(f"accounts/at the limit/{limit}={value}/{storage}", title, "STR-ACC-001")
 
 
-def _server_limits(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
+def _use_server_limits(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
     account = Account(name="A", limits=Limits(max_ack_pending=random.choice((-1, 3, 10))))
     trace.restart(setup=Setup(accounts=(account,), max_ack_pending=5, max_request_batch=4))
     trace.create(storage="file", consumer_limits=random.choice((None, {"max_ack_pending": 2})))
@@ -254,23 +254,33 @@ def _server_limits(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
 
 
 _SCENES: Final[Mapping[str, tuple[Callable[..., None], int, str, str]]] = {
-    "same names": (_same_names, 1, "Two accounts keep streams and consumers of the same name apart", "PRO-ACC-001"),
-    "imported API": (_imported_api, 1, "An account uses the JetStream API of another account", "PRO-ACC-004"),
-    "imported messages": (_imported_messages, 1, "Only the importing account stores imported messages", "PRO-ACC-002"),
-    "copies": (_copied, 1, "A stream copies a stream of another account", "PRO-ACC-004"),
-    "limits": (_limited(""), 4, "An account stays within its limits, and reports its usage", "STR-ACC-001"),
-    "tiers": (_limited("R1"), 2, "An account stays within the limits of its tier", "STR-API-021"),
-    "other tier": (_limited("R3"), 0, "An account has no tier for streams with one replica", "ERR-10120"),
-    "server limits": (_server_limits, 1, "Consumers stay within the server's limits", "CON-CFG-016"),
+    "same names": (_use_same_names, 1, "Two accounts keep streams and consumers of the same name apart", "PRO-ACC-001"),
+    "imported API": (_import_api, 1, "An account uses the JetStream API of another account", "PRO-ACC-004"),
+    "imported messages": (_import_messages, 1, "Only the importing account stores imported messages", "PRO-ACC-002"),
+    "copies": (_copy_across_accounts, 1, "A stream copies a stream of another account", "PRO-ACC-004"),
+    "limits": (
+        _account_limits_scenario(""),
+        4,
+        "An account stays within its limits, and reports its usage",
+        "STR-ACC-001",
+    ),
+    "tiers": (_account_limits_scenario("R1"), 2, "An account stays within the limits of its tier", "STR-API-021"),
+    "other tier": (
+        _account_limits_scenario("R3"),
+        0,
+        "An account has no tier for streams with one replica",
+        "ERR-10120",
+    ),
+    "server limits": (_use_server_limits, 1, "Consumers stay within the server's limits", "CON-CFG-016"),
 }
 """The function, the share of the cases, the title and the rule of each kind of case."""
 
 
 def cases() -> Iterator[Case]:
     """Yield a fixed number of random cases of each kind. Every second case kills the server."""
-    yield from map(_imported_endpoint, _ENDPOINTS)
+    yield from map(_imported_endpoint_case, _ENDPOINTS)
     for (limit, values), storage in product(_LIMITS.items(), ("file", "memory")):
-        yield from (_at_the_limit(limit, value, storage) for value in values)
+        yield from (_at_limit_case(limit, value, storage) for value in values)
     for name, (scene, share, title, rule) in _SCENES.items():
         for number in range(max(share * _EACH, 2)):
             trace = TraceBuilder()

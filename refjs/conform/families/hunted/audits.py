@@ -66,9 +66,9 @@ def cases() -> Iterator[Case]:
     for case in (case for family in families.FAMILIES for case in family()):
         number = crc32(case.name.encode(errors="replace")) % _SAMPLE
         if number < len(endings) and _is_suitable(case, endings[number][1]):
-            yield _extended(case, *endings[number])
+            yield _with_audit(case, *endings[number])
         elif (number == len(endings) or "/batches/" in case.name) and _is_observable(case):
-            yield _observed(case)
+            yield _with_advisories(case)
 
 
 def _is_suitable(case: Case, kills: Sequence[bool]) -> bool:
@@ -94,14 +94,14 @@ def _is_mishandled(trace: Trace, kills: Sequence[bool]) -> bool:
     See docs/reference/divergences.md.
     """
     requests = [step for step in trace.steps if isinstance(step, Request)]
-    stream = {name for step in requests if step.subject.startswith(_CONFIGURES) for name in _fields(step.json)}
-    updated = {name for step in requests if step.subject.startswith(_CONFIGURES[1]) for name in _fields(step.json)}
+    stream = {name for step in requests if step.subject.startswith(_CONFIGURES) for name in _field_names(step.json)}
+    updated = {name for step in requests if step.subject.startswith(_CONFIGURES[1]) for name in _field_names(step.json)}
     headers = {name for step in requests for name in step.headers}
     consumers = [step.json for step in requests if step.subject.startswith(_CONSUMER) and isinstance(step.json, dict)]
     text = str(trace)
     return (
         any(each in text for each in _NOT_RECOVERED)
-        or any("durable_name" not in _fields(body.get("config")) for body in consumers)
+        or any("durable_name" not in _field_names(body.get("config")) for body in consumers)
         or stream >= {"sealed", "allow_msg_schedules"}
         or not stream.isdisjoint({"mirror", "sources"})
         or (any(kills) and not (stream.isdisjoint({*_LIMITS, "persist_mode"}) and "first_seq" not in updated))
@@ -110,13 +110,13 @@ def _is_mishandled(trace: Trace, kills: Sequence[bool]) -> bool:
     )
 
 
-def _fields(body: Json) -> list[str]:
+def _field_names(body: Json) -> list[str]:
     return list(body) if isinstance(body, dict) else []
 
 
-def _extended(case: Case, ending: str, kills: Sequence[bool]) -> Case:
-    trace, steps = TraceBuilder(), [_filed(step) for step in case.trace.steps]
-    middle = _after_first_publishes(steps) if len(kills) > 1 else None
+def _with_audit(case: Case, ending: str, kills: Sequence[bool]) -> Case:
+    trace, steps = TraceBuilder(), [_with_file_storage(step) for step in case.trace.steps]
+    middle = _index_after_publishes(steps) if len(kills) > 1 else None
     delay = 0
     for index, step in enumerate(steps):
         if index == middle:
@@ -128,19 +128,19 @@ def _extended(case: Case, ending: str, kills: Sequence[bool]) -> Case:
     requests = [step for step in steps if isinstance(step, Request)]
     if kills:
         restart(trace, kill=kills[-1])
-    _read(trace, requests)
+    _read_all_state(trace, requests)
     for subject in list(dict.fromkeys(step.subject for step in requests if _is_publish(step)))[:2]:
         trace.publish(subject, "next", "audit")
     trace.wait(3 * _PAUSE * bool(kills))
-    for consumer in _consumers(requests) if kills else ():
+    for consumer in _consumer_names(requests) if kills else ():
         trace.ask(f"CONSUMER.MSG.NEXT.{consumer}", {"no_wait": True}, "audit")
-    _read(trace, requests)
+    _read_all_state(trace, requests)
     rules = ("STR-SEQ-004", *case.rules) if kills else case.rules
     title = f"The state survives a {ending} after this case: {case.title}" if kills else case.title
     return trace.case(f"audits/{ending}/{case.name}", title, *rules)
 
 
-def _observed(case: Case) -> Case:
+def _with_advisories(case: Case) -> Case:
     """Return a copy of a case that also receives the advisories about its first stream and that stream's consumers."""
     trace = TraceBuilder()
     trace.subscribe("$JS.EVENT.ADVISORY.STREAM.*.%S", lane=f"{UNORDERED} stream events")
@@ -152,7 +152,7 @@ def _observed(case: Case) -> Case:
     return trace.case(f"audits/advisories/{case.name}", case.title, "EVT-GEN-001", *case.rules)
 
 
-def _filed(step: Step) -> Step:
+def _with_file_storage(step: Step) -> Step:
     if isinstance(step, Request) and isinstance(step.json, dict) and step.json.get("storage") == "memory":
         return replace(step, json={**step.json, "storage": "file"})
     return step
@@ -162,26 +162,26 @@ def _is_publish(step: Step) -> bool:
     return isinstance(step, Request) and endpoint_of(step.subject) == PUBLISH and step.subject.startswith("%")
 
 
-def _after_first_publishes(steps: Sequence[Step]) -> int:
+def _index_after_publishes(steps: Sequence[Step]) -> int:
     """Return the index of the first other step after a publish, or the middle of a case that has no such step."""
     ends = (at for at in range(1, len(steps)) if _is_publish(steps[at - 1]) and not _is_publish(steps[at]))
     return next(ends, len(steps) // 2)
 
 
-def _read(trace: TraceBuilder, requests: Sequence[Request]) -> None:
-    for stream in _named(requests, _STREAM):
+def _read_all_state(trace: TraceBuilder, requests: Sequence[Request]) -> None:
+    for stream in _names_after_prefix(requests, _STREAM):
         trace.look(stream, "audit")
         trace.ask(f"STREAM.MSG.GET.{stream}", {"seq": 1, "next_by_subj": ">"}, "audit")
         trace.ask(f"STREAM.MSG.GET.{stream}", {"last_by_subj": "%.a"}, "audit")
-    for consumer in _consumers(requests):
+    for consumer in _consumer_names(requests):
         trace.ask(f"CONSUMER.INFO.{consumer}", None, "audit")
 
 
-def _consumers(requests: Sequence[Request]) -> list[str]:
-    return [name for name in _named(requests, _CONSUMER) if name.count(".") == 1]
+def _consumer_names(requests: Sequence[Request]) -> list[str]:
+    return [name for name in _names_after_prefix(requests, _CONSUMER) if name.count(".") == 1]
 
 
-def _named(requests: Sequence[Request], prefix: str) -> list[str]:
+def _names_after_prefix(requests: Sequence[Request], prefix: str) -> list[str]:
     return list(
         dict.fromkeys(step.subject.removeprefix(prefix) for step in requests if step.subject.startswith(prefix))
     )

@@ -26,14 +26,14 @@ _BETWEEN: Final[Mapping[str, Callable[[TraceBuilder], object]]] = {
 """The requests between the first two restarts. A removal gets no reply, because the timer may have fired already."""
 
 
-def _max_age(trace: TraceBuilder) -> Iterator[None]:
+def _max_age_scenario(trace: TraceBuilder) -> Iterator[None]:
     trace.create(storage="file", max_age=ms(_TIMER))
     publish(trace, "aba")
     yield
     trace.publish("%.a", "x", headers={"Nats-Expected-Last-Subject-Sequence": "0"})
 
 
-def _ttl(*, is_late: bool) -> Callable[[TraceBuilder], Iterator[None]]:
+def _ttl_scenario(*, is_late: bool) -> Callable[[TraceBuilder], Iterator[None]]:
     def scene(trace: TraceBuilder) -> Iterator[None]:
         trace.create(storage="file", allow_msg_ttl=not is_late)
         publish(trace, "b")
@@ -47,7 +47,7 @@ def _ttl(*, is_late: bool) -> Callable[[TraceBuilder], Iterator[None]]:
     return scene
 
 
-def _duplicate_window(trace: TraceBuilder) -> Iterator[None]:
+def _duplicate_window_scenario(trace: TraceBuilder) -> Iterator[None]:
     trace.create(storage="file", duplicate_window=ms(_TIMER))
     for subject in "ab":
         trace.publish(f"%.{subject}", "x", headers={"Nats-Msg-Id": subject})
@@ -56,7 +56,7 @@ def _duplicate_window(trace: TraceBuilder) -> Iterator[None]:
         trace.publish(f"%.{subject}", "x", headers={"Nats-Msg-Id": subject})
 
 
-def _last_id(trace: TraceBuilder) -> Iterator[None]:
+def _last_msg_id_scenario(trace: TraceBuilder) -> Iterator[None]:
     trace.create(storage="file", duplicate_window=ms(_TIMER))
     for subject in "ad":
         trace.publish(f"%.{subject}", "x", headers={"Nats-Msg-Id": subject})
@@ -73,7 +73,7 @@ def _pause(trace: TraceBuilder) -> Iterator[None]:
     take(trace, 1)
 
 
-def _max_deliver(trace: TraceBuilder) -> Iterator[None]:
+def _max_deliver_scenario(trace: TraceBuilder) -> Iterator[None]:
     trace.create(storage="file")
     publish(trace, "daa")
     create_consumer(trace, {"filter_subject": "%.a", "ack_wait": ms(_TIMER), "max_deliver": 1})
@@ -84,13 +84,13 @@ def _max_deliver(trace: TraceBuilder) -> Iterator[None]:
 
 
 _TIMERS: Final[Mapping[str, tuple[Callable[[TraceBuilder], Iterator[None]], str]]] = {
-    "Messages reach max_age": (_max_age, "STR-LIM-010"),
-    "Messages reach their TTL": (_ttl(is_late=False), "STR-TTL-001"),
-    "Messages reach a TTL that an update allowed": (_ttl(is_late=True), "STR-TTL-001"),
-    "Message IDs are forgotten": (_duplicate_window, "STR-DUP-002"),
-    "The last message ID outlasts the duplicate window": (_last_id, "STR-EXP-006"),
+    "Messages reach max_age": (_max_age_scenario, "STR-LIM-010"),
+    "Messages reach their TTL": (_ttl_scenario(is_late=False), "STR-TTL-001"),
+    "Messages reach a TTL that an update allowed": (_ttl_scenario(is_late=True), "STR-TTL-001"),
+    "Message IDs are forgotten": (_duplicate_window_scenario, "STR-DUP-002"),
+    "The last message ID outlasts the duplicate window": (_last_msg_id_scenario, "STR-EXP-006"),
     "A pause ends": (_pause, "CON-PAU-001"),
-    "A message reaches max_deliver": (_max_deliver, "CON-ACK-012"),
+    "A message reaches max_deliver": (_max_deliver_scenario, "CON-ACK-012"),
 }
 """Each scenario starts its timer, yields for the restarts, and then checks the result."""
 

@@ -22,11 +22,11 @@ _NEIGHBOURS: Final = ("%.a", "%.*", "%.a.>", "%.*.a", "%.a.*", "%.a.a", "%.*.*.a
 """Filters that share a path in a subject tree, so that a search for one can prune the branch of another."""
 
 
-def _subject(random: Random) -> str:
+def _random_subject(random: Random) -> str:
     return ".".join(["%", *random.choices(_TOKENS, k=random.randint(1, 4))])
 
 
-def _filter(random: Random, subjects: Sequence[str]) -> str:
+def _random_filter(random: Random, subjects: Sequence[str]) -> str:
     """Return a filter that is derived from one of ``subjects``, so that it usually matches something."""
     tokens = [random.choice((token, token, "*")) for token in random.choice(subjects).split(".")[1:]]
     if not random.randrange(3):
@@ -34,7 +34,7 @@ def _filter(random: Random, subjects: Sequence[str]) -> str:
     return ".".join(["%", *tokens])
 
 
-def _consume(policy: str) -> Callable[[TraceBuilder, Sequence[str]], None]:
+def _consume_action(policy: str) -> Callable[[TraceBuilder, Sequence[str]], None]:
     def use(trace: TraceBuilder, filters: Sequence[str]) -> None:
         for name, chosen in (("C", filters), ("D", filters[:2]), ("E", filters[-1:])):
             create_consumer(trace, {"filter_subjects": [*chosen], "deliver_policy": policy, "ack_wait": FAR}, name)
@@ -43,25 +43,25 @@ def _consume(policy: str) -> Callable[[TraceBuilder, Sequence[str]], None]:
     return use
 
 
-def _work(trace: TraceBuilder, filters: Sequence[str]) -> None:
+def _create_queue_consumers(trace: TraceBuilder, filters: Sequence[str]) -> None:
     for number, subject in enumerate(filters):
         create_consumer(trace, {"filter_subject": subject}, f"C{number}")
 
 
-def _read(trace: TraceBuilder, filters: Sequence[str]) -> None:
+def _read_by_filter(trace: TraceBuilder, filters: Sequence[str]) -> None:
     for subject in filters:
         trace.ask("STREAM.INFO.%S", {"subjects_filter": subject})
         trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": subject})
         trace.ask("STREAM.MSG.GET.%S", {"next_by_subj": subject, "seq": 5})
 
 
-def _read_last(trace: TraceBuilder, filters: Sequence[str]) -> None:
+def _direct_get_by_filter(trace: TraceBuilder, filters: Sequence[str]) -> None:
     trace.ask("DIRECT.GET.%S", {"multi_last": [*filters]})
     trace.ask("DIRECT.GET.%S", {"multi_last": [*filters], "up_to_seq": 8})
     trace.ask("DIRECT.GET.%S", {"batch": 4, "seq": 2, "next_by_subj": filters[0]})
 
 
-def _purge(trace: TraceBuilder, filters: Sequence[str]) -> None:
+def _purge_by_filter(trace: TraceBuilder, filters: Sequence[str]) -> None:
     create_consumer(trace, {"filter_subject": filters[-1]})
     for subject, limit in zip(filters, ({"keep": 1}, {"seq": 8}, {}), strict=False):
         trace.ask("STREAM.PURGE.%S", {"filter": subject, **limit})
@@ -69,39 +69,47 @@ def _purge(trace: TraceBuilder, filters: Sequence[str]) -> None:
     info(trace)
 
 
-def _change(trace: TraceBuilder, filters: Sequence[str]) -> None:
+def _update_consumer_filter(trace: TraceBuilder, filters: Sequence[str]) -> None:
     for subject in filters:
         create_consumer(trace, {"filter_subject": subject, "ack_wait": FAR})
         info(trace)
 
 
-def _expect(trace: TraceBuilder, filters: Sequence[str]) -> None:
+def _publish_with_expected_seq(trace: TraceBuilder, filters: Sequence[str]) -> None:
     for subject in filters:
         headers = {"Nats-Expected-Last-Subject-Sequence": "1", "Nats-Expected-Last-Subject-Sequence-Subject": subject}
         trace.publish("%.other", "x", headers=headers)
 
 
-def _copy(trace: TraceBuilder, filters: Sequence[str]) -> None:
+def _source_by_filter(trace: TraceBuilder, filters: Sequence[str]) -> None:
     transforms = [{"src": subject, "dest": ""} for subject in filters[:2]]
     trace.create("%T", subjects=None, sources=[{"name": "%S", "subject_transforms": transforms}])
     trace.rest("%T")
 
 
 _USES: Final[Mapping[str, tuple[Callable[[TraceBuilder, Sequence[str]], None], str, str]]] = {
-    "all": (_consume("all"), "Consumers deliver all messages", "CON-CFG-011"),
-    "last": (_consume("last"), "Consumers start at the last message", "CON-POS-002"),
-    "last_per_subject": (_consume("last_per_subject"), "Consumers start at each subject's last message", "CON-POS-006"),
-    "workqueue": (_work, "A work queue accepts only consumers that do not overlap", "STR-RET-002"),
-    "read": (_read, "Messages are counted and read", "STR-MGET-005"),
-    "multi_last": (_read_last, "Direct gets return batches", "STR-DIR-010"),
-    "update": (_change, "An update of a consumer's filter counts the pending messages again", "CON-CFG-035"),
-    "expect": (_expect, "A publish expects the last sequence of other subjects", "STR-EXP-004"),
-    "source": (_copy, "A source copies messages", "STR-SRC-001"),
-    "purge": (_purge, "Messages are purged", "STR-PRG-007"),
+    "all": (_consume_action("all"), "Consumers deliver all messages", "CON-CFG-011"),
+    "last": (_consume_action("last"), "Consumers start at the last message", "CON-POS-002"),
+    "last_per_subject": (
+        _consume_action("last_per_subject"),
+        "Consumers start at each subject's last message",
+        "CON-POS-006",
+    ),
+    "workqueue": (_create_queue_consumers, "A work queue accepts only consumers that do not overlap", "STR-RET-002"),
+    "read": (_read_by_filter, "Messages are counted and read", "STR-MGET-005"),
+    "multi_last": (_direct_get_by_filter, "Direct gets return batches", "STR-DIR-010"),
+    "update": (
+        _update_consumer_filter,
+        "An update of a consumer's filter counts the pending messages again",
+        "CON-CFG-035",
+    ),
+    "expect": (_publish_with_expected_seq, "A publish expects the last sequence of other subjects", "STR-EXP-004"),
+    "source": (_source_by_filter, "A source copies messages", "STR-SRC-001"),
+    "purge": (_purge_by_filter, "Messages are purged", "STR-PRG-007"),
 }
 
 
-def _sparse(filters: tuple[str, str], subject: str) -> Case:
+def _sparse_subjects_case(filters: tuple[str, str], subject: str) -> Case:
     """Store many messages on one subject, so that a server searches its subject index instead of the messages."""
     trace = TraceBuilder()
     trace.create(storage="file")
@@ -115,7 +123,10 @@ def _sparse(filters: tuple[str, str], subject: str) -> Case:
 
 def cases() -> Iterator[Case]:
     """Yield random cases for each use of filters, and a case for each malformed filter and each similar pair."""
-    yield from (_sparse(pair, subject) for pair, subject in product(combinations(_NEIGHBOURS, 2), ("%.a", "%.a.a")))
+    yield from (
+        _sparse_subjects_case(pair, subject)
+        for pair, subject in product(combinations(_NEIGHBOURS, 2), ("%.a", "%.a.a"))
+    )
     for name, subject, storage in product(_USES, _MALFORMED, STORAGES):
         if (name, storage) == ("multi_last", "file") and ".>." in subject:
             continue  # nats-server ignores the tokens after the arrow (docs/reference/divergences.md).
@@ -129,12 +140,12 @@ def cases() -> Iterator[Case]:
     for name, (use, action, rule) in _USES.items():
         for number in range(_EACH):
             random, trace = chance(f"filters {name}", number), TraceBuilder()
-            subjects = random.choices([_subject(random) for _ in range(8)], k=_MESSAGES)
+            subjects = random.choices([_random_subject(random) for _ in range(8)], k=_MESSAGES)
             retention = "workqueue" if name == "workqueue" else "limits"
             trace.create(storage=STORAGES[number % 2], retention=retention, allow_direct=True)
             for subject in subjects:
                 trace.publish(subject, "x")
             for seq in random.sample(range(2, _MESSAGES), random.randint(0, 2)):
                 trace.ask("STREAM.MSG.DELETE.%S", {"seq": seq})
-            use(trace, [_filter(random, subjects) for _ in range(random.randint(2, 4))])
+            use(trace, [_random_filter(random, subjects) for _ in range(random.randint(2, 4))])
             yield trace.case(f"filters/{name}/{number}", f"{action}, with wildcard filters of mixed depth.", rule)

@@ -25,29 +25,33 @@ class _Feature(NamedTuple):
     headers: Sequence[Mapping[str, str]] = ({},) * len(_SUBJECTS)
 
 
-def _each(name: str, *values: str) -> list[Mapping[str, str]]:
+def _headers_per_value(name: str, *values: str) -> list[Mapping[str, str]]:
     return [{name: value} if value else {} for value in values]
 
 
 _FEATURES: Final[Mapping[str, _Feature]] = {
-    "message IDs": _Feature("STR-DUP-001", {}, _each("Nats-Msg-Id", "1", "2", "3", "4", "5")),
-    "a duplicate": _Feature("STR-DUP-001", {}, _each("Nats-Msg-Id", "1", "2", "3", "1", "4")),
-    "TTLs": _Feature("STR-TTL-001", {"allow_msg_ttl": True}, _each("Nats-TTL", "1h", "never", "", "2h", "1h")),
+    "message IDs": _Feature("STR-DUP-001", {}, _headers_per_value("Nats-Msg-Id", "1", "2", "3", "4", "5")),
+    "a duplicate": _Feature("STR-DUP-001", {}, _headers_per_value("Nats-Msg-Id", "1", "2", "3", "1", "4")),
+    "TTLs": _Feature(
+        "STR-TTL-001", {"allow_msg_ttl": True}, _headers_per_value("Nats-TTL", "1h", "never", "", "2h", "1h")
+    ),
     "delete markers": _Feature(
         "STR-SDM-001",
         {"allow_msg_ttl": True, "subject_delete_marker_ttl": FAR},
-        _each("Nats-TTL", "10m", "2h", "10m", "", "never"),
+        _headers_per_value("Nats-TTL", "10m", "2h", "10m", "", "never"),
     ),
-    "counters": _Feature("STR-CTR-001", {"allow_msg_counter": True}, _each("Nats-Incr", "+1", "+2", "-4", "+8", "+16")),
+    "counters": _Feature(
+        "STR-CTR-001", {"allow_msg_counter": True}, _headers_per_value("Nats-Incr", "+1", "+2", "-4", "+8", "+16")
+    ),
     "a subject rollup": _Feature(
-        "STR-ROL-002", {"allow_rollup_hdrs": True}, _each("Nats-Rollup", "", "", "sub", "", "")
+        "STR-ROL-002", {"allow_rollup_hdrs": True}, _headers_per_value("Nats-Rollup", "", "", "sub", "", "")
     ),
     "a stream rollup": _Feature(
-        "STR-ROL-002", {"allow_rollup_hdrs": True}, _each("Nats-Rollup", "", "all", "", "", "")
+        "STR-ROL-002", {"allow_rollup_hdrs": True}, _headers_per_value("Nats-Rollup", "", "all", "", "", "")
     ),
     "schedules": _Feature("STR-SCH-001", {"allow_msg_schedules": True}, (_SCHEDULE, {}, _SCHEDULE, _SCHEDULE, {})),
     "expected sequences": _Feature(
-        "STR-EXP-003", {}, _each("Nats-Expected-Last-Subject-Sequence", "0", "0", "1", "0", "")
+        "STR-EXP-003", {}, _headers_per_value("Nats-Expected-Last-Subject-Sequence", "0", "0", "1", "0", "")
     ),
     "a full stream": _Feature("STR-LIM-004", {"max_msgs": 3, "discard": "new"}),
     "a full subject": _Feature(
@@ -70,11 +74,11 @@ _MISCOUNTED: Final = "a stream rollup"
 def cases() -> Iterator[Case]:
     """Yield a case for each pair of features and each way in which a message can meet both."""
     for number, pair in enumerate(combinations(_FEATURES, 2)):
-        yield _together(pair, STORAGES[number % 2], is_batch=False)
-        yield _together(pair, STORAGES[1 - number % 2], is_batch=True)
+        yield _feature_pair_case(pair, STORAGES[number % 2], is_batch=False)
+        yield _feature_pair_case(pair, STORAGES[1 - number % 2], is_batch=True)
     for number, (origin, copy, field) in enumerate(product(_FEATURES, _FEATURES, ("sources", "mirror"))):
         if _is_comparable(origin, copy, field):
-            yield _copied(origin, copy, field, STORAGES[number // 2 % 2])
+            yield _mirror_or_source_case(origin, copy, field, STORAGES[number // 2 % 2])
 
 
 def _is_comparable(origin: str, copy: str, field: str) -> bool:
@@ -86,7 +90,7 @@ def _is_comparable(origin: str, copy: str, field: str) -> bool:
     return meets and not drops and copy not in _WAITING
 
 
-def _publish(trace: TraceBuilder, features: Sequence[_Feature], *, is_batch: bool = False) -> None:
+def _publish_messages(trace: TraceBuilder, features: Sequence[_Feature], *, is_batch: bool = False) -> None:
     """Publish the messages. With ``is_batch``, all but the first one form an atomic batch."""
     for at, subject in enumerate(_SUBJECTS):
         headers = {name: value for feature in features for name, value in feature.headers[at].items()}
@@ -96,20 +100,20 @@ def _publish(trace: TraceBuilder, features: Sequence[_Feature], *, is_batch: boo
         trace.publish(subject, "" if "Nats-Incr" in headers else f"m{at}", headers=headers)
 
 
-def _read(trace: TraceBuilder, stream: str) -> None:
+def _get_last_messages(trace: TraceBuilder, stream: str) -> None:
     for subject in ("%.a", "%.b", "%.c"):
         trace.ask(f"STREAM.MSG.GET.{stream}", {"last_by_subj": subject})
 
 
-def _together(pair: tuple[str, str], storage: str, *, is_batch: bool) -> Case:
+def _feature_pair_case(pair: tuple[str, str], storage: str, *, is_batch: bool) -> Case:
     first, second = features = [_FEATURES[name] for name in pair]
     trace = TraceBuilder()
     trace.subscribe("copy%.>")
     trace.create(storage=storage, allow_atomic=is_batch or None, **first.config | second.config)
     create_consumer(trace, {"filter_subject": "%.a", "ack_wait": FAR})
-    _publish(trace, features, is_batch=is_batch)
+    _publish_messages(trace, features, is_batch=is_batch)
     trace.rest()
-    _read(trace, "%S")
+    _get_last_messages(trace, "%S")
     if _MISCOUNTED not in pair:
         info(trace)
     way = "An atomic batch" if is_batch else "A stream"
@@ -118,15 +122,15 @@ def _together(pair: tuple[str, str], storage: str, *, is_batch: bool) -> Case:
     return trace.case(name, f"{way} combines {pair[0]} with {pair[1]}.", *rules)
 
 
-def _copied(origin: str, copy: str, field: str, storage: str) -> Case:
+def _mirror_or_source_case(origin: str, copy: str, field: str, storage: str) -> Case:
     trace = TraceBuilder()
     trace.create(storage=storage, **_FEATURES[origin].config)
-    _publish(trace, [_FEATURES[origin]])
+    _publish_messages(trace, [_FEATURES[origin]])
     trace.subscribe("copy%.>")
     source: Object = {field: {"name": "%S"} if field == "mirror" else [{"name": "%S"}]}
     trace.create("%T", subjects=None, storage=storage, **source, **_FEATURES[copy].config)
     trace.rest("%T")
-    _read(trace, "%T")
+    _get_last_messages(trace, "%T")
     kind, rule = ("mirror", "STR-MIR-004") if field == "mirror" else ("stream with a source", "STR-SRC-001")
     title = f"A {kind} uses {copy}, and copies messages with {origin}."
     return trace.case(f"mixtures/{field}/{origin}/{copy}", title, rule, _FEATURES[copy].rule)

@@ -58,7 +58,7 @@ _REQUEST_NUMBERS: Final[Mapping[str, tuple[str, Object, Sequence[str]]]] = {
 """The rule, an ordinary body and the numeric fields of each request."""
 
 
-def _stream_name(trace: TraceBuilder, text: str, storage: str) -> None:
+def _use_as_stream_name(trace: TraceBuilder, text: str, storage: str) -> None:
     trace.create(f"%{text}", storage=storage)
     trace.publish("%.a", "x", headers={"Nats-Expected-Stream": f"%{text}"})
     trace.publish("%.a", "x", headers={"Nats-Expected-Stream": "other"})
@@ -70,7 +70,7 @@ def _stream_name(trace: TraceBuilder, text: str, storage: str) -> None:
     trace.look(f"%{text}")
 
 
-def _consumer_name(trace: TraceBuilder, text: str, storage: str) -> None:
+def _use_as_consumer_name(trace: TraceBuilder, text: str, storage: str) -> None:
     trace.create(storage=storage)
     publish(trace, "a")
     create_consumer(trace, {"ack_wait": FAR}, text)
@@ -81,7 +81,7 @@ def _consumer_name(trace: TraceBuilder, text: str, storage: str) -> None:
     trace.ask(f"CONSUMER.DELETE.%S.{text}")
 
 
-def _subject(trace: TraceBuilder, text: str, storage: str) -> None:
+def _use_in_subject(trace: TraceBuilder, text: str, storage: str) -> None:
     subject = f"%.{text}.z"
     trace.create(storage=storage, max_msgs_per_subject=2)
     for each in (subject, "%.a.z", subject, subject, f"%.{text}"):
@@ -94,13 +94,13 @@ def _subject(trace: TraceBuilder, text: str, storage: str) -> None:
     trace.look()
 
 
-def _transformed(trace: TraceBuilder, text: str, storage: str) -> None:
+def _use_in_transform(trace: TraceBuilder, text: str, storage: str) -> None:
     trace.create(storage=storage, subject_transform={"src": "%.*.*", "dest": "%.$2.$1"})
     trace.publish(f"%.{text}.z", "x")
     trace.look()
 
 
-def _header(trace: TraceBuilder, text: str, storage: str) -> None:
+def _use_as_header_value(trace: TraceBuilder, text: str, storage: str) -> None:
     trace.create(storage=storage, allow_rollup_hdrs=True)
     trace.publish("%.a", "x", headers={"Nats-Msg-Id": text})
     trace.publish("%.a", "x", headers={"Nats-Msg-Id": text})
@@ -110,13 +110,13 @@ def _header(trace: TraceBuilder, text: str, storage: str) -> None:
     trace.look()
 
 
-def _description(trace: TraceBuilder, text: str, storage: str) -> None:
+def _use_as_description(trace: TraceBuilder, text: str, storage: str) -> None:
     trace.create(storage=storage, description=text, metadata={text: text})
     create_consumer(trace, {"description": text, "metadata": {text: text}})
     trace.look()
 
 
-def _filter(trace: TraceBuilder, text: str, storage: str) -> None:
+def _use_in_filter(trace: TraceBuilder, text: str, storage: str) -> None:
     trace.create(storage=storage)
     publish(trace, "ab")
     trace.ask("STREAM.INFO.%S", {"subjects_filter": f"%.{text}"})
@@ -125,7 +125,7 @@ def _filter(trace: TraceBuilder, text: str, storage: str) -> None:
     create_consumer(trace, {"filter_subject": f"%.{text}"})
 
 
-def _header_name(trace: TraceBuilder, text: str, storage: str) -> None:
+def _use_as_header_name(trace: TraceBuilder, text: str, storage: str) -> None:
     trace.create(storage=storage, allow_direct=True)
     for _ in range(2):
         trace.publish("%.a", "x", headers={text: "1", "Nats-Msg-Id": "id"})
@@ -134,7 +134,7 @@ def _header_name(trace: TraceBuilder, text: str, storage: str) -> None:
     pull(trace)
 
 
-def _delivery(trace: TraceBuilder, text: str, storage: str) -> None:
+def _use_in_deliver_subject(trace: TraceBuilder, text: str, storage: str) -> None:
     trace.subscribe(f"push%.{text}", text)
     trace.subscribe(f"copy%.{text}.*")
     trace.create(storage=storage, republish={"src": "%.*", "dest": f"copy%.{text}.$1"})
@@ -143,15 +143,19 @@ def _delivery(trace: TraceBuilder, text: str, storage: str) -> None:
 
 
 _USES: Final[Mapping[str, tuple[Callable[[TraceBuilder, str, str], None], Mapping[str, str], str]]] = {
-    "stream name": (_stream_name, _TOKENS, "STR-CFG-001"),
-    "consumer name": (_consumer_name, _TOKENS, "CON-API-004"),
-    "subject": (_subject, _TOKENS, "STR-PUB-001"),
-    "transformed subject": (_transformed, _TOKENS, "STR-TRF-001"),
-    "header name": (_header_name, _TOKENS, "STR-PUB-001"),
-    "delivery subject": (_delivery, _TOKENS, "CON-DLV-001"),
-    "header value": (_header, _TEXTS, "STR-DUP-001"),
-    "description": (_description, {**_TEXTS, "a line break": "a\r\nb", "a NUL character": "a\x00b"}, "STR-CRT-002"),
-    "filter": (_filter, _TEXTS, "STR-MGET-005"),
+    "stream name": (_use_as_stream_name, _TOKENS, "STR-CFG-001"),
+    "consumer name": (_use_as_consumer_name, _TOKENS, "CON-API-004"),
+    "subject": (_use_in_subject, _TOKENS, "STR-PUB-001"),
+    "transformed subject": (_use_in_transform, _TOKENS, "STR-TRF-001"),
+    "header name": (_use_as_header_name, _TOKENS, "STR-PUB-001"),
+    "delivery subject": (_use_in_deliver_subject, _TOKENS, "CON-DLV-001"),
+    "header value": (_use_as_header_value, _TEXTS, "STR-DUP-001"),
+    "description": (
+        _use_as_description,
+        {**_TEXTS, "a line break": "a\r\nb", "a NUL character": "a\x00b"},
+        "STR-CRT-002",
+    ),
+    "filter": (_use_in_filter, _TEXTS, "STR-MGET-005"),
 }
 
 
@@ -165,7 +169,7 @@ def cases() -> Iterator[Case]:
             use(trace, text, storage)
             yield trace.case(f"odd-values/{place}/{kind}/{storage}", f"A {place} has unusual characters.", rule)
     for field, number in product((*_STREAM_NUMBERS, *_CONSUMER_NUMBERS), _NUMBERS):
-        yield _numeric(field, number)
+        yield _extreme_number_case(field, number)
     for endpoint, (rule, body, fields) in _REQUEST_NUMBERS.items():
         for field, number, storage in product(fields, (*_NUMBERS, 2**63 - 1), STORAGES):
             trace = TraceBuilder()
@@ -179,7 +183,7 @@ def cases() -> Iterator[Case]:
             yield trace.case(name, f"The request field {field} has a very large value.", rule)
 
 
-def _numeric(field: str, number: int) -> Case:
+def _extreme_number_case(field: str, number: int) -> Case:
     trace = TraceBuilder()
     is_stream = field in _STREAM_NUMBERS
     trace.create(storage="file", **({field: number} if is_stream else {}))

@@ -32,7 +32,7 @@ _HEADERS: Final = {
 }
 
 
-def _stored(trace: TraceBuilder, headers: Mapping[str, str]) -> None:
+def _publish_and_get(trace: TraceBuilder, headers: Mapping[str, str]) -> None:
     trace.create(allow_direct=True, max_msgs_per_subject=2)
     for _ in range(3):
         trace.publish("%.a", "x", headers=headers)
@@ -41,7 +41,7 @@ def _stored(trace: TraceBuilder, headers: Mapping[str, str]) -> None:
     trace.look()
 
 
-def _delivered(trace: TraceBuilder, headers: Mapping[str, str]) -> None:
+def _publish_and_consume(trace: TraceBuilder, headers: Mapping[str, str]) -> None:
     trace.create()
     trace.publish("%.a", "x", headers=headers)
     trace.publish("%.a", "y")
@@ -50,14 +50,14 @@ def _delivered(trace: TraceBuilder, headers: Mapping[str, str]) -> None:
         pull(trace, 2, name)
 
 
-def _republished(trace: TraceBuilder, headers: Mapping[str, str]) -> None:
+def _publish_with_republish(trace: TraceBuilder, headers: Mapping[str, str]) -> None:
     trace.subscribe("copy%.>")
     trace.create(republish={"src": "%.>", "dest": "copy%.>"})
     trace.publish("%.a", "x", headers=headers)
     trace.publish("%.a", "y")
 
 
-def _copied(field: str) -> Callable[[TraceBuilder, Mapping[str, str]], None]:
+def _mirror_or_source_action(field: str) -> Callable[[TraceBuilder, Mapping[str, str]], None]:
     def use(trace: TraceBuilder, headers: Mapping[str, str]) -> None:
         trace.create()
         trace.publish("%.a", "x", headers=headers)
@@ -70,11 +70,11 @@ def _copied(field: str) -> Callable[[TraceBuilder, Mapping[str, str]], None]:
 
 
 _USES: Final = {
-    "stored and read": (_stored, "STR-PUB-001"),
-    "delivered": (_delivered, "CON-DLV-001"),
-    "republished": (_republished, "STR-RPB-001"),
-    "mirrored": (_copied("mirror"), "STR-MIR-004"),
-    "sourced": (_copied("sources"), "STR-SRC-003"),
+    "stored and read": (_publish_and_get, "STR-PUB-001"),
+    "delivered": (_publish_and_consume, "CON-DLV-001"),
+    "republished": (_publish_with_republish, "STR-RPB-001"),
+    "mirrored": (_mirror_or_source_action("mirror"), "STR-MIR-004"),
+    "sourced": (_mirror_or_source_action("sources"), "STR-SRC-003"),
 }
 
 
@@ -95,7 +95,7 @@ _LOOKALIKES: Final[Mapping[str, Callable[[str], Mapping[str, str]]]] = {
 }
 
 
-def _lookalike(name: str, kind: str, order: str) -> Case:
+def _lookalike_header_case(name: str, kind: str, order: str) -> Case:
     trace = TraceBuilder()
     real, other = {name: _ACTED_ON[name]}, _LOOKALIKES[kind](name)
     headers = {"alone": other, "first": {**other, **real}, "last": {**real, **other}}[order]
@@ -127,7 +127,7 @@ refjs and nats-server differ if the value is neither an object nor null (docs/re
 """
 
 
-def _forged_origins(kind: str) -> Case:
+def _forged_sources_case(kind: str) -> Case:
     trace = TraceBuilder()
     trace.create(allow_msg_counter=True)
     trace.publish("%.a", headers={"Nats-Incr": "5"})
@@ -143,9 +143,9 @@ def _forged_origins(kind: str) -> Case:
 
 def cases() -> Iterator[Case]:
     """Yield a case for each reserved header and each way in which a server passes on a message."""
-    yield from map(_forged_origins, _ORIGINS)
+    yield from map(_forged_sources_case, _ORIGINS)
     for name, kind, order in product(_ACTED_ON, _LOOKALIKES, ("alone", "first", "last")):
-        yield _lookalike(name, kind, order)
+        yield _lookalike_header_case(name, kind, order)
     for (name, value), (action, (use, rule)) in product(_HEADERS.items(), _USES.items()):
         trace = TraceBuilder()
         use(trace, {name: value})

@@ -104,43 +104,43 @@ def cases() -> Iterator[Case]:
     """Yield each request for both storage types and two retention policies, and once followed by a kill."""
     for request in _requests():
         for storage, retention in product(STORAGES, ("limits", "interest")):
-            yield _case(request, storage, retention, kill=False)
-        yield _case(request, "file", "limits", kill=True)
+            yield _build_case(request, storage, retention, kill=False)
+        yield _build_case(request, "file", "limits", kill=True)
 
 
 def _requests() -> Iterator[_Request]:
     for name, (rule, config, headers) in _REFUSED_PUBLISHES.items():
-        yield _Request(f"a publish that is refused ({name})", rule, config, _publish(headers))
+        yield _Request(f"a publish that is refused ({name})", rule, config, _publish_action(headers))
         if "Nats-Rollup" not in headers and name != "full subject":  # A rollup makes room on a full subject.
-            rollup = _publish({**headers, "Nats-Rollup": "all"})
+            rollup = _publish_action({**headers, "Nats-Rollup": "all"})
             yield _Request(f"a rollup ({name})", rule, {**config, "allow_rollup_hdrs": True}, rollup)
     for (change, valid), (fault, invalid) in product(_STREAM_CHANGES.items(), _STREAM_FAULTS.items()):
         name = f"a stream update with a valid {change} and an invalid {fault}"
-        yield _Request(name, "STR-UPD-001", {}, _update(valid | invalid))
+        yield _Request(name, "STR-UPD-001", {}, _update_stream_action(valid | invalid))
     for (change, valid), (fault, invalid) in product(_CONSUMER_CHANGES.items(), _CONSUMER_FAULTS.items()):
         name = f"a consumer update with a valid {change} and an invalid {fault}"
-        yield _Request(name, "CON-CFG-033", {}, _update_consumer(valid | invalid))
+        yield _Request(name, "CON-CFG-033", {}, _update_consumer_action(valid | invalid))
     for name, (rule, config, endpoint, body) in _OTHERS.items():
-        yield _Request(name, rule, config, _ask(endpoint, body))
+        yield _Request(name, rule, config, _request_action(endpoint, body))
 
 
-def _publish(headers: Mapping[str, str]) -> Send:
+def _publish_action(headers: Mapping[str, str]) -> Send:
     return lambda trace, _: trace.publish("%.a", "x", headers={**_ID, **headers})
 
 
-def _update(changes: Object) -> Send:
+def _update_stream_action(changes: Object) -> Send:
     return lambda trace, config: trace.update(**config | changes)
 
 
-def _update_consumer(changes: Object) -> Send:
+def _update_consumer_action(changes: Object) -> Send:
     return lambda trace, _: create_consumer(trace, _CONSUMER | changes)
 
 
-def _ask(endpoint: str, body: Object | None) -> Send:
+def _request_action(endpoint: str, body: Object | None) -> Send:
     return lambda trace, _: trace.ask(endpoint, body)
 
 
-def _case(request: _Request, storage: str, retention: str, *, kill: bool) -> Case:
+def _build_case(request: _Request, storage: str, retention: str, *, kill: bool) -> Case:
     trace = TraceBuilder()
     config: Object = {"storage": storage, "retention": retention, **request.config}
     trace.create(**config)

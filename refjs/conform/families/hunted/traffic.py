@@ -28,7 +28,7 @@ _TRAFFIC: Final[Mapping[str, Callable[[TraceBuilder], object]]] = {
 }
 
 
-def _max_age(trace: TraceBuilder) -> Iterator[None]:
+def _max_age_scenario(trace: TraceBuilder) -> Iterator[None]:
     trace.create(max_age=ms(_TIMER))
     publish(trace, "a")
     yield
@@ -36,7 +36,7 @@ def _max_age(trace: TraceBuilder) -> Iterator[None]:
     trace.publish("%.a", "x", headers={"Nats-Expected-Last-Subject-Sequence": "0"})
 
 
-def _ttl(storage: str) -> Callable[[TraceBuilder], Iterator[None]]:
+def _ttl_scenario(storage: str) -> Callable[[TraceBuilder], Iterator[None]]:
     def scene(trace: TraceBuilder) -> Iterator[None]:
         trace.create(storage=storage, allow_msg_ttl=True)
         trace.publish("%.a", "x", headers={"Nats-TTL": "1s"})
@@ -47,7 +47,7 @@ def _ttl(storage: str) -> Callable[[TraceBuilder], Iterator[None]]:
     return scene
 
 
-def _duplicate_window(trace: TraceBuilder) -> Iterator[None]:
+def _duplicate_window_scenario(trace: TraceBuilder) -> Iterator[None]:
     trace.create(duplicate_window=ms(_TIMER))
     trace.publish("%.a", "x", headers={"Nats-Msg-Id": "first"})
     yield
@@ -55,7 +55,7 @@ def _duplicate_window(trace: TraceBuilder) -> Iterator[None]:
         trace.publish("%.a", "x", headers={"Nats-Msg-Id": "first"})
 
 
-def _ack_wait(max_deliver: int) -> Callable[[TraceBuilder], Iterator[None]]:
+def _ack_wait_scenario(max_deliver: int) -> Callable[[TraceBuilder], Iterator[None]]:
     def scene(trace: TraceBuilder) -> Iterator[None]:
         trace.create()
         publish(trace, "a")
@@ -69,7 +69,7 @@ def _ack_wait(max_deliver: int) -> Callable[[TraceBuilder], Iterator[None]]:
     return scene
 
 
-def _pull_expiry(trace: TraceBuilder) -> Iterator[None]:
+def _pull_expiry_scenario(trace: TraceBuilder) -> Iterator[None]:
     trace.create()
     create_consumer(trace, {"filter_subject": "%.a", "ack_wait": FAR, "max_waiting": 1})
     pull(trace, expires=ms(_TIMER))
@@ -78,7 +78,7 @@ def _pull_expiry(trace: TraceBuilder) -> Iterator[None]:
     pull(trace)
 
 
-def _inactivity(trace: TraceBuilder) -> Iterator[None]:
+def _inactivity_scenario(trace: TraceBuilder) -> Iterator[None]:
     trace.create()
     create_consumer(trace, {"filter_subject": "%.a", "inactive_threshold": ms(_TIMER // 4)})
     yield
@@ -88,14 +88,14 @@ def _inactivity(trace: TraceBuilder) -> Iterator[None]:
 
 
 _TIMERS: Final[Mapping[str, tuple[Callable[[TraceBuilder], Iterator[None]], str]]] = {
-    "A message expires": (_max_age, "STR-LIM-010"),
-    "A message in memory reaches its TTL": (_ttl("memory"), "STR-TTL-001"),
-    "A message in a file reaches its TTL": (_ttl("file"), "STR-TTL-001"),
-    "A message ID is forgotten": (_duplicate_window, "STR-DUP-002"),
-    "A message is redelivered": (_ack_wait(2), "CON-ACK-010"),
-    "A message reaches max_deliver": (_ack_wait(1), "CON-ACK-012"),
-    "A pull request expires": (_pull_expiry, "CON-PUL-003"),
-    "An idle consumer is deleted": (_inactivity, "CON-INA-001"),
+    "A message expires": (_max_age_scenario, "STR-LIM-010"),
+    "A message in memory reaches its TTL": (_ttl_scenario("memory"), "STR-TTL-001"),
+    "A message in a file reaches its TTL": (_ttl_scenario("file"), "STR-TTL-001"),
+    "A message ID is forgotten": (_duplicate_window_scenario, "STR-DUP-002"),
+    "A message is redelivered": (_ack_wait_scenario(2), "CON-ACK-010"),
+    "A message reaches max_deliver": (_ack_wait_scenario(1), "CON-ACK-012"),
+    "A pull request expires": (_pull_expiry_scenario, "CON-PUL-003"),
+    "An idle consumer is deleted": (_inactivity_scenario, "CON-INA-001"),
 }
 """Each scenario starts its timer, yields for the traffic, and then checks the result."""
 
@@ -114,7 +114,7 @@ _DENSE: Final = 140
 """The number of publishes without a pause, which together outlast the timer."""
 
 
-def _rearmed(event: str, storage: str) -> Case:
+def _rearmed_timer_case(event: str, storage: str) -> Case:
     """Build a case in which each publish starts the same kind of timer, at shorter intervals than a server's tick."""
     config, headers, rule = _REARMING[event]
     trace = TraceBuilder()
@@ -136,7 +136,7 @@ _REMOVALS: Final[Mapping[str, tuple[Object, Callable[[TraceBuilder], object]]]] 
 """The stream settings and the step for each way in which a stream loses its first message."""
 
 
-def _given_up(removal: str, retention: str) -> Case:
+def _max_deliver_removal_case(removal: str, retention: str) -> Case:
     """Build a case in which a consumer gives up on a message, and the stream removes the message later."""
     config, remove = _REMOVALS[removal]
     trace = TraceBuilder()
@@ -156,8 +156,8 @@ def _given_up(removal: str, retention: str) -> Case:
 
 def cases() -> Iterator[Case]:
     """Yield a case for each timer and each kind of traffic, and for each removal of a message after max_deliver."""
-    yield from (_given_up(*each) for each in product(_REMOVALS, ("limits", "workqueue", "interest")))
-    yield from (_rearmed(event, storage) for event, storage in product(_REARMING, ("memory", "file")))
+    yield from (_max_deliver_removal_case(*each) for each in product(_REMOVALS, ("limits", "workqueue", "interest")))
+    yield from (_rearmed_timer_case(event, storage) for event, storage in product(_REARMING, ("memory", "file")))
     for (event, (scene, rule)), (kind, send) in product(_TIMERS.items(), _TRAFFIC.items()):
         trace = TraceBuilder()
         for _ in scene(trace):

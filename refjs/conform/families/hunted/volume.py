@@ -23,29 +23,29 @@ _LOADS: Final[Mapping[str, tuple[Sequence[str], int, Object]]] = {
 """The subjects, the payload size and the stream settings of each load. A size limit makes storage blocks small."""
 
 
-def _thin_out(trace: TraceBuilder, subjects: Sequence[str], _config: Object) -> None:
+def _delete_at_intervals(trace: TraceBuilder, subjects: Sequence[str], _config: Object) -> None:
     for seq in range(2, len(subjects), max(2, len(subjects) // 40)):
         trace.ask("STREAM.MSG.DELETE.%S", {"seq": seq, "no_erase": True})
 
 
-def _purge(trace: TraceBuilder, subjects: Sequence[str], _config: Object) -> None:
+def _purge_by_filter(trace: TraceBuilder, subjects: Sequence[str], _config: Object) -> None:
     trace.ask("STREAM.PURGE.%S", {"filter": subjects[1]})
     trace.ask("STREAM.PURGE.%S", {"filter": "%.*.v", "keep": len(subjects) // 3})
 
 
-def _shorten(trace: TraceBuilder, subjects: Sequence[str], _config: Object) -> None:
+def _purge_by_sequence(trace: TraceBuilder, subjects: Sequence[str], _config: Object) -> None:
     trace.ask("STREAM.PURGE.%S", {"seq": len(subjects) * 2 // 3})
 
 
-def _lower(trace: TraceBuilder, subjects: Sequence[str], config: Object) -> None:
+def _lower_limits(trace: TraceBuilder, subjects: Sequence[str], config: Object) -> None:
     trace.update(**config, max_msgs_per_subject=2, max_msgs=len(subjects) // 2)
 
 
 _CHANGES: Final[Mapping[str, tuple[Callable[[TraceBuilder, Sequence[str], Object], None], str]]] = {
-    "many deletes": (_thin_out, "STR-MDEL-004"),
-    "filtered purges": (_purge, "STR-PRG-007"),
-    "a purge of most messages": (_shorten, "STR-PRG-004"),
-    "lowered limits": (_lower, "STR-UPD-007"),
+    "many deletes": (_delete_at_intervals, "STR-MDEL-004"),
+    "filtered purges": (_purge_by_filter, "STR-PRG-007"),
+    "a purge of most messages": (_purge_by_sequence, "STR-PRG-004"),
+    "lowered limits": (_lower_limits, "STR-UPD-007"),
 }
 
 

@@ -56,28 +56,28 @@ _THIRD: Final = 3
 def cases() -> Iterator[Case]:
     """Yield a case for every batch on a default stream, and for the simplest batches on other streams."""
     for number, steps in enumerate(ATOMIC):
-        yield _atomic(steps, "plain", STORAGES[number % 2])
+        yield _atomic_batch_case(steps, "plain", STORAGES[number % 2])
     for number, steps in enumerate(FAST):
         for gaps in ("fail", "ok"):
             for flow in (0, 1, 2, 10):
                 if flow in {1, 10} or number % 3 == 0:
-                    yield _fast(steps, gaps, flow, "plain", STORAGES[number % 2])
+                    yield _fast_batch_case(steps, gaps, flow, "plain", STORAGES[number % 2])
     for config in _CONFIGS:
         if config != "plain":
             for storage in STORAGES:
-                yield _atomic("1 2 3!", config, storage)
-                yield _atomic("1!", config, storage)
-                yield _fast("1.0 2.1 3.2", "fail", 10, config, storage)
-                yield _fast("1.0 2.1 3.2", "ok", 1, config, storage)
+                yield _atomic_batch_case("1 2 3!", config, storage)
+                yield _atomic_batch_case("1!", config, storage)
+                yield _fast_batch_case("1.0 2.1 3.2", "fail", 10, config, storage)
+                yield _fast_batch_case("1.0 2.1 3.2", "ok", 1, config, storage)
     for config, size in product(_FULL_LIMITS, (2, 3, 4)):
         if (config, size) != ("subject", 4):  # nats-server would store only part of the batch (STR-BAT-017).
-            yield _to_the_limit(config, size)
-    yield from starmap(_refused, product(_REFUSALS, ("atomic", "fail", "ok")))
-    yield _two_at_a_time()
-    yield _disabled()
+            yield _batch_at_limit_case(config, size)
+    yield from starmap(_rejected_message_case, product(_REFUSALS, ("atomic", "fail", "ok")))
+    yield _concurrent_batches_case()
+    yield _batching_disabled_case()
 
 
-def _begin(config: str, storage: str, **more: bool) -> TraceBuilder:
+def _begin_trace(config: str, storage: str, **more: bool) -> TraceBuilder:
     trace = TraceBuilder()
     trace.create(storage=storage, allow_direct=True, **_CONFIGS[config], **more)
     trace.publish("%.a", "old")
@@ -103,8 +103,8 @@ def publish_atomic(trace: TraceBuilder, batch: str, step: str) -> None:
     trace.publish("%.b" if sequence == "2" else "%.a", f"m{sequence}", headers=headers)
 
 
-def _atomic(steps: str, config: str, storage: str) -> Case:
-    trace = _begin(config, storage, allow_atomic=True)
+def _atomic_batch_case(steps: str, config: str, storage: str) -> Case:
+    trace = _begin_trace(config, storage, allow_atomic=True)
     for step in steps.split():
         publish_atomic(trace, "b", step)
     _end(trace)
@@ -116,8 +116,8 @@ def _atomic(steps: str, config: str, storage: str) -> Case:
     return trace.case(f"publish/batches/atomic/{steps}/{config}/{storage}", title, *rules)
 
 
-def _fast(steps: str, gaps: str, flow: int, config: str, storage: str) -> Case:
-    trace = _begin(config, storage, allow_batched=True)
+def _fast_batch_case(steps: str, gaps: str, flow: int, config: str, storage: str) -> Case:
+    trace = _begin_trace(config, storage, allow_batched=True)
     for step in steps.split():
         subject = "%.b" if step.startswith("2") else "%.a"
         trace.publish_fast(subject, f"m{step[0]}", f"b.{flow}.{gaps}.{step}")
@@ -130,7 +130,7 @@ def _fast(steps: str, gaps: str, flow: int, config: str, storage: str) -> Case:
     return trace.case(f"publish/batches/fast/{steps}/{gaps}/{flow}/{config}/{storage}", title, *rules)
 
 
-def _to_the_limit(config: str, size: int) -> Case:
+def _batch_at_limit_case(config: str, size: int) -> Case:
     trace = TraceBuilder()
     trace.create(allow_direct=True, allow_atomic=True, discard="new", **_FULL_LIMITS[config])
     trace.publish("%.a", "old")
@@ -144,12 +144,12 @@ def _to_the_limit(config: str, size: int) -> Case:
     return trace.case(f"publish/batches/atomic/brim/{config}/{size}", title, "STR-BAT-002", "STR-LIM-004")
 
 
-def _refused(refusal: str, way: str) -> Case:
+def _rejected_message_case(refusal: str, way: str) -> Case:
     """Build a case in which the second of three messages in a batch is rejected.
 
     ``way`` is ``atomic`` for an atomic batch, or the gap mode for a fast batch.
     """
-    trace = _begin("plain", "memory", allow_atomic=True, allow_batched=True)
+    trace = _begin_trace("plain", "memory", allow_atomic=True, allow_batched=True)
     for sequence, headers in enumerate(({}, _REFUSALS[refusal], {}), 1):
         if way == "atomic":
             batch = {"Nats-Batch-Id": "b", "Nats-Batch-Sequence": str(sequence)}
@@ -164,8 +164,8 @@ def _refused(refusal: str, way: str) -> Case:
     return trace.case(f"publish/batches/refused/{refusal}/{way}", title, rule)
 
 
-def _two_at_a_time() -> Case:
-    trace = _begin("plain", "memory", allow_atomic=True)
+def _concurrent_batches_case() -> Case:
+    trace = _begin_trace("plain", "memory", allow_atomic=True)
     for batch, step in (("b", "1"), ("c", "1"), ("c", "2"), ("b", "2!"), ("c", "3!"), ("b", "1!")):
         publish_atomic(trace, batch, step)
     _end(trace)
@@ -174,8 +174,8 @@ def _two_at_a_time() -> Case:
     )
 
 
-def _disabled() -> Case:
-    trace = _begin("plain", "memory")
+def _batching_disabled_case() -> Case:
+    trace = _begin_trace("plain", "memory")
     publish_atomic(trace, "b", "1!")
     trace.publish_fast("%.a", "f", "b.10.fail.1.2")
     trace.update(allow_atomic=True, allow_batched=True)

@@ -71,33 +71,33 @@ _REMOVING: Final = {
 def cases() -> Iterator[Case]:
     """Yield cases that remove messages and then read, remove more messages, or restart or kill the server."""
     for name in REMOVALS:
-        yield _read(name)
-        yield _batches(name)
+        yield _get_messages_case(name)
+        yield _batched_get_case(name)
         for again in ("first", "subject", "keep-1", "up-to-4", "newest-of-subject-left"):
             if (name, again) != _UNDATED:
-                yield _removed_again(name, again)
-        yield _restarted(name, kill=False)
-        yield _restarted(name, kill=True)
+                yield _second_removal_case(name, again)
+        yield _restart_case(name, kill=False)
+        yield _restart_case(name, kill=True)
     for update in _UPDATES:
-        yield _updated(update)
-    yield _overflowing()
+        yield _update_case(update)
+    yield _exceed_limit_case()
 
 
-def _fill(trace: TraceBuilder, removal: str) -> None:
+def _fill_stream(trace: TraceBuilder, removal: str) -> None:
     trace.create(**_CONFIG)
     for subject in _SUBJECTS:
         trace.publish(subject, _LARGE)
-    _remove(trace, removal)
+    _remove_messages(trace, removal)
 
 
-def _remove(trace: TraceBuilder, removal: str) -> None:
+def _remove_messages(trace: TraceBuilder, removal: str) -> None:
     for endpoint, body in REMOVALS[removal]:
         trace.ask(f"STREAM.{endpoint}.%S", body)
 
 
-def _read(name: str) -> Case:
+def _get_messages_case(name: str) -> Case:
     trace = TraceBuilder()
-    _fill(trace, name)
+    _fill_stream(trace, name)
     trace.look()
     for pattern in ("%.a", "%.b", "%.*", "%.x.*"):
         trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": pattern})
@@ -106,9 +106,9 @@ def _read(name: str) -> Case:
     return trace.case(f"streams/blocks/read/{name}", title, "STR-MGET-004", "STR-MGET-005", "STR-INF-002")
 
 
-def _batches(name: str) -> Case:
+def _batched_get_case(name: str) -> Case:
     trace = TraceBuilder()
-    _fill(trace, name)
+    _fill_stream(trace, name)
     for body in (
         {"batch": 9, "seq": 2, "next_by_subj": "%.b"},
         {"multi_last": ["%.>"]},
@@ -120,10 +120,10 @@ def _batches(name: str) -> Case:
     return trace.case(f"streams/blocks/batch/{name}", title, "STR-DIR-006", "STR-DIR-010")
 
 
-def _removed_again(name: str, again: str) -> Case:
+def _second_removal_case(name: str, again: str) -> Case:
     trace = TraceBuilder()
-    _fill(trace, name)
-    _remove(trace, again)
+    _fill_stream(trace, name)
+    _remove_messages(trace, again)
     trace.look()
     trace.publish("%.b", "new", headers={"Nats-Expected-Last-Subject-Sequence": "0"})
     trace.publish("%.b", _LARGE)
@@ -133,9 +133,9 @@ def _removed_again(name: str, again: str) -> Case:
     return trace.case(f"streams/blocks/remove/{name}+{again}", title, *rules)
 
 
-def _restarted(name: str, *, kill: bool) -> Case:
+def _restart_case(name: str, *, kill: bool) -> Case:
     trace = TraceBuilder()
-    _fill(trace, name)
+    _fill_stream(trace, name)
     trace.wait(_QUIET)
     trace.restart(kill=kill)
     trace.wait(_QUIET)
@@ -149,9 +149,9 @@ def _restarted(name: str, *, kill: bool) -> Case:
     return trace.case(f"recovery/blocks/{name}/{end}", title, "STR-SEQ-004", "STR-MDEL-006", "STR-INF-002")
 
 
-def _updated(update: Object) -> Case:
+def _update_case(update: Object) -> Case:
     trace = TraceBuilder()
-    _fill(trace, "nothing")
+    _fill_stream(trace, "nothing")
     trace.update(**{**_CONFIG, **update})
     trace.look()
     trace.publish("%.b", _LARGE)
@@ -160,9 +160,9 @@ def _updated(update: Object) -> Case:
     return trace.case(f"streams/blocks/update/{label(update)}", title, "STR-UPD-007")
 
 
-def _overflowing() -> Case:
+def _exceed_limit_case() -> Case:
     trace = TraceBuilder()
-    _fill(trace, "one-of-each-block")
+    _fill_stream(trace, "one-of-each-block")
     for subject in ("%.a", "%.b", "%.c", "%.a", "%.b", "%.c", "%.a", "%.b"):
         trace.publish(subject, _LARGE)
     trace.look()

@@ -48,17 +48,17 @@ def cases() -> Iterator[Case]:
     """Yield the test cases for unusual request bodies, unusual stream names and stream snapshots."""
     for endpoint, rule in ENDPOINTS.items():
         for text in TEXTS:
-            yield _body(endpoint, text, rule)
-        yield _without_stream(endpoint, rule)
+            yield _request_body_case(endpoint, text, rule)
+        yield _missing_stream_case(endpoint, rule)
     for name in NAMES:
-        yield _name(name)
+        yield _stream_name_case(name)
     for endpoint in _CLUSTERED:
-        yield _not_clustered(endpoint)
+        yield _standalone_case(endpoint)
     for number, shape in enumerate(SHAPES):
-        yield _snapshot(shape, STORAGES[number % 2])
+        yield _snapshot_case(shape, STORAGES[number % 2])
 
 
-def _begin(*, direct: bool = True) -> TraceBuilder:
+def _begin_trace(*, direct: bool = True) -> TraceBuilder:
     trace = TraceBuilder()
     trace.create(allow_direct=direct)
     create_consumer(trace)
@@ -66,8 +66,8 @@ def _begin(*, direct: bool = True) -> TraceBuilder:
     return trace
 
 
-def _body(endpoint: str, text: str, rule: str) -> Case:
-    trace = _begin()
+def _request_body_case(endpoint: str, text: str, rule: str) -> Case:
+    trace = _begin_trace()
     trace.ask(endpoint, text=text)
     trace.look()
     path = f"requests/body/{endpoint}/{text or 'empty'}"
@@ -81,7 +81,7 @@ def _body(endpoint: str, text: str, rule: str) -> Case:
     )
 
 
-def _without_stream(endpoint: str, rule: str) -> Case:
+def _missing_stream_case(endpoint: str, rule: str) -> Case:
     trace = TraceBuilder()
     trace.ask(endpoint)
     trace.ask(endpoint, {"seq": 1})
@@ -93,7 +93,7 @@ def _without_stream(endpoint: str, rule: str) -> Case:
     )
 
 
-def _name(name: str) -> Case:
+def _stream_name_case(name: str) -> Case:
     trace = TraceBuilder()
     shown = name if len(name) < 20 else f"%({len(name) + 9})"  # noqa: PLR2004 - % expands to ten characters
     token = name if not set(name) & set(" .*>\t") else "%S"
@@ -112,8 +112,8 @@ def _name(name: str) -> Case:
     )
 
 
-def _not_clustered(endpoint: str) -> Case:
-    trace = _begin()
+def _standalone_case(endpoint: str) -> Case:
+    trace = _begin_trace()
     trace.ask(endpoint)
     trace.ask(endpoint, {"peer": "x"})
     trace.look()
@@ -121,7 +121,7 @@ def _not_clustered(endpoint: str) -> Case:
     return trace.case(f"requests/lone/{endpoint}", title, "STR-CLU-001", "ERR-GEN-006")
 
 
-def _snapshot(shape: str, storage: str) -> Case:
+def _snapshot_case(shape: str, storage: str) -> Case:
     trace = TraceBuilder()
     SHAPES[shape](trace, storage)
     for body in SNAPSHOTS:

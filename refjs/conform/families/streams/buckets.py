@@ -22,7 +22,7 @@ _HISTORIES: Final = (1, 3, 64)
 Scene: TypeAlias = Callable[[TraceBuilder], None]
 
 
-def _bucket(trace: TraceBuilder, storage: str, history: int, **more: object) -> None:
+def _create_kv_bucket(trace: TraceBuilder, storage: str, history: int, **more: object) -> None:
     config: Object = {
         "name": _BUCKET,
         "subjects": [f"{_KEYS}>"],
@@ -40,61 +40,61 @@ def _bucket(trace: TraceBuilder, storage: str, history: int, **more: object) -> 
     trace.ask(f"STREAM.CREATE.{_BUCKET}", config)
 
 
-def _put(trace: TraceBuilder, key: str, value: str = "", headers: Mapping[str, str] | None = None) -> None:
+def _put_key(trace: TraceBuilder, key: str, value: str = "", headers: Mapping[str, str] | None = None) -> None:
     trace.publish(f"{_KEYS}{key}", value, headers=headers)
 
 
-def _get(trace: TraceBuilder, key: str) -> None:
+def _get_key(trace: TraceBuilder, key: str) -> None:
     trace.ask(f"DIRECT.GET.{_BUCKET}.{_KEYS}{key}")
 
 
 def _put_and_get(trace: TraceBuilder) -> None:
     for number in range(4):
-        _put(trace, "k", str(number))
-    _put(trace, "a/b=c_d.E-f", "")
-    _get(trace, "k")
-    _get(trace, "a/b=c_d.E-f")
-    _get(trace, "none")
+        _put_key(trace, "k", str(number))
+    _put_key(trace, "a/b=c_d.E-f", "")
+    _get_key(trace, "k")
+    _get_key(trace, "a/b=c_d.E-f")
+    _get_key(trace, "none")
     trace.ask(f"STREAM.MSG.GET.{_BUCKET}", {"last_by_subj": f"{_KEYS}k"})
     trace.ask(f"DIRECT.GET.{_BUCKET}", {"seq": 1})
 
 
 def _create_keys(trace: TraceBuilder) -> None:
-    _put(trace, "k", "1", {_LAST: "0"})
-    _put(trace, "k", "2", {_LAST: "0"})
-    _put(trace, "k", "", _DELETE)
-    _put(trace, "k", "3", {_LAST: "0"})
-    _get(trace, "k")
-    _put(trace, "k", "4", {_LAST: "2"})
-    _put(trace, "k", "5", {_LAST: "2"})
-    _put(trace, "k", "6", {_LAST: "3"})
-    _get(trace, "k")
+    _put_key(trace, "k", "1", {_LAST: "0"})
+    _put_key(trace, "k", "2", {_LAST: "0"})
+    _put_key(trace, "k", "", _DELETE)
+    _put_key(trace, "k", "3", {_LAST: "0"})
+    _get_key(trace, "k")
+    _put_key(trace, "k", "4", {_LAST: "2"})
+    _put_key(trace, "k", "5", {_LAST: "2"})
+    _put_key(trace, "k", "6", {_LAST: "3"})
+    _get_key(trace, "k")
 
 
 def _delete_keys(trace: TraceBuilder) -> None:
     for key in ("k", "l", "k"):
-        _put(trace, key, "x")
-    _put(trace, "k", "", _DELETE)
-    _get(trace, "k")
-    _put(trace, "l", "", _PURGE)
-    _put(trace, "l", "", {**_PURGE, _LAST: "9"})
-    _put(trace, "none", "", _DELETE)
-    _get(trace, "l")
+        _put_key(trace, key, "x")
+    _put_key(trace, "k", "", _DELETE)
+    _get_key(trace, "k")
+    _put_key(trace, "l", "", _PURGE)
+    _put_key(trace, "l", "", {**_PURGE, _LAST: "9"})
+    _put_key(trace, "none", "", _DELETE)
+    _get_key(trace, "l")
     trace.ask(f"STREAM.PURGE.{_BUCKET}", {"filter": f"{_KEYS}k", "keep": 1})
     trace.ask(f"STREAM.PURGE.{_BUCKET}", {"filter": f"{_KEYS}l"})
 
 
-def _refuse_deletion(trace: TraceBuilder) -> None:
-    _put(trace, "k", "1")
+def _try_denied_deletion(trace: TraceBuilder) -> None:
+    _put_key(trace, "k", "1")
     trace.ask(f"STREAM.MSG.DELETE.{_BUCKET}", {"seq": 1})
-    _put(trace, "k", "", {"Nats-Rollup": "all"})
-    _get(trace, "k")
+    _put_key(trace, "k", "", {"Nats-Rollup": "all"})
+    _get_key(trace, "k")
 
 
-def _watch(trace: TraceBuilder) -> None:
+def _watch_keys(trace: TraceBuilder) -> None:
     for key in ("a", "b.x", "a", "b.y"):
-        _put(trace, key, key)
-    _put(trace, "b.x", "", _DELETE)
+        _put_key(trace, key, key)
+    _put_key(trace, "b.x", "", _DELETE)
     lane = trace.subscribe("w%")
     config: Object = {
         "deliver_subject": "w%",
@@ -108,8 +108,8 @@ def _watch(trace: TraceBuilder) -> None:
         "mem_storage": True,
     }
     trace.ask(f"CONSUMER.CREATE.{_BUCKET}.W.{_KEYS}>", {"stream_name": _BUCKET, "config": {**config, "name": "W"}})
-    _put(trace, "a", "new")
-    _put(trace, "c", "", _PURGE)
+    _put_key(trace, "a", "new")
+    _put_key(trace, "c", "", _PURGE)
     trace.unsubscribe(lane)
     trace.ask(f"CONSUMER.DELETE.{_BUCKET}.W")
 
@@ -118,8 +118,8 @@ SCENES: Final[Mapping[str, tuple[Scene, tuple[str, ...]]]] = {
     "put-and-get": (_put_and_get, ("KV-GET-001", "KV-PUT-001", "KV-CFG-002", "KV-KEY-001", "KV-GET-002")),
     "create-and-update": (_create_keys, ("KV-PUT-002", "KV-PUT-003")),
     "delete-and-purge": (_delete_keys, ("KV-DEL-001", "KV-PRG-001", "KV-DEL-003")),
-    "keep": (_refuse_deletion, ("KV-CFG-002", "STR-MDEL-003")),
-    "watch": (_watch, ("KV-WAT-001", "KV-WAT-002")),
+    "keep": (_try_denied_deletion, ("KV-CFG-002", "STR-MDEL-003")),
+    "watch": (_watch_keys, ("KV-WAT-001", "KV-WAT-002")),
 }
 _ACTIONS: Final = {
     "put-and-get": "put and get keys",
@@ -135,33 +135,33 @@ def cases() -> Iterator[Case]:
     """Yield the cases for key-value stores and object stores."""
     for (name, (scene, rules)), history, storage in product(SCENES.items(), _HISTORIES, STORAGES):
         trace = TraceBuilder()
-        _bucket(trace, storage, history)
+        _create_kv_bucket(trace, storage, history)
         scene(trace)
         trace.look(_BUCKET)
         title = f"Clients {_ACTIONS[name]} in a key-value bucket with history {history} and {storage} storage."
         yield trace.case(f"buckets/kv/{name}/{history}/{storage}", title, *rules, "KV-STA-001")
     for storage in STORAGES:
-        yield _full(storage)
-        yield _object(storage)
-        yield _sealed(storage)
-    yield _listed()
+        yield _full_bucket_case(storage)
+        yield _object_store_case(storage)
+        yield _sealed_store_case(storage)
+    yield _list_buckets_case()
 
 
-def _full(storage: str) -> Case:
+def _full_bucket_case(storage: str) -> Case:
     trace = TraceBuilder()
-    _bucket(trace, storage, 1, max_bytes=150)
+    _create_kv_bucket(trace, storage, 1, max_bytes=150)
     for key, value in (("a", "1"), ("b", "1"), ("c", "1"), ("d", "1"), ("a", "2"), ("a", "22"), ("b", "x" * 99)):
-        _put(trace, key, value)
-    _put(trace, "a", "", _PURGE)
-    _put(trace, "b", "", _DELETE)
+        _put_key(trace, key, value)
+    _put_key(trace, "a", "", _PURGE)
+    _put_key(trace, "b", "", _DELETE)
     trace.look(_BUCKET)
     title = f"Clients write keys to a full key-value bucket with {storage} storage."
     return trace.case(f"buckets/kv/full/{storage}", title, "KV-CFG-004", "KV-DEL-003", "STR-LIM-006")
 
 
-def _listed() -> Case:
+def _list_buckets_case() -> Case:
     trace = TraceBuilder()
-    _bucket(trace, "memory", 1)
+    _create_kv_bucket(trace, "memory", 1)
     trace.ask("STREAM.CREATE.KV_%2", {"name": "KV_%2", "subjects": ["$KV.%2.>"], "storage": "memory"})
     trace.ask("STREAM.NAMES", {"subject": f"{_KEYS}>"})
     trace.ask("STREAM.NAMES", {"subject": "$KV.%2.k"})
@@ -169,12 +169,12 @@ def _listed() -> Case:
     return trace.case("buckets/kv/listed", "Key-value buckets are listed by subject.", "KV-CFG-005", "STR-INF-012")
 
 
-def _meta(chunks: int, *, deleted: bool = False) -> str:
+def _object_meta_json(chunks: int, *, deleted: bool = False) -> str:
     known = {"name": "o", "bucket": "%", "nuid": "N1", "size": 5 * chunks, "chunks": chunks, "digest": "SHA-256=x"}
     return json.dumps({**known, "deleted": True} if deleted else known)
 
 
-def _store(trace: TraceBuilder, storage: str) -> None:
+def _create_object_store(trace: TraceBuilder, storage: str) -> None:
     config: Object = {
         "name": _OBJECTS,
         "subjects": ["$O.%.C.>", "$O.%.M.>"],
@@ -187,25 +187,25 @@ def _store(trace: TraceBuilder, storage: str) -> None:
     trace.ask(f"STREAM.MSG.GET.{_OBJECTS}", {"last_by_subj": "$O.%.M.bw=="})
     for chunk in ("12345", "67890"):
         trace.publish("$O.%.C.N1", chunk)
-    trace.publish("$O.%.M.bw==", _meta(2), headers={"Nats-Rollup": "sub"})
+    trace.publish("$O.%.M.bw==", _object_meta_json(2), headers={"Nats-Rollup": "sub"})
 
 
-def _object(storage: str) -> Case:
+def _object_store_case(storage: str) -> Case:
     trace = TraceBuilder()
-    _store(trace, storage)
+    _create_object_store(trace, storage)
     trace.ask("STREAM.NAMES", {"subject": "$O.%.C.N1"})
     trace.ask(f"DIRECT.GET.{_OBJECTS}.$O.%.M.bw==")
     trace.ask(f"DIRECT.GET.{_OBJECTS}", {"seq": 1, "batch": 9, "next_by_subj": "$O.%.C.N1"})
-    trace.publish("$O.%.M.bw==", _meta(0, deleted=True), headers={"Nats-Rollup": "sub"})
+    trace.publish("$O.%.M.bw==", _object_meta_json(0, deleted=True), headers={"Nats-Rollup": "sub"})
     trace.ask(f"STREAM.PURGE.{_OBJECTS}", {"filter": "$O.%.C.N1"})
     trace.look(_OBJECTS)
     title = f"An object is written, read and deleted in an object store with {storage} storage."
     return trace.case(f"buckets/objects/whole/{storage}", title, "OBJ-PUT-001", "OBJ-GET-001", "OBJ-DEL-001")
 
 
-def _sealed(storage: str) -> Case:
+def _sealed_store_case(storage: str) -> Case:
     trace = TraceBuilder()
-    _store(trace, storage)
+    _create_object_store(trace, storage)
     sealed: Object = {"name": _OBJECTS, "subjects": ["$O.%.C.>", "$O.%.M.>"], "discard": "new", "storage": storage}
     trace.ask(f"STREAM.UPDATE.{_OBJECTS}", {**sealed, "sealed": True, "allow_direct": True})
     trace.publish("$O.%.C.N2", "x")

@@ -83,10 +83,10 @@ def cases() -> Iterator[Case]:
     for name, field in FIELDS.items():
         for value in field.accepted:
             for storage in _STORAGES:
-                yield _created(name, value, storage, field.rules)
-            yield _updated(name, value, field.rules)
+                yield _create_case(name, value, storage, field.rules)
+            yield _update_case(name, value, field.rules)
         for value in field.refused:
-            yield _refused(name, value, field.rules)
+            yield _rejected_value_case(name, value, field.rules)
 
 
 def use(trace: TraceBuilder) -> None:
@@ -103,7 +103,7 @@ def use(trace: TraceBuilder) -> None:
     trace.look()
 
 
-def _created(field: str, value: Json, storage: str, rules: tuple[str, ...]) -> Case:
+def _create_case(field: str, value: Json, storage: str, rules: tuple[str, ...]) -> Case:
     trace = TraceBuilder()
     trace.create(**{"storage": storage, "allow_direct": True, field: value})
     use(trace)
@@ -111,7 +111,7 @@ def _created(field: str, value: Json, storage: str, rules: tuple[str, ...]) -> C
     return trace.case(name, f"A stream is created and used with the field setting {field}={label(value)}.", *rules)
 
 
-def _updated(field: str, value: Json, rules: tuple[str, ...]) -> Case:
+def _update_case(field: str, value: Json, rules: tuple[str, ...]) -> Case:
     trace = TraceBuilder()
     storage = _STORAGES[len(label(value)) % 2]
     trace.create(storage=storage)
@@ -132,7 +132,7 @@ def _updated(field: str, value: Json, rules: tuple[str, ...]) -> Case:
     )
 
 
-def _refused(field: str, value: Json, rules: tuple[str, ...]) -> Case:
+def _rejected_value_case(field: str, value: Json, rules: tuple[str, ...]) -> Case:
     trace = TraceBuilder()
     trace.create(**{field: value})
     trace.ask("STREAM.INFO.%S")

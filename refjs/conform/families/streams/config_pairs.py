@@ -59,21 +59,21 @@ def cases() -> Iterator[Case]:
         if first == second:
             continue
         storage = "file" if "persist_mode" in {first, second} else STORAGES[number % 2]
-        rules = (_rule(first), _rule(second), "STR-CFG-041")
+        rules = (_rule_for_field(first), _rule_for_field(second), "STR-CFG-041")
         name = f"{first}={label(one)}+{second}={label(other)}"
-        yield _created({"storage": storage, first: one, second: other}, name, rules)
+        yield _create_case({"storage": storage, first: one, second: other}, name, rules)
         if first in _COPYING or second in _COPYING:
             continue
         if ({first: one}, {second: other}) != _LOSES_MESSAGE_IDS:
-            yield _updated({"storage": storage, first: one}, {second: other}, f"{name}/update", rules)
-        yield _updated({"storage": storage, second: other}, {first: one}, f"{name}/backwards", rules)
+            yield _update_case({"storage": storage, first: one}, {second: other}, f"{name}/update", rules)
+        yield _update_case({"storage": storage, second: other}, {first: one}, f"{name}/backwards", rules)
 
 
-def _rule(field: str) -> str:
+def _rule_for_field(field: str) -> str:
     return FIELDS[field].rules[0] if field in FIELDS else "STR-CFG-020"
 
 
-def _created(config: Object, name: str, rules: tuple[str, ...]) -> Case:
+def _create_case(config: Object, name: str, rules: tuple[str, ...]) -> Case:
     trace = TraceBuilder()
     if "mirror" in config:
         config = {"subjects": None, **config}
@@ -88,7 +88,7 @@ def _created(config: Object, name: str, rules: tuple[str, ...]) -> Case:
     )
 
 
-def _updated(config: Object, more: Object, name: str, rules: tuple[str, ...]) -> Case:
+def _update_case(config: Object, more: Object, name: str, rules: tuple[str, ...]) -> Case:
     trace = TraceBuilder()
     trace.create(**config)
     trace.publish("%.a", "x")

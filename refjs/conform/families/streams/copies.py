@@ -81,17 +81,17 @@ def cases() -> Iterator[Case]:
     """Yield mirror and source cases that vary the origin's options and content, the limits and later changes."""
     for number, (kind, form) in enumerate(product(_KINDS, FORMS)):
         for index, shape in enumerate(("full", "gapped", "starting-at-10")):
-            yield _copy(kind, form, shape, STORAGES[(number + index) % 2])
+            yield _copy_case(kind, form, shape, STORAGES[(number + index) % 2])
     for kind, shape, storage in product(_KINDS, _SHAPES, STORAGES):
         if shape not in {"full", "gapped", "starting-at-10"}:
-            yield _copy(kind, "plain", shape, storage)
+            yield _copy_case(kind, "plain", shape, storage)
     for kind, name, storage in product(_KINDS, CONFIGS, STORAGES):
-        yield _configured(kind, name, storage)
+        yield _copy_config_case(kind, name, storage)
     for kind, name, storage in product(_KINDS, ACTIONS, STORAGES):
-        yield _followed(kind, name, storage)
+        yield _later_change_case(kind, name, storage)
 
 
-def _origin(kind: str, form: Object) -> Object:
+def _mirror_or_source_config(kind: str, form: Object) -> Object:
     """Return the configuration fields that make a stream mirror or source ``%S``.
 
     A stream with sources sets its duplicate window explicitly, because the default differs between releases.
@@ -100,8 +100,10 @@ def _origin(kind: str, form: Object) -> Object:
     return {"mirror": origin} if kind == "mirror" else {"sources": [origin], "duplicate_window": 120 * SECOND}
 
 
-def _create(trace: TraceBuilder, kind: str, form: Object, storage: str, **config: object) -> None:
-    trace.ask(f"STREAM.CREATE.{_COPY}", {"name": _COPY, "storage": storage, **_origin(kind, form), **config})
+def _create_copy(trace: TraceBuilder, kind: str, form: Object, storage: str, **config: object) -> None:
+    trace.ask(
+        f"STREAM.CREATE.{_COPY}", {"name": _COPY, "storage": storage, **_mirror_or_source_config(kind, form), **config}
+    )
 
 
 def _end(trace: TraceBuilder) -> None:
@@ -110,10 +112,10 @@ def _end(trace: TraceBuilder) -> None:
     trace.ask(f"STREAM.MSG.GET.{_COPY}", {"last_by_subj": ">"})
 
 
-def _copy(kind: str, form: str, shape: str, storage: str) -> Case:
+def _copy_case(kind: str, form: str, shape: str, storage: str) -> Case:
     trace = TraceBuilder()
     SHAPES[shape](trace, storage)
-    _create(trace, kind, FORMS[form], storage)
+    _create_copy(trace, kind, FORMS[form], storage)
     trace.rest(_COPY)
     if "opt_start_time" in FORMS[form]:
         trace.wait(_BEGUN)
@@ -124,10 +126,10 @@ def _copy(kind: str, form: str, shape: str, storage: str) -> Case:
     return trace.case(f"copies/{kind}/{form}/{shape}/{storage}", title, *rules)
 
 
-def _configured(kind: str, name: str, storage: str) -> Case:
+def _copy_config_case(kind: str, name: str, storage: str) -> Case:
     trace = TraceBuilder()
     SHAPES["full"](trace, storage)
-    _create(trace, kind, {}, storage, **CONFIGS[name])
+    _create_copy(trace, kind, {}, storage, **CONFIGS[name])
     trace.rest(_COPY)
     trace.publish("%.a", "next", headers={"Nats-Msg-Id": "1"})
     _end(trace)
@@ -136,11 +138,11 @@ def _configured(kind: str, name: str, storage: str) -> Case:
     return trace.case(f"copies/{kind}/with-{name}/{storage}", title, *rules)
 
 
-def _followed(kind: str, name: str, storage: str) -> Case:
+def _later_change_case(kind: str, name: str, storage: str) -> Case:
     trace = TraceBuilder()
     SHAPES["full"](trace, storage)
     trace.update(storage=storage, allow_rollup_hdrs=True)
-    _create(trace, kind, {}, storage)
+    _create_copy(trace, kind, {}, storage)
     trace.rest(_COPY)
     ACTIONS[name](trace)
     trace.rest(_COPY)

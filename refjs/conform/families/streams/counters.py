@@ -42,18 +42,18 @@ PATTERNS: Final = (
 def cases() -> Iterator[Case]:
     """Yield the cases for counters and message schedules."""
     for increments, storage in product(INCREMENTS, STORAGES):
-        yield _count(increments, storage)
+        yield _increment_case(increments, storage)
     for storage in STORAGES:
-        yield _removed(storage)
-        yield _counted_in_a_batch(storage)
-        yield _summed_up(storage)
+        yield _removed_counter_case(storage)
+        yield _counter_batch_case(storage)
+        yield _sourced_counter_case(storage)
         for name in SCHEDULES:
-            yield _fire(name, storage)
+            yield _due_schedule_case(name, storage)
     for pattern in PATTERNS:
-        yield _schedule(pattern)
+        yield _schedule_pattern_case(pattern)
 
 
-def _count(increments: Sequence[str], storage: str) -> Case:
+def _increment_case(increments: Sequence[str], storage: str) -> Case:
     trace = TraceBuilder()
     trace.create(storage=storage, allow_msg_counter=True, max_msgs_per_subject=2)
     for index, increment in enumerate(increments):
@@ -73,7 +73,7 @@ def _count(increments: Sequence[str], storage: str) -> Case:
     )
 
 
-def _removed(storage: str) -> Case:
+def _removed_counter_case(storage: str) -> Case:
     trace = TraceBuilder()
     trace.create(storage=storage, allow_msg_counter=True, allow_rollup_hdrs=True)
     add = {"Nats-Incr": "2"}
@@ -92,7 +92,7 @@ def _removed(storage: str) -> Case:
     return trace.case(f"streams/counters/removed/{storage}", title, "STR-CTR-001", "STR-CTR-002")
 
 
-def _counted_in_a_batch(storage: str) -> Case:
+def _counter_batch_case(storage: str) -> Case:
     trace = TraceBuilder()
     trace.create(storage=storage, allow_msg_counter=True, allow_atomic=True)
     trace.publish("%.a", headers={"Nats-Incr": "1"})
@@ -108,7 +108,7 @@ def _counted_in_a_batch(storage: str) -> Case:
     return trace.case(f"streams/counters/batch/{storage}", title, "STR-CTR-001", "STR-BAT-015")
 
 
-def _summed_up(storage: str) -> Case:
+def _sourced_counter_case(storage: str) -> Case:
     trace = TraceBuilder()
     trace.create(storage=storage, allow_msg_counter=True)
     trace.publish("%.a", headers={"Nats-Incr": "5"})
@@ -129,7 +129,7 @@ def _summed_up(storage: str) -> Case:
     return trace.case(f"streams/counters/summed-up/{storage}", title, "STR-CTR-004")
 
 
-def _fire(name: str, storage: str) -> Case:
+def _due_schedule_case(name: str, storage: str) -> Case:
     trace = TraceBuilder()
     trace.create(storage=storage, allow_msg_schedules=True, allow_msg_ttl=True)
     trace.publish("%.a", "of a")
@@ -142,7 +142,7 @@ def _fire(name: str, storage: str) -> Case:
     return trace.case(f"streams/schedules/fire/{name}/{storage}", title, "STR-SCH-005", "STR-SCH-006")
 
 
-def _schedule(pattern: str) -> Case:
+def _schedule_pattern_case(pattern: str) -> Case:
     trace = TraceBuilder()
     trace.create(allow_msg_schedules=True)
     headers = {"Nats-Schedule": pattern, "Nats-Schedule-Target": "%.b"}

@@ -63,35 +63,35 @@ _REMOVING: Final = {
 def cases() -> Iterator[Case]:
     """Yield the cases for ``max_age``, message TTLs, delete markers and duplicate windows."""
     for retention, name in product(_RETENTIONS, _REMOVALS):
-        yield _aged(retention, name)
+        yield _max_age_case(retention, name)
     for config in _WITH_AGE:
-        yield _aged_with(config)
+        yield _max_age_with_config_case(config)
     for change in _AGES:
-        yield _age_changed(change)
+        yield _max_age_update_case(change)
     for ttl, storage in product(_TTLS, STORAGES):
-        yield _with_ttl(ttl, storage, {})
-        yield _with_ttl(ttl, storage, {"subject_delete_marker_ttl": SECOND})
-        yield _with_ttl(ttl, storage, {"max_msgs_per_subject": 1})
+        yield _ttl_case(ttl, storage, {})
+        yield _ttl_case(ttl, storage, {"subject_delete_marker_ttl": SECOND})
+        yield _ttl_case(ttl, storage, {"max_msgs_per_subject": 1})
     for name, storage in product(_REMOVALS, STORAGES):
-        yield _window(name, storage)
+        yield _duplicate_window_case(name, storage)
     for window in (3600 * SECOND, 100 * MILLISECOND):
-        yield _window_changed({"duplicate_window": window})
-    yield from map(_window_grows_too_late, STORAGES)
+        yield _window_update_case({"duplicate_window": window})
+    yield from map(_late_window_growth_case, STORAGES)
     for ttl, location, storage in product(("1h", "never", "1s"), range(3), STORAGES):
-        yield _ttl_beside_age(ttl, location, storage)
-    yield _marked_by_age()
+        yield _ttl_and_max_age_case(ttl, location, storage)
+    yield _max_age_marker_case()
 
 
-def _publish(trace: TraceBuilder, headers: Mapping[str, str] | None = None) -> None:
+def _publish_messages(trace: TraceBuilder, headers: Mapping[str, str] | None = None) -> None:
     for subject in ("%.a", "%.b", "%.a"):
         trace.publish(subject, "x", headers=headers)
 
 
-def _aged(retention: str, name: str) -> Case:
+def _max_age_case(retention: str, name: str) -> Case:
     trace = TraceBuilder()
     trace.create(retention=retention, max_age=_AGE)
     create_consumer(trace)
-    _publish(trace)
+    _publish_messages(trace)
     trace.ask(*_REMOVALS[name])
     trace.wait(_SOON)
     trace.look()
@@ -104,10 +104,10 @@ def _aged(retention: str, name: str) -> Case:
     return trace.case(f"expiry/age/{retention}/{name}", title, "STR-LIM-010", "STR-LIM-011", "STR-RET-008")
 
 
-def _aged_with(config: Object) -> Case:
+def _max_age_with_config_case(config: Object) -> Case:
     trace = TraceBuilder()
     trace.create(max_age=_AGE, **config)
-    _publish(trace)
+    _publish_messages(trace)
     trace.publish("%.b", "four")
     trace.wait(_OVER)
     trace.look()
@@ -117,10 +117,10 @@ def _aged_with(config: Object) -> Case:
     return trace.case(f"expiry/age/{label(config)}", title, "STR-LIM-010", "STR-LIM-009", "STR-LIM-011")
 
 
-def _age_changed(change: Object) -> Case:
+def _max_age_update_case(change: Object) -> Case:
     trace = TraceBuilder()
     trace.create(max_age=_AGE)
-    _publish(trace)
+    _publish_messages(trace)
     trace.wait(_SOON)
     trace.update(**change)
     trace.look()
@@ -133,7 +133,7 @@ def _age_changed(change: Object) -> Case:
     return trace.case(f"expiry/age/update/{label(change)}", title, "STR-UPD-007", "STR-LIM-010")
 
 
-def _with_ttl(ttl: str, storage: str, config: Object) -> Case:
+def _ttl_case(ttl: str, storage: str, config: Object) -> Case:
     trace = TraceBuilder()
     trace.create(storage=storage, allow_msg_ttl=True, allow_rollup_hdrs=True, **config)
     trace.publish("%.a", "old")
@@ -150,7 +150,7 @@ def _with_ttl(ttl: str, storage: str, config: Object) -> Case:
     return trace.case(f"expiry/ttl/{ttl}/{label(config)}/{storage}", title, *rules, "STR-TTL-001")
 
 
-def _ttl_beside_age(ttl: str, location: int, storage: str) -> Case:
+def _ttl_and_max_age_case(ttl: str, location: int, storage: str) -> Case:
     """Build a case in which one of three messages has a TTL that is much shorter or longer than ``max_age``."""
     trace = TraceBuilder()
     trace.create(storage=storage, allow_msg_ttl=True, max_age=3600 * SECOND if ttl == "1s" else _AGE)
@@ -162,10 +162,10 @@ def _ttl_beside_age(ttl: str, location: int, storage: str) -> Case:
     return trace.case(f"expiry/ttl-and-age/{ttl}/{location}/{storage}", title, "STR-LIM-010", "STR-TTL-004")
 
 
-def _marked_by_age() -> Case:
+def _max_age_marker_case() -> Case:
     trace = TraceBuilder()
     trace.create(max_age=_AGE, subject_delete_marker_ttl=SECOND)
-    _publish(trace)
+    _publish_messages(trace)
     trace.publish("%.k", "", headers={"KV-Operation": "PURGE", "Nats-Rollup": "sub"})
     trace.wait(_OVER)
     trace.look()
@@ -174,10 +174,10 @@ def _marked_by_age() -> Case:
     return trace.case("expiry/markers", title, "STR-SDM-001", "STR-SDM-003")
 
 
-def _window(name: str, storage: str) -> Case:
+def _duplicate_window_case(name: str, storage: str) -> Case:
     trace = TraceBuilder()
     trace.create(storage=storage, duplicate_window=_WINDOW)
-    _publish(trace, {"Nats-Msg-Id": "1"})
+    _publish_messages(trace, {"Nats-Msg-Id": "1"})
     trace.publish("%.b", "two", headers={"Nats-Msg-Id": "2"})
     trace.publish("%.b", "three", headers={"Nats-Msg-Id": "3"})
     trace.ask(*_REMOVALS[name])
@@ -194,10 +194,10 @@ def _window(name: str, storage: str) -> Case:
     return trace.case(f"expiry/duplicates/{name}/{storage}", title, "STR-DUP-002", "STR-DUP-001", "STR-PRG-009")
 
 
-def _window_changed(config: Object) -> Case:
+def _window_update_case(config: Object) -> Case:
     trace = TraceBuilder()
     trace.create(duplicate_window=_SHORT_WINDOW)
-    _publish(trace, {"Nats-Msg-Id": "1"})
+    _publish_messages(trace, {"Nats-Msg-Id": "1"})
     trace.update(**config)
     trace.wait(_OVER)
     trace.publish("%.a", "again", headers={"Nats-Msg-Id": "1"})
@@ -206,10 +206,10 @@ def _window_changed(config: Object) -> Case:
     return trace.case(f"expiry/duplicates/update/{label(config)}", title, "STR-DUP-006", "STR-DUP-002")
 
 
-def _window_grows_too_late(storage: str) -> Case:
+def _late_window_growth_case(storage: str) -> Case:
     trace = TraceBuilder()
     trace.create(duplicate_window=_SHORT_WINDOW, storage=storage)
-    _publish(trace, {"Nats-Msg-Id": "1"})
+    _publish_messages(trace, {"Nats-Msg-Id": "1"})
     trace.wait(_OVER)
     trace.update(duplicate_window=100 * _SHORT_WINDOW, storage=storage)
     trace.publish("%.a", "again", headers={"Nats-Msg-Id": "1"})

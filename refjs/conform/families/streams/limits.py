@@ -46,45 +46,45 @@ def cases() -> Iterator[Case]:
     """Yield the cases for each limit, for each pair of limits, and for limits set by an update."""
     for storage, discard in product(STORAGES, _DISCARDS):
         for limit in (1, 2, 3):
-            yield _count("max_msgs", limit, storage, discard)
-            yield _count("max_msgs_per_subject", limit, storage, discard)
+            yield _message_limit_case("max_msgs", limit, storage, discard)
+            yield _message_limit_case("max_msgs_per_subject", limit, storage, discard)
         for room in _ROOMS:
             yield _bytes(room, storage, discard, block=False)
             yield _bytes(room, storage, discard, block=True)
-            yield _makes_room(room, storage, discard)
+            yield _replace_when_full_case(room, storage, discard)
     for storage, room in product(STORAGES, _ROOMS):
         yield _size(room, storage)
     for first, second in combinations(_LIMITS, 2):
         for one, other in product(_LIMITS[first], _LIMITS[second]):
-            yield _pair({first: one, second: other})
-    yield from _updates()
+            yield _limit_pair_case({first: one, second: other})
+    yield from _limit_update_cases()
 
 
-def _bounds(trace: TraceBuilder) -> None:
+def _read_stream_bounds(trace: TraceBuilder) -> None:
     """Request the stream info, the oldest message, and the newest message on ``%.a``."""
     trace.look()
     trace.ask("STREAM.MSG.GET.%S", {"next_by_subj": ">"})
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
 
 
-def _count(field: str, limit: int, storage: str, discard: str) -> Case:
+def _message_limit_case(field: str, limit: int, storage: str, discard: str) -> Case:
     """Build a case that publishes beyond a message limit, deletes a message, and reuses the freed space."""
     trace = TraceBuilder()
     trace.create(**{field: limit}, storage=storage, discard=discard)
     for number in range(limit + 1):
         trace.publish("%.a", str(number), headers={"Nats-Msg-Id": str(number)})
     trace.publish("%.b", "b")
-    _bounds(trace)
+    _read_stream_bounds(trace)
     trace.ask("STREAM.MSG.DELETE.%S", {"seq": limit})
     trace.publish("%.a", "room", headers={"Nats-Msg-Id": str(limit)})
     trace.publish("%.a", "none")
-    _bounds(trace)
+    _read_stream_bounds(trace)
     name = f"streams/limits/{field}={limit}/{discard}/{storage}"
     title = f"A publish exceeds the limit {field}={limit} of a {storage} stream with discard policy {discard}."
-    return trace.case(name, title, *_rules(field, discard), "STR-LIM-009")
+    return trace.case(name, title, *_rules_for_limit(field, discard), "STR-LIM-009")
 
 
-def _rules(field: str, discard: str) -> tuple[str, ...]:
+def _rules_for_limit(field: str, discard: str) -> tuple[str, ...]:
     if field == "max_msgs":
         return ("STR-LIM-001",) if discard == "old" else ("STR-LIM-004",)
     return ("STR-LIM-003",) if discard == "old" else ("STR-LIM-006", "STR-LIM-003")
@@ -101,9 +101,9 @@ def _bytes(room: int, storage: str, discard: str, *, block: bool) -> Case:
         trace.publish("%.a", "hello", headers=headers)
         trace.look()
     trace.publish("%.a", "", headers=headers)
-    _bounds(trace)
+    _read_stream_bounds(trace)
     trace.publish("%.b", "x" * (2 * size + room))
-    _bounds(trace)
+    _read_stream_bounds(trace)
     name = f"streams/limits/max_bytes{room:+d}/{discard}/{storage}{'/headers' if block else ''}"
     title = (
         f"A {storage} stream with discard policy {discard} has a max_bytes limit {_SIZES[room]} the "
@@ -113,7 +113,7 @@ def _bytes(room: int, storage: str, discard: str, *, block: bool) -> Case:
     return trace.case(name, title, *rules, "STR-INF-007")
 
 
-def _makes_room(room: int, storage: str, discard: str) -> Case:
+def _replace_when_full_case(room: int, storage: str, discard: str) -> Case:
     """Build a case that replaces a subject's only message in a full stream with a message of a different size."""
     trace = TraceBuilder()
     size = _OVERHEAD[storage] + _SUBJECT + 5
@@ -123,7 +123,7 @@ def _makes_room(room: int, storage: str, discard: str) -> Case:
     trace.publish("%.a", "x" * (5 + room))
     trace.publish("%.b", "x" * (5 - room))
     trace.publish("%.c", "")
-    _bounds(trace)
+    _read_stream_bounds(trace)
     name = f"streams/limits/replace{room:+d}/{discard}/{storage}"
     title = (
         f"In a full {storage} stream, a message replaces another message, and the new size is "
@@ -138,12 +138,12 @@ def _size(room: int, storage: str) -> Case:
     trace.publish("%.a", "hello", headers={"X": "y"})
     trace.publish("%.a", "x" * (_BLOCK + 5))
     trace.publish("%.a", "x" * (_BLOCK + 5 + room))
-    _bounds(trace)
+    _read_stream_bounds(trace)
     title = f"A {storage} stream receives a message whose size, including headers, is {_SIZES[-room]} max_msg_size."
     return trace.case(f"streams/limits/max_msg_size{room:+d}/{storage}", title, "STR-CFG-011", "STR-PUB-007")
 
 
-def _pair(config: Object) -> Case:
+def _limit_pair_case(config: Object) -> Case:
     """Build a case that publishes to several subjects, deletes and rolls up, and checks which messages remain."""
     trace = TraceBuilder()
     name = "+".join(f"{field}={label(value)}" for field, value in config.items())
@@ -154,11 +154,11 @@ def _pair(config: Object) -> Case:
         create_consumer(trace)
     for subject, text in MESSAGES:
         trace.publish(subject, text)
-    _bounds(trace)
+    _read_stream_bounds(trace)
     trace.ask("STREAM.MSG.DELETE.%S", {"seq": 5})
     trace.publish("%.b", "yyy")
     trace.publish("%.a", "z", headers={"Nats-Rollup": "sub"})
-    _bounds(trace)
+    _read_stream_bounds(trace)
     return trace.case(
         f"streams/limits/pairs/{name}",
         f"Messages are published to a stream that combines the settings {name}.",
@@ -179,7 +179,7 @@ def _pair_rules(config: Object) -> tuple[str, ...]:
     return tuple(rule for field, rule in rules.items() if field in config)
 
 
-def _updates() -> Iterator[Case]:
+def _limit_update_cases() -> Iterator[Case]:
     """Yield cases in which an update adds a limit to a populated stream and a second update removes the limit."""
     for limit, storage, discard in product(_LOWERED, STORAGES, _DISCARDS):
         trace = TraceBuilder()
@@ -187,11 +187,11 @@ def _updates() -> Iterator[Case]:
         for subject, text in MESSAGES:
             trace.publish(subject, text)
         trace.update(storage=storage, discard=discard, **limit)
-        _bounds(trace)
+        _read_stream_bounds(trace)
         trace.publish("%.a", "new")
         trace.update(storage=storage, discard=discard)
         trace.publish("%.a", "newer")
-        _bounds(trace)
+        _read_stream_bounds(trace)
         name = "+".join(f"{field}={value}" for field, value in limit.items())
         title = f"An update applies the limit {name} to a populated {storage} stream with discard policy {discard}."
         yield trace.case(f"streams/limits/update/{name}/{discard}/{storage}", title, "STR-UPD-007", "STR-LIM-008")

@@ -41,47 +41,49 @@ _RETRIED: Final = 2_500
 def cases() -> Iterator[Case]:
     """Yield the test cases for invalid mirror and source settings, and then the cases that copy messages."""
     for kind, origin in product(_KINDS, _REFUSED):
-        yield _asked(f"{kind}/{_REFUSED.index(origin) + 1}-{label(origin)}", _copying(kind, origin))
+        yield _invalid_config_case(
+            f"{kind}/{_REFUSED.index(origin) + 1}-{label(origin)}", _mirror_or_source_config(kind, origin)
+        )
     for name, origins in _SEVERAL.items():
-        yield _asked(f"sources/{name}", {"sources": [{"name": "%S", **each} for each in origins]})
-    yield from map(_circle, _CIRCLES)
-    yield from map(_by_own_consumer, _KINDS)
-    yield _without_room()
+        yield _invalid_config_case(f"sources/{name}", {"sources": [{"name": "%S", **each} for each in origins]})
+    yield from map(_source_cycle_case, _CIRCLES)
+    yield from map(_user_consumer_case, _KINDS)
+    yield _full_stream_case()
 
 
-def _copying(kind: str, origin: Object) -> Object:
+def _mirror_or_source_config(kind: str, origin: Object) -> Object:
     said: Object = {"name": "%S", **origin}
     return {"mirror": said} if kind == "mirror" else {"sources": [said], "duplicate_window": MINUTE}
 
 
-def _create(trace: TraceBuilder, config: Mapping[str, Json]) -> None:
+def _create_copy(trace: TraceBuilder, config: Mapping[str, Json]) -> None:
     trace.ask(f"STREAM.CREATE.{_COPY}", {"name": _COPY, "storage": "memory", **config})
 
 
-def _asked(name: str, config: Object) -> Case:
+def _invalid_config_case(name: str, config: Object) -> Case:
     trace = TraceBuilder()
     trace.create()
-    _create(trace, config)
+    _create_copy(trace, config)
     title = "The server rejects a stream with an invalid mirror or source configuration."
     return trace.case(f"copies/refused/{name}", title, "STR-MIR-013", "STR-SRC-014")
 
 
-def _circle(back: Object) -> Case:
+def _source_cycle_case(back: Object) -> Case:
     trace = TraceBuilder()
     trace.create()
-    _create(trace, {"subjects": ["c%.>"], **_copying("sources", {"filter_subject": "%.a"})})
+    _create_copy(trace, {"subjects": ["c%.>"], **_mirror_or_source_config("sources", {"filter_subject": "%.a"})})
     trace.update(sources=[{"name": _COPY, **back}], duplicate_window=MINUTE)
     title = "Two streams may source from each other only if their filters prevent a message loop."
     return trace.case(f"copies/circle/{label(back)}", title, "STR-SRC-009")
 
 
-def _by_own_consumer(kind: str) -> Case:
+def _user_consumer_case(kind: str) -> Case:
     trace = TraceBuilder()
     trace.create()
     publish(trace, "abab")
     flowing: Object = {"ack_policy": "flow_control", "flow_control": True, "idle_heartbeat": ms(1_000)}
     create_consumer(trace, {"deliver_subject": "d%.c", "filter_subject": "%.b", **flowing})
-    _create(trace, _copying(kind, {"consumer": _OWN}))
+    _create_copy(trace, _mirror_or_source_config(kind, {"consumer": _OWN}))
     trace.rest(_COPY, _RETRIED)
     publish(trace, "ab")
     trace.rest(_COPY)
@@ -89,11 +91,11 @@ def _by_own_consumer(kind: str) -> Case:
     return trace.case(f"copies/{kind}/by-own-consumer", title, "STR-SRC-014")
 
 
-def _without_room() -> Case:
+def _full_stream_case() -> Case:
     trace = TraceBuilder()
     trace.create()
     publish(trace, "abab")
-    _create(trace, {"max_msgs": 2, "discard": "new", **_copying("sources", {})})
+    _create_copy(trace, {"max_msgs": 2, "discard": "new", **_mirror_or_source_config("sources", {})})
     trace.wait(_RETRIED)
     trace.ask(f"STREAM.PURGE.{_COPY}")
     trace.rest(_COPY, 4 * _RETRIED)

@@ -22,10 +22,10 @@ def cases() -> Iterator[Case]:
     """Yield a case for each paged endpoint and each offset, with the negative offsets last."""
     for offset in _OFFSETS:
         for endpoint, body in _REQUESTS.items():
-            yield _page(endpoint, {**body, "offset": offset})
+            yield _paging_case(endpoint, {**body, "offset": offset})
 
 
-def _page(endpoint: str, body: Object) -> Case:
+def _paging_case(endpoint: str, body: Object) -> Case:
     trace = TraceBuilder()
     trace.create()
     create_consumer(trace)

@@ -96,17 +96,17 @@ def cases() -> Iterator[Case]:
         for value in header.values:
             for stream in STREAMS:
                 if stream in {"plain", "allowing"} or value in header.values[:2]:
-                    yield _alone(name, value, stream, header.rules)
+                    yield _single_header_case(name, value, stream, header.rules)
             for location in (1, 2):
-                yield _in_atomic_batch(name, value, location, header.rules)
+                yield _atomic_batch_case(name, value, location, header.rules)
             if name != _LAST_ID:
-                yield _in_fast_batch(name, value, header.rules)
+                yield _fast_batch_case(name, value, header.rules)
     for subject in ("%.*", "%.>", "%.x.*"):
         for name in _ABOUT_SUBJECTS:
             for value in HEADERS[name].values[:2]:
-                yield _to_pattern(subject, name, value)
+                yield _wildcard_subject_case(subject, name, value)
     for first, second in combinations(HEADERS, 2):
-        yield _in_pair(first, second)
+        yield _header_pair_case(first, second)
 
 
 def store_some(trace: TraceBuilder, config: Mapping[str, Json]) -> None:
@@ -121,36 +121,36 @@ def store_some(trace: TraceBuilder, config: Mapping[str, Json]) -> None:
     trace.publish("%.x.a", "four", headers={"Nats-Msg-Id": "2"})
 
 
-def _check(trace: TraceBuilder) -> None:
+def _read_stream_state(trace: TraceBuilder) -> None:
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
     trace.look()
 
 
-def _alone(name: str, value: str, stream: str, rules: tuple[str, ...]) -> Case:
+def _single_header_case(name: str, value: str, stream: str, rules: tuple[str, ...]) -> Case:
     trace = TraceBuilder()
     store_some(trace, STREAMS[stream])
     trace.publish("%.a", "five", headers={name: value})
     trace.publish("%.a", headers={name: value})
     trace.publish("%.a", "plain")
     trace.publish("%.a", headers={name: value})
-    _check(trace)
+    _read_stream_state(trace)
     path = f"publish/headers/{name}={label(value)}/{stream}"
     return trace.case(
         path, f"Messages with the header {name} set to {value!r} are published to a stream {_FEATURES[stream]}.", *rules
     )
 
 
-def _to_pattern(subject: str, name: str, value: str) -> Case:
+def _wildcard_subject_case(subject: str, name: str, value: str) -> Case:
     trace = TraceBuilder()
     store_some(trace, ALLOWING)
     trace.publish(subject, "five", headers={name: value})
     trace.publish(subject, "six")
-    _check(trace)
+    _read_stream_state(trace)
     title = f"A message with the header {name} set to {value!r} is published to the wildcard subject {subject}."
     return trace.case(f"publish/patterns/{subject}/{name}={label(value)}", title, "STR-PUB-007", *HEADERS[name].rules)
 
 
-def _in_pair(first: str, second: str) -> Case:
+def _header_pair_case(first: str, second: str) -> Case:
     one, other = HEADERS[first], HEADERS[second]
     names = {first, second}
     stream = "scheduling" if any("Sched" in name for name in names) else "allowing"
@@ -161,12 +161,12 @@ def _in_pair(first: str, second: str) -> Case:
     trace.publish("%.a", text, headers={first: one.values[0], second: other.values[0]})
     trace.publish("%.a", headers={first: one.values[-1], second: other.values[0]})
     trace.publish("%.b", "seven", headers={first: one.values[0], second: other.values[-1]})
-    _check(trace)
+    _read_stream_state(trace)
     title = f"Published messages combine the headers {first} and {second}."
     return trace.case(f"publish/pairs/{first}+{second}", title, "STR-PUB-007", one.rules[0], other.rules[0])
 
 
-def _in_atomic_batch(name: str, value: str, location: int, rules: tuple[str, ...]) -> Case:
+def _atomic_batch_case(name: str, value: str, location: int, rules: tuple[str, ...]) -> Case:
     trace = TraceBuilder()
     store_some(trace, _BATCHING)
     for sequence in (1, 2, 3):
@@ -176,19 +176,19 @@ def _in_atomic_batch(name: str, value: str, location: int, rules: tuple[str, ...
         if sequence == 3:  # noqa: PLR2004 - the last message of the batch
             headers["Nats-Batch-Commit"] = "1"
         trace.publish("%.b" if sequence == 3 else "%.a", f"b{sequence}", headers=headers)  # noqa: PLR2004
-    _check(trace)
+    _read_stream_state(trace)
     path = f"publish/atomic/{name}={label(value)}/{location}"
     title = f"Message {location} of an atomic batch has the header {name} set to {value!r}."
     return trace.case(path, title, "STR-BAT-015", *rules, "STR-BAT-006")
 
 
-def _in_fast_batch(name: str, value: str, rules: tuple[str, ...]) -> Case:
+def _fast_batch_case(name: str, value: str, rules: tuple[str, ...]) -> Case:
     trace = TraceBuilder()
     store_some(trace, _FAST)
     trace.publish_fast("%.a", "f1", "b.10.fail.1.0")
     trace.publish_fast("%.a", "f2", "b.10.fail.2.1", headers={name: value})
     trace.publish_fast("%.a", "f3", "b.10.fail.3.2")
-    _check(trace)
+    _read_stream_state(trace)
     path = f"publish/fast/{name}={label(value)}"
     title = f"A message in a fast batch has the header {name} set to {value!r}."
     return trace.case(path, title, "STR-FST-005", "STR-FST-007", *rules)

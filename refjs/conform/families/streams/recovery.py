@@ -39,24 +39,24 @@ _NOUNS: Final = {
 def cases() -> Iterator[Case]:
     """Yield a restart case and a kill case for each initial stream content and each special configuration."""
     for shape, end in product(SHAPES, _ENDS):
-        yield _shaped(shape, end)
+        yield _stream_contents_case(shape, end)
     for name, end in product(_STREAMS, _ENDS):
-        yield _used(name, end)
-    yield _in_memory()
+        yield _stream_config_case(name, end)
+    yield _memory_stream_case()
 
 
-def _end(trace: TraceBuilder, end: str) -> None:
+def _restart_server(trace: TraceBuilder, end: str) -> None:
     trace.wait(_QUIET)
     trace.restart(kill=_ENDS[end])
     trace.wait(_QUIET)
 
 
-def _shaped(shape: str, end: str) -> Case:
+def _stream_contents_case(shape: str, end: str) -> Case:
     trace = TraceBuilder()
     SHAPES[shape](trace, "file")
     trace.publish("%.b", "last", headers={"Nats-Msg-Id": "1"})
     trace.ask("STREAM.MSG.DELETE.%S", {"seq": 3})
-    _end(trace, end)
+    _restart_server(trace, end)
     trace.look()
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
     trace.publish("%.b", "again", headers={"Nats-Msg-Id": "1"})
@@ -67,7 +67,7 @@ def _shaped(shape: str, end: str) -> Case:
     return trace.case(f"recovery/{shape}/{end}", title, "STR-SEQ-004", "STR-DUP-004", "STR-MDEL-006", "STR-EXP-006")
 
 
-def _used(name: str, end: str) -> Case:
+def _stream_config_case(name: str, end: str) -> Case:
     trace = TraceBuilder()
     config = _STREAMS[name]
     headers = {"counting": {"Nats-Incr": "5"}, "ttl": {"Nats-TTL": "1h"}}.get(name, {})
@@ -81,7 +81,7 @@ def _used(name: str, end: str) -> Case:
         trace.ack("%S.C", 0)
     if name == "sealed":
         trace.update(storage="file", sealed=True)
-    _end(trace, end)
+    _restart_server(trace, end)
     trace.look()
     trace.publish("%.a", "" if name == "counting" else "y", headers=headers)
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
@@ -94,11 +94,11 @@ def _used(name: str, end: str) -> Case:
     )
 
 
-def _in_memory() -> Case:
+def _memory_stream_case() -> Case:
     trace = TraceBuilder()
     trace.create()
     trace.publish("%.a", "x")
-    _end(trace, "restart")
+    _restart_server(trace, "restart")
     trace.look()
     trace.create()
     trace.publish("%.a", "y")

@@ -194,17 +194,17 @@ def cases() -> Iterator[Case]:
             for name, reading in READINGS.items():
                 if (name, shape, storage) not in _SKIPPED:
                     yield _read(shape, storage, name, reading)
-            yield _expect(shape, storage, _SUBJECT_SEQUENCE)
-            yield _expect(shape, storage, _LAST_SEQUENCE)
-            yield _unchanged(shape, storage)
+            yield _expected_sequence_case(shape, storage, _SUBJECT_SEQUENCE)
+            yield _expected_sequence_case(shape, storage, _LAST_SEQUENCE)
+            yield _unchanged_config_case(shape, storage)
             for seq in _DELETED:
-                yield _delete(shape, storage, seq)
+                yield _delete_case(shape, storage, seq)
     for number, body in enumerate(PURGES):
         for index, shape in enumerate(SHAPES):
-            yield _purge(shape, STORAGES[(number + index) % 2], body)
+            yield _purge_case(shape, STORAGES[(number + index) % 2], body)
 
 
-def _expect(shape: str, storage: str, header: str) -> Case:
+def _expected_sequence_case(shape: str, storage: str, header: str) -> Case:
     """Build a case that publishes with a series of right and wrong values for an expected-sequence header."""
     trace = TraceBuilder()
     SHAPES[shape](trace, storage)
@@ -216,7 +216,7 @@ def _expect(shape: str, storage: str, header: str) -> Case:
     return trace.case(path, title, "STR-EXP-003" if header == _SUBJECT_SEQUENCE else "STR-EXP-002")
 
 
-def _unchanged(shape: str, storage: str) -> Case:
+def _unchanged_config_case(shape: str, storage: str) -> Case:
     """Build a case that creates an existing stream again and updates it with the same configuration."""
     trace = TraceBuilder()
     SHAPES[shape](trace, storage)
@@ -245,7 +245,7 @@ def _read(shape: str, storage: str, name: str, reading: Reading) -> Case:
     )
 
 
-def _delete(shape: str, storage: str, seq: int) -> Case:
+def _delete_case(shape: str, storage: str, seq: int) -> Case:
     trace = TraceBuilder()
     SHAPES[shape](trace, storage)
     trace.ask("STREAM.MSG.DELETE.%S", {"seq": seq})
@@ -259,7 +259,7 @@ def _delete(shape: str, storage: str, seq: int) -> Case:
     return trace.case(path, title, "STR-MDEL-004", "STR-MDEL-002", "STR-INF-002")
 
 
-def _purge(shape: str, storage: str, body: Json) -> Case:
+def _purge_case(shape: str, storage: str, body: Json) -> Case:
     trace = TraceBuilder()
     SHAPES[shape](trace, storage)
     trace.ask("STREAM.PURGE.%S", body)

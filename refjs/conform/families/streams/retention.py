@@ -28,7 +28,7 @@ def fetch(trace: TraceBuilder, name: str, count: int) -> None:
         trace.ask(f"CONSUMER.MSG.NEXT.%S.{name}", {"batch": 1, "no_wait": True})
 
 
-def _fetched(*steps: tuple[int, str]) -> Leaving:
+def _fetch_and_ack_action(*steps: tuple[int, str]) -> Leaving:
     """Return an action that fetches three messages and then sends the acknowledgements listed in ``steps``."""
 
     def write(trace: TraceBuilder, _: Object) -> None:
@@ -39,15 +39,15 @@ def _fetched(*steps: tuple[int, str]) -> Leaving:
     return write
 
 
-def _asked(endpoint: str, body: Json = None) -> Leaving:
+def _request_action(endpoint: str, body: Json = None) -> Leaving:
     return lambda trace, _: trace.ask(endpoint, body)
 
 
-def _updated(**changes: Json) -> Leaving:
+def _update_action(**changes: Json) -> Leaving:
     return lambda trace, config: trace.update(**{**config, **changes})
 
 
-def _both(first: Leaving, second: Leaving) -> Leaving:
+def _chain_actions(first: Leaving, second: Leaving) -> Leaving:
     def write(trace: TraceBuilder, config: Object) -> None:
         first(trace, config)
         second(trace, config)
@@ -56,34 +56,38 @@ def _both(first: Leaving, second: Leaving) -> Leaving:
 
 
 LEAVING: Final[Mapping[str, Leaving]] = {
-    "fetch": _fetched(),
-    "ack-first": _fetched((0, "+ACK")),
-    "ack-middle": _fetched((2, "+ACK")),
-    "ack-all": _fetched(*((nth, "+ACK") for nth in range(3))),
-    "ack-backwards": _fetched(*((nth, "+ACK") for nth in (2, 1, 0))),
-    "ack-twice": _fetched((1, "+ACK"), (1, "+ACK")),
-    "term": _fetched((0, "+TERM"), (1, "+TERM why")),
-    "in-progress": _fetched((0, "+WPI")),
-    "delete-first": _asked("STREAM.MSG.DELETE.%S", {"seq": 1}),
-    "delete-last": _asked("STREAM.MSG.DELETE.%S", {"seq": 4}),
-    "delete-pending": _both(_fetched(), _asked("STREAM.MSG.DELETE.%S", {"seq": 2})),
-    "ack-deleted": _both(_asked("STREAM.MSG.DELETE.%S", {"seq": 2}), _fetched((0, "+ACK"), (1, "+ACK"))),
-    "purge": _asked("STREAM.PURGE.%S"),
-    "purge-subject": _asked("STREAM.PURGE.%S", {"filter": "%.a"}),
-    "purge-up-to": _asked("STREAM.PURGE.%S", {"seq": 3}),
-    "purge-keep": _asked("STREAM.PURGE.%S", {"keep": 1}),
-    "purge-pending": _both(_fetched(), _asked("STREAM.PURGE.%S", {"keep": 1})),
+    "fetch": _fetch_and_ack_action(),
+    "ack-first": _fetch_and_ack_action((0, "+ACK")),
+    "ack-middle": _fetch_and_ack_action((2, "+ACK")),
+    "ack-all": _fetch_and_ack_action(*((nth, "+ACK") for nth in range(3))),
+    "ack-backwards": _fetch_and_ack_action(*((nth, "+ACK") for nth in (2, 1, 0))),
+    "ack-twice": _fetch_and_ack_action((1, "+ACK"), (1, "+ACK")),
+    "term": _fetch_and_ack_action((0, "+TERM"), (1, "+TERM why")),
+    "in-progress": _fetch_and_ack_action((0, "+WPI")),
+    "delete-first": _request_action("STREAM.MSG.DELETE.%S", {"seq": 1}),
+    "delete-last": _request_action("STREAM.MSG.DELETE.%S", {"seq": 4}),
+    "delete-pending": _chain_actions(_fetch_and_ack_action(), _request_action("STREAM.MSG.DELETE.%S", {"seq": 2})),
+    "ack-deleted": _chain_actions(
+        _request_action("STREAM.MSG.DELETE.%S", {"seq": 2}), _fetch_and_ack_action((0, "+ACK"), (1, "+ACK"))
+    ),
+    "purge": _request_action("STREAM.PURGE.%S"),
+    "purge-subject": _request_action("STREAM.PURGE.%S", {"filter": "%.a"}),
+    "purge-up-to": _request_action("STREAM.PURGE.%S", {"seq": 3}),
+    "purge-keep": _request_action("STREAM.PURGE.%S", {"keep": 1}),
+    "purge-pending": _chain_actions(_fetch_and_ack_action(), _request_action("STREAM.PURGE.%S", {"keep": 1})),
     "rollup-subject": lambda trace, _: trace.publish("%.a", "r", headers={"Nats-Rollup": "sub"}),
     "rollup-all": lambda trace, _: trace.publish("%.a", "r", headers={"Nats-Rollup": "all"}),
-    "delete-consumer": _asked("CONSUMER.DELETE.%S.C"),
-    "delete-consumer-pending": _both(_fetched((0, "+ACK")), _asked("CONSUMER.DELETE.%S.C")),
+    "delete-consumer": _request_action("CONSUMER.DELETE.%S.C"),
+    "delete-consumer-pending": _chain_actions(
+        _fetch_and_ack_action((0, "+ACK")), _request_action("CONSUMER.DELETE.%S.C")
+    ),
     "narrow-filter": lambda trace, _: create_consumer(trace, {"filter_subject": "%.b"}),
-    "max_msgs": _updated(max_msgs=2),
-    "max_msgs_per_subject": _updated(max_msgs_per_subject=1),
-    "other-subjects": _updated(subjects=["%.b"]),
-    "to-limits": _updated(retention="limits"),
-    "to-interest": _updated(retention="interest"),
-    "to-workqueue": _updated(retention="workqueue"),
+    "max_msgs": _update_action(max_msgs=2),
+    "max_msgs_per_subject": _update_action(max_msgs_per_subject=1),
+    "other-subjects": _update_action(subjects=["%.b"]),
+    "to-limits": _update_action(retention="limits"),
+    "to-interest": _update_action(retention="interest"),
+    "to-workqueue": _update_action(retention="workqueue"),
 }
 CONSUMERS: Final = {"one": (), "filtered": ("%.a",), "two": ("%.a", "%.b"), "none": None}
 """The filters of each set of consumers. An empty tuple means one unfiltered consumer, and None means no consumer."""
@@ -100,15 +104,15 @@ def cases() -> Iterator[Case]:
     """Yield a case for each way of removing messages, under each retention policy and each set of consumers."""
     for number, (name, leaving) in enumerate(LEAVING.items()):
         for index, (retention, consumers) in enumerate(product(_RETENTIONS, CONSUMERS)):
-            yield _leave(name, leaving, retention, consumers, STORAGES[(number + index) % 2])
+            yield _removal_case(name, leaving, retention, consumers, STORAGES[(number + index) % 2])
     for retention, storage in product(_RETENTIONS, STORAGES):
-        yield _acked_by_both(retention, storage)
-        yield _late_consumer(retention, storage)
-        yield _sampled(retention, storage, "all")
-        yield _sampled(retention, storage, "none")
+        yield _acked_by_both_case(retention, storage)
+        yield _late_consumer_case(retention, storage)
+        yield _ack_policy_case(retention, storage, "all")
+        yield _ack_policy_case(retention, storage, "none")
 
 
-def _filters(trace: TraceBuilder, consumers: str) -> None:
+def _create_consumers(trace: TraceBuilder, consumers: str) -> None:
     filters = CONSUMERS[consumers]
     if filters is None:
         return
@@ -118,17 +122,17 @@ def _filters(trace: TraceBuilder, consumers: str) -> None:
         create_consumer(trace, {"filter_subject": subject}, name)
 
 
-def _publish(trace: TraceBuilder) -> None:
+def _publish_messages(trace: TraceBuilder) -> None:
     for number, subject in enumerate(_MESSAGES):
         trace.publish(subject, str(number))
 
 
-def _leave(name: str, leaving: Leaving, retention: str, consumers: str, storage: str) -> Case:
+def _removal_case(name: str, leaving: Leaving, retention: str, consumers: str, storage: str) -> Case:
     trace = TraceBuilder()
     config: Object = {"retention": retention, "allow_rollup_hdrs": True, "storage": storage}
     trace.create(**config)
-    _filters(trace, consumers)
-    _publish(trace)
+    _create_consumers(trace, consumers)
+    _publish_messages(trace)
     leaving(trace, config)
     trace.look()
     trace.publish("%.a", "next")
@@ -147,7 +151,7 @@ _RULES: Final = {
 }
 
 
-def _acked_by_both(retention: str, storage: str) -> Case:
+def _acked_by_both_case(retention: str, storage: str) -> Case:
     """Build a case in which two consumers ack the same messages, if the retention policy allows both consumers.
 
     Under interest retention, a message is removed only after the second ack.
@@ -156,7 +160,7 @@ def _acked_by_both(retention: str, storage: str) -> Case:
     trace.create(storage=storage, retention=retention)
     create_consumer(trace)
     create_consumer(trace, None, "D")
-    _publish(trace)
+    _publish_messages(trace)
     for name in "CD":
         fetch(trace, name, 3)
         trace.ack(f"%S.{name}", 0)
@@ -172,14 +176,14 @@ def _acked_by_both(retention: str, storage: str) -> Case:
     )
 
 
-def _late_consumer(retention: str, storage: str) -> Case:
+def _late_consumer_case(retention: str, storage: str) -> Case:
     """Build a case in which messages are published before any matching consumer exists."""
     trace = TraceBuilder()
     trace.create(storage=storage, retention=retention)
-    _publish(trace)
+    _publish_messages(trace)
     trace.look()
     create_consumer(trace, {"filter_subject": "%.b"})
-    _publish(trace)
+    _publish_messages(trace)
     fetch(trace, "C", 3)
     trace.ack("%S.C", -1)
     trace.look()
@@ -194,12 +198,12 @@ def _late_consumer(retention: str, storage: str) -> Case:
     )
 
 
-def _sampled(retention: str, storage: str, policy: str) -> Case:
+def _ack_policy_case(retention: str, storage: str, policy: str) -> Case:
     """Build a case for ack policy ``all``, in which acks are cumulative, or ``none``, in which no ack is needed."""
     trace = TraceBuilder()
     trace.create(storage=storage, retention=retention)
     create_consumer(trace, {"ack_policy": policy})
-    _publish(trace)
+    _publish_messages(trace)
     fetch(trace, "C", 3)
     trace.look()
     trace.ack("%S.C", 1)

@@ -22,25 +22,25 @@ _SUBJECTS: Final = "aabacabaaaabcaaabdaaacab"
 _GAPS: Final[Mapping[str, tuple[int, ...]]] = {"whole": (), "gapped": (1, 4, 9, 10, 11, 17, 23)}
 
 
-def _purge(**request: Json) -> Change:
+def _purge_action(**request: Json) -> Change:
     return lambda trace, _storage: trace.ask("STREAM.PURGE.%S", request)
 
 
-def _update(**config: Json) -> Change:
+def _update_action(**config: Json) -> Change:
     return lambda trace, storage: trace.update(storage=storage, allow_direct=True, **config)
 
 
 _CHANGES: Final[Mapping[str, Change]] = {
     "nothing": lambda _trace, _storage: None,
-    "purge-subject": _purge(filter="%.a"),
-    "purge-subject-below": _purge(filter="%.a", seq=20),
-    "purge-subject-but-three": _purge(filter="%.a", keep=3),
-    "purge-subjects-but-three": _purge(filter="%.*", keep=3),
-    "purge-below": _purge(seq=15),
-    "purge-but-four": _purge(keep=4),
-    "max_msgs": _update(max_msgs=5),
-    "max_bytes": _update(max_bytes=250),
-    "max_msgs_per_subject": _update(max_msgs_per_subject=2),
+    "purge-subject": _purge_action(filter="%.a"),
+    "purge-subject-below": _purge_action(filter="%.a", seq=20),
+    "purge-subject-but-three": _purge_action(filter="%.a", keep=3),
+    "purge-subjects-but-three": _purge_action(filter="%.*", keep=3),
+    "purge-below": _purge_action(seq=15),
+    "purge-but-four": _purge_action(keep=4),
+    "max_msgs": _update_action(max_msgs=5),
+    "max_bytes": _update_action(max_bytes=250),
+    "max_msgs_per_subject": _update_action(max_msgs_per_subject=2),
 }
 _STARTS: Final[Mapping[str, Object]] = {
     "subject": {"filter_subject": "%.a", "opt_start_seq": 6},
@@ -54,13 +54,13 @@ def cases() -> Iterator[Case]:
     """Yield a case for each bulk change with a consumer that starts mid-stream, and cases for interest retention."""
     for number, (change, gaps, storage) in enumerate(product(_CHANGES, _GAPS, STORAGES)):
         starts = list(_STARTS) if change == "nothing" else [list(_STARTS)[number % len(_STARTS)]]
-        yield from (_changed(change, gaps, storage, start) for start in starts)
+        yield from (_bulk_change_case(change, gaps, storage, start) for start in starts)
     for storage in STORAGES:
-        yield _left_by_a_consumer(storage)
-        yield _turned_to_interest(storage)
+        yield _consumer_delete_case(storage)
+        yield _switch_to_interest_case(storage)
 
 
-def _changed(change: str, gaps: str, storage: str, start: str) -> Case:
+def _bulk_change_case(change: str, gaps: str, storage: str, start: str) -> Case:
     trace = TraceBuilder()
     trace.create(storage=storage, allow_direct=True)
     publish(trace, _SUBJECTS)
@@ -76,7 +76,7 @@ def _changed(change: str, gaps: str, storage: str, start: str) -> Case:
     return trace.case(f"streams/rows/{change}/{gaps}/{storage}/{start}", title, "STR-PRG-002", "CON-POS-009")
 
 
-def _left_by_a_consumer(storage: str) -> Case:
+def _consumer_delete_case(storage: str) -> Case:
     trace = TraceBuilder()
     trace.create(storage=storage, retention="interest")
     create_consumer(trace, {"filter_subject": "%.b"}, "D")
@@ -89,7 +89,7 @@ def _left_by_a_consumer(storage: str) -> Case:
     return trace.case(f"streams/rows/consumer-deleted/{storage}", title, "STR-RET-006")
 
 
-def _turned_to_interest(storage: str) -> Case:
+def _switch_to_interest_case(storage: str) -> Case:
     trace = TraceBuilder()
     trace.create(storage=storage)
     publish(trace, _SUBJECTS)

@@ -23,16 +23,16 @@ def fill(trace: TraceBuilder, storage: str, /, **config: Json) -> None:
         trace.publish(subject, text)
 
 
-def _empty(trace: TraceBuilder, storage: str) -> None:
+def _create_empty(trace: TraceBuilder, storage: str) -> None:
     trace.create(storage=storage, allow_direct=True)
 
 
-def _one(trace: TraceBuilder, storage: str) -> None:
-    _empty(trace, storage)
+def _create_with_one_message(trace: TraceBuilder, storage: str) -> None:
+    _create_empty(trace, storage)
     trace.publish("%.a", "x")
 
 
-def _deleted(*seqs: int) -> Shape:
+def _shape_with_deletes(*seqs: int) -> Shape:
     def write(trace: TraceBuilder, storage: str) -> None:
         fill(trace, storage)
         for seq in seqs:
@@ -41,7 +41,7 @@ def _deleted(*seqs: int) -> Shape:
     return write
 
 
-def _purged(body: Json) -> Shape:
+def _shape_with_purge(body: Json) -> Shape:
     def write(trace: TraceBuilder, storage: str) -> None:
         fill(trace, storage)
         trace.ask("STREAM.PURGE.%S", body)
@@ -49,35 +49,35 @@ def _purged(body: Json) -> Shape:
     return write
 
 
-def _configured(**config: Json) -> Shape:
+def _shape_with_config(**config: Json) -> Shape:
     def write(trace: TraceBuilder, storage: str) -> None:
         fill(trace, storage, **config)
 
     return write
 
 
-def _went_on(trace: TraceBuilder, storage: str) -> None:
-    _purged(None)(trace, storage)
+def _purge_and_publish(trace: TraceBuilder, storage: str) -> None:
+    _shape_with_purge(None)(trace, storage)
     trace.publish("%.b", "new")
     trace.publish("%.a", "new")
 
 
 SHAPES: Final[Mapping[str, Shape]] = {
-    "empty": _empty,
-    "one": _one,
+    "empty": _create_empty,
+    "one": _create_with_one_message,
     "full": fill,
-    "gapped": _deleted(2, 4),
-    "without-first": _deleted(1),
-    "without-last": _deleted(6),
-    "ends-only": _deleted(2, 3, 4, 5),
-    "deleted-one-by-one": _deleted(3, 1, 2, 6, 5, 4),
-    "purged": _purged(None),
-    "purged-subject": _purged({"filter": "%.b"}),
-    "moved-on": _purged({"seq": 100}),
-    "went-on": _went_on,
-    "starting-at-10": _configured(first_seq=10),
-    "limited": _configured(max_msgs=3),
-    "last-of-each": _configured(max_msgs_per_subject=1),
+    "gapped": _shape_with_deletes(2, 4),
+    "without-first": _shape_with_deletes(1),
+    "without-last": _shape_with_deletes(6),
+    "ends-only": _shape_with_deletes(2, 3, 4, 5),
+    "deleted-one-by-one": _shape_with_deletes(3, 1, 2, 6, 5, 4),
+    "purged": _shape_with_purge(None),
+    "purged-subject": _shape_with_purge({"filter": "%.b"}),
+    "moved-on": _shape_with_purge({"seq": 100}),
+    "went-on": _purge_and_publish,
+    "starting-at-10": _shape_with_config(first_seq=10),
+    "limited": _shape_with_config(max_msgs=3),
+    "last-of-each": _shape_with_config(max_msgs_per_subject=1),
 }
 _DESCRIPTIONS: Final = {
     "empty": "that is empty",
