@@ -55,6 +55,8 @@ def write_reports(args: argparse.Namespace, results: Results, console: Console, 
         if judged.verdicts is not None and judged.card is not None:
             report.print_report(console, judged.verdicts, judged.card, verbose=args.verbose)
         print_findings(console, judged, verbose=args.verbose)
+        if args.json is None and args.html is None and any(not each.missing for each in judged.new):
+            console.print("Add --html FILE or --json FILE to get a script that reproduces each deviation.", style="dim")
     with Progress("Writing reports"):
         _write_files(args, judged, results)
     if (old := baseline.count_old(accepted)) and args.write_baseline is None:
