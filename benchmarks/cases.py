@@ -16,7 +16,7 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 from benchmarks.load import BLOCK
-from refjs.processes.ports import free_port
+from refjs.processes.ports import find_free_port
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 
 ROOT: Final = Path(__file__).resolve().parents[1]
@@ -146,7 +146,7 @@ def _start_up(reached: Callable[[int], bool]) -> Callable[[Setting], float]:
 
     def measure(setting: Setting) -> float:
         server = setting.target.start("")
-        server.port = free_port()
+        server.port = find_free_port()
         started = time.perf_counter()
         server.launch()
         try:

@@ -68,10 +68,10 @@ def measure(servers: int, streams: int) -> Row:
         crowd.create_stream(number)
     placing = (process_time() - placing) / streams
     crowd.run(5)
-    idle = crowd.spend()
+    idle = crowd.measure_cost()
     crowd.publish(streams)
     crowd.run(1)
-    load = crowd.spend()
+    load = crowd.measure_cost()
     crowd.loaded = False
     crowd.run(1)
     assert crowd.answers == streams + crowd.published, f"{crowd.answers} answers to {streams + crowd.published}"

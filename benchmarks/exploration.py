@@ -35,7 +35,7 @@ def main() -> None:
         operations["all"] += data.count(b"PUB ")
         receive(port, connection, data)
 
-    plans = search.plans(Rng(args.seed), corpus, search.runnable(), read_seed_corpus(), is_new=True)
+    plans = search.generate_plans(Rng(args.seed), corpus, search.fuzzable_scenarios(), read_seed_corpus(), is_new=True)
     with infrequent_gc(), patch.object(Port, "received", count):
         while seconds["all"] < args.seconds:
             began, before = process_time(), operations["all"]

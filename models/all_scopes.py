@@ -73,7 +73,9 @@ PROPERTIES: Final = {
 """A description of each checked property, keyed by its ID in the property catalogue."""
 
 
-def explored(scope: EveryScope, *, states_max: int, on_progress: Callable[[Progress], None] = ignore) -> Exploration:
+def run_exploration(
+    scope: EveryScope, *, states_max: int, on_progress: Callable[[Progress], None] = ignore
+) -> Exploration:
     """Explore ``scope``, and stop after about ``states_max`` states."""
     match scope:
         case Scope():

@@ -21,9 +21,9 @@ from multiprocessing import active_children, get_context
 from pathlib import Path
 from typing import Final, TypeAlias, final
 
-from refjs.models.all_scopes import LARGE_SCOPES, MUTANTS, PROPERTIES, SCOPES, EveryScope, explored, title
+from refjs.models.all_scopes import LARGE_SCOPES, MUTANTS, PROPERTIES, SCOPES, EveryScope, run_exploration, title
 from refjs.models.explorer import Exploration, Progress, Violation, explore
-from refjs.models.raft_scopes import plan_of
+from refjs.models.raft_scopes import counterexample_plan
 from refjs.models.raft_small import RaftModel, Scope
 from refjs.models.saved_levels import SavedLevels
 from refjs.models.specification import spin_report
@@ -93,7 +93,7 @@ class OverallProgress:
         self._futures = futures
         self._started = self._reported_at = time.monotonic()
 
-    def result_of(self, future: Future[Row]) -> Row:
+    def wait_for_result(self, future: Future[Row]) -> Row:
         """Wait for one exploration, and report the overall progress at regular intervals."""
         while not wait([future], timeout=max(self._reported_at + PROGRESS_SECONDS - time.monotonic(), 0)).done:
             self._reported_at = time.monotonic()
@@ -114,7 +114,7 @@ def explore_scope(scope: EveryScope, expected: str, states_max: int = STATES_MAX
     if kept is not None and isinstance(scope, Scope):
         seen = _explore_with_checkpoints(scope, states_max, kept, progress)
     else:
-        seen = explored(scope, states_max=states_max, on_progress=progress)
+        seen = run_exploration(scope, states_max=states_max, on_progress=progress)
     milliseconds = (time.perf_counter_ns() - begin) // 1_000_000
     found = seen.violation.property_id if seen.violation else ""
     right = found == expected and (bool(expected) or seen.complete)
@@ -278,7 +278,7 @@ def _scope_file_name(scope: EveryScope) -> str:
 
 
 def _write_plan(folder: Path, scope: Scope, violation: Violation) -> None:
-    plan = plan_of(scope, violation)
+    plan = counterexample_plan(scope, violation)
     if plan:
         path = folder / f"{_scope_file_name(scope)}.yaml"
         path.write_text(plan, encoding="utf-8")
@@ -296,6 +296,6 @@ def _explore_in_parallel(tasks: list[Task], states_max: int) -> Iterator[Row]:
         finally:
             signal.pthread_sigmask(signal.SIG_SETMASK, before)
         try:
-            yield from map(OverallProgress(futures).result_of, futures)
+            yield from map(OverallProgress(futures).wait_for_result, futures)
         finally:
             processes.shutdown(wait=False, cancel_futures=True)

@@ -37,7 +37,7 @@ class ConsumerScope:
     sends: int
 
 
-def consumer_views(scope: ConsumerScope) -> set[ConsumerView]:
+def reachable_consumer_views(scope: ConsumerScope) -> set[ConsumerView]:
     """Return a summary (view) of every state that the production consumer can reach in ``scope``."""
     messages, sends = scope.messages, scope.sends
     replica = Replica(StreamConfig(name="S", subjects=["s"], duplicate_window=1), 0, DEFAULT)

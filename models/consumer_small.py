@@ -272,7 +272,7 @@ class ConsumerModel(Model[State]):
 
     # -- properties ---------------------------------------------------------------------------------------------
 
-    def broken(self, state: State) -> str:
+    def violated_property(self, state: State) -> str:
         return state.fault
 
     def _check_invariants(self, state: State) -> State:

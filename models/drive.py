@@ -36,7 +36,7 @@ class Drive:
         copy.writes, copy._files = self.writes.copy(), self._files.copy()
         return copy
 
-    def after_power_failure(self) -> dict[str, Files]:
+    def power_failure_outcomes(self) -> dict[str, Files]:
         """Return every set of files that can survive a power failure, keyed by a short description.
 
         A power failure keeps a prefix of the unsynced writes, and may also keep the first half of the next write.
@@ -102,7 +102,7 @@ class Drive:
         return sorted(name for name in self._files if name.startswith(prefix))
 
 
-def opened(drive: Drive) -> tuple[DiskStore, Recovered]:
+def open_log_store(drive: Drive) -> tuple[DiskStore, Recovered]:
     """Open the production log store on ``drive``, and return the store and its recovered state."""
     store = DiskStore(drive, GROUP, state_elsewhere=drive.state_elsewhere)
     return store, store.recover()

@@ -67,7 +67,7 @@ class Model(ABC, Generic[S]):
         """
 
     @abstractmethod
-    def broken(self, state: S) -> str:
+    def violated_property(self, state: S) -> str:
         """Return the ID of a property that ``state`` violates, or an empty string if all properties hold."""
 
     @abstractmethod
@@ -88,7 +88,7 @@ class Model(ABC, Generic[S]):
                 if successor not in seen:
                     seen.add(successor)
                     found.append(successor)
-        return Found(found, transitions, next((state for state in found if self.broken(state)), None))
+        return Found(found, transitions, next((state for state in found if self.violated_property(state)), None))
 
 
 @final
@@ -154,7 +154,7 @@ def explore(
         seen.update(known.states)
         levels.append(known.states)
         transitions += known.transitions
-    bad = start if model.broken(start) else None
+    bad = start if model.violated_property(start) else None
     while levels[-1] and bad is None and len(seen) < states_max:
         level, found, before = levels[-1], list[S](), transitions
         levels.append(found)
@@ -172,7 +172,7 @@ def explore(
     complete = not levels[-1] and bad is None
     if not levels[-1]:
         del levels[-1]
-    violation = None if bad is None else Violation(model.broken(bad), _path_to(model, levels, bad))
+    violation = None if bad is None else Violation(model.violated_property(bad), _path_to(model, levels, bad))
     return Exploration(len(seen), transitions, len(levels) - 1, complete, violation)
 
 

@@ -160,7 +160,7 @@ class GroupTable:
         self.sent_by[target][source] |= 1 << number
         return number
 
-    def add_conflicts(self, one: tuple[int, int], other: tuple[int, int]) -> None:
+    def add_conflict(self, one: tuple[int, int], other: tuple[int, int]) -> None:
         """Record two messages as conflicting, which means that a correct Raft group never sends both.
 
         Each message is identified by a (recipient, index) pair.
@@ -169,7 +169,7 @@ class GroupTable:
         self.conflicts[one[0]][one[1]][other[0]] |= 1 << other[1]
         self.conflicts[other[0]][other[1]][one[0]] |= 1 << one[1]
 
-    def add_set(self, masks: tuple[int, ...]) -> int:
+    def add_message_set(self, masks: tuple[int, ...]) -> int:
         """Return the ID of a set of messages, and register the set if it is new."""
         known = self.set_numbers.get(masks)
         if known is None:
@@ -191,18 +191,18 @@ class GroupTable:
         """Return the number of cells for each server."""
         return [len(cells) for cells in self.cells]
 
-    def cells_after(self, sizes: list[int]) -> list[list[tuple[int, int]]]:
+    def cells_added_since(self, sizes: list[int]) -> list[list[tuple[int, int]]]:
         """Return each server's cells that were added since ``sizes`` was recorded, as (state ID, inbox) pairs."""
         added = [cells[size:] for cells, size in zip(self.cells, sizes, strict=True)]
         return [[(cell.server, cell.inbox) for cell in cells] for cells in added]
 
     # --- group states ------------------------------------------------------------------------------------------
 
-    def state_of(self, servers: list[int]) -> int:
+    def state_from_servers(self, servers: list[int]) -> int:
         """Return the group state that consists of the given server states and empty inboxes."""
-        return sum([self.cell(server, 0) << self.shifts[index] for index, server in enumerate(servers)])
+        return sum([self.intern_cell(server, 0) << self.shifts[index] for index, server in enumerate(servers)])
 
-    def cell(self, server: int, inbox: int) -> int:
+    def intern_cell(self, server: int, inbox: int) -> int:
         """Return the ID of the given pair of server state and inbox. Each server has its own sequence of IDs."""
         position = self.position_of[server]
         inbox &= ~self.stale[server]
@@ -221,11 +221,11 @@ class GroupTable:
         mask = (1 << CELL_BITS) - 1
         return [self.cells[index][state >> self.shifts[index] & mask] for index in range(self.positions)]
 
-    def history_of(self, state: int) -> int:
+    def history_id_of(self, state: int) -> int:
         """Return the ID of the commit history in ``state``."""
         return state & ((1 << HISTORY_BITS) - 1)
 
-    def servers_of(self, state: int) -> list[int]:
+    def server_state_ids(self, state: int) -> list[int]:
         """Return the ID of each server's state in ``state``."""
         return [cell.server for cell in self.cells_of(state)]
 
@@ -254,7 +254,7 @@ class GroupTable:
         found: list[int] = []
         if state >> self.end:
             return found
-        length = self.lengths[self.history_of(state)]
+        length = self.lengths[self.history_id_of(state)]
         cells = self.cells_of(state)
         for index in range(self.positions):
             cell = cells[index]
@@ -284,21 +284,21 @@ class GroupTable:
                 found.append((step.label, self._saturate_inboxes(successor) if self.eager else successor))
         return found
 
-    def fault_of(self, state: int) -> str:
+    def violated_property(self, state: int) -> str:
         """Return the ID of the property that ``state`` violates, or an empty string."""
         if state >> self.end:
             return self.faults[state >> self.end]
-        return self.behaviour.check(self.servers_of(state), self.history_of(state))
+        return self.behaviour.check(self.server_state_ids(state), self.history_id_of(state))
 
     def _is_valid(self, state: int) -> bool:
         if state >> self.end:
             return False
-        key = self.history_of(state)
+        key = self.history_id_of(state)
         for index, cell in enumerate(self.cells_of(state)):
             key |= cell.server << self.shifts[index]
         if key in self.valid:
             return True
-        if self.fault_of(state):
+        if self.violated_property(state):
             return False
         self.valid.add(key)
         return True
@@ -326,7 +326,9 @@ class GroupTable:
         if self._find_inbox_conflict(sends, position, cell.inbox):
             return CONFLICTS
         added = self.sets[sends][position]
-        return (self.cell(cell.server, cell.inbox | added) - cell.number) << self.shifts[position] if added else 0
+        return (
+            (self.intern_cell(cell.server, cell.inbox | added) - cell.number) << self.shifts[position] if added else 0
+        )
 
     def _update_commit_history(self, before: int, after: int, edge: Edge) -> int:
         """Return the state ``after`` with its commit history updated, or an error state if a property is violated."""
@@ -334,7 +336,7 @@ class GroupTable:
             return self._with_violation(before, edge.fault)
         if after >> self.end:
             return after
-        history = self.history_of(after)
+        history = self.history_id_of(after)
         if edge.damages and self.damaged[history]:
             return -1
         if self.commits[edge.server] <= self.lengths[history] and not edge.damages:
@@ -369,7 +371,7 @@ class GroupTable:
         server = cell.server
         heard = self.heard[server]
         steps: list[Step] = []
-        for number in numbers_in(cell.inbox):
+        for number in set_bit_indexes(cell.inbox):
             step = heard.get(number)
             if step is None:
                 step = heard[number] = self.behaviour.hear(server, number)
@@ -395,7 +397,7 @@ class GroupTable:
 
     def _add_immediate_sends(self, cell: Cell, sends: int) -> bool:
         """Add ``sends`` to the messages that ``cell`` sends immediately. Return False if any two messages conflict."""
-        both = self.add_set(
+        both = self.add_message_set(
             tuple([self.sets[cell.answers][index] | self.sets[sends][index] for index in range(self.positions)])
         )
         if self._has_conflict(both):
@@ -404,7 +406,7 @@ class GroupTable:
         return True
 
     def _build_edge(self, position: int, cell: Cell, step: Step) -> Edge:
-        new = cell.number if step.target == cell.server else self.cell(step.target, cell.inbox)
+        new = cell.number if step.target == cell.server else self.intern_cell(step.target, cell.inbox)
         broken = step.fault or self._find_inbox_conflict(step.sends, position, cell.inbox)
         if self._has_conflict(step.sends):
             broken = broken or "R6"
@@ -424,7 +426,7 @@ class GroupTable:
         if known is None:
             known = [0] * self.positions
             for target, mask in enumerate(self.sets[sends]):
-                for number in numbers_in(mask):
+                for number in set_bit_indexes(mask):
                     known = [one | other for one, other in zip(known, self.conflicts[target][number], strict=True)]
             self.opposed[sends] = known
         return known
@@ -436,7 +438,7 @@ class GroupTable:
         return next(
             self.properties[target][number]
             for target, mask in enumerate(self.sets[sends])
-            for number in numbers_in(mask)
+            for number in set_bit_indexes(mask)
             if self.conflicts[target][number][position] & inbox
         )
 
@@ -447,7 +449,7 @@ class GroupTable:
         return self.faults.index(property_id)
 
 
-def numbers_in(mask: int) -> list[int]:
+def set_bit_indexes(mask: int) -> list[int]:
     """Return the indexes of the messages whose bits are set in ``mask``."""
     found: list[int] = []
     while mask:

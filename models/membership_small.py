@@ -1,7 +1,7 @@
 """Exhaustive check that the quorums before and after every permitted membership change overlap.
 
-The model tests the production membership rule, ``one_voter_apart``, on every assignment of servers to the voter and
-learner roles.
+The model tests the production membership rule, ``is_single_voter_change``, on every assignment of servers to the voter
+and learner roles.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import Final, TypeAlias, final
 
 from refjs.models.explorer import Model
 from refjs.raft.messages import Members, Peers
-from refjs.raft.quorum import one_voter_apart
+from refjs.raft.quorum import is_single_voter_change
 from refjs.types.units import ServerId
 
 PROPERTY_IDS: Final = {"R9": "the quorums of successive memberships overlap, for every change that refjs allows"}
@@ -31,7 +31,7 @@ class Scope:
 
     name: str
     servers: str = "abcde"
-    rule: Rule = one_voter_apart
+    rule: Rule = is_single_voter_change
 
 
 @final
@@ -54,7 +54,7 @@ class MembershipModel(Model[State]):
         allowed = [after for after in self._memberships if self._rule(before, after)]
         return [(after.voters, after.learners, _majorities_overlap(before.voters, after.voters)) for after in allowed]
 
-    def broken(self, state: State) -> str:
+    def violated_property(self, state: State) -> str:
         return "" if state[2] else "R9"
 
     def explain(self, before: State, after: State) -> str:

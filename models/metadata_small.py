@@ -15,8 +15,8 @@ from dataclasses import dataclass, field, replace
 from itertools import combinations
 from typing import Final, NamedTuple, TypeAlias, final
 
-from refjs.cluster.membership_change import Change, find_next, may_go_alone
-from refjs.jetstream.api.stream_moves import moved, moved_back
+from refjs.cluster.membership_change import Change, can_continue_alone, next_membership
+from refjs.jetstream.api.stream_moves import make_cancel_move_entry, make_move_entry
 from refjs.models.explorer import Model
 from refjs.raft.messages import Members, Peers
 from refjs.replica.metadata_entries import (
@@ -137,7 +137,7 @@ class MetadataModel(Model[State]):
         progress = [each for each in self._progress_steps(state) if each != state]
         return [*(progress or self._check_idle_state(state)), *self._operation_steps(state), *self._fault_steps(state)]
 
-    def broken(self, state: State) -> str:
+    def violated_property(self, state: State) -> str:
         has_copy = any(each.length > 1 for each in state.servers)
         return state.fault or ("" if has_copy or self._assignment(state) is None else "A1")
 
@@ -180,7 +180,7 @@ class MetadataModel(Model[State]):
             return members.voters
         seen = [self._assignment(state, count) for count in range(1, server.applied)]
         settled = max(each.revision for each in seen if each is not None and each.move is None)
-        is_alone = may_go_alone(
+        is_alone = can_continue_alone(
             Members(members.voters) if mutant == DESPITE_LEARNER else members,
             ServerId(name),
             Change(
@@ -208,7 +208,7 @@ class MetadataModel(Model[State]):
             return
         for target in self.scope.targets:
             if [*target] != known.peers:
-                entry = moved(known, _encode_stream_config(target), [*target], 0)
+                entry = make_move_entry(known, _encode_stream_config(target), [*target], 0)
                 yield self._propose(state, entry, f"an operator asks for the servers {', '.join(target)}")
         if known.move is not None:
             yield self._cancel_move(state, known)
@@ -216,7 +216,7 @@ class MetadataModel(Model[State]):
             yield self._propose(state, RemoveStream("A", "S", _GROUP), "an operator asks to delete the stream")
 
     def _cancel_move(self, state: State, known: AssignStream) -> State:
-        entry = moved_back(known, 0)
+        entry = make_cancel_move_entry(known, 0)
         assert isinstance(entry, ReassignStream), "a move in progress can be cancelled"
         if self.scope.mutant == NO_CANCEL:
             entry.peers = known.peers
@@ -262,12 +262,12 @@ class MetadataModel(Model[State]):
     def _assignment_after(self, known: AssignStream | None, entry: MetaEntry) -> AssignStream | None:
         if known is None:
             return entry if isinstance(entry, AssignStream) else None
-        if isinstance(entry, ReassignStream) and (entry.means(known) or self.scope.mutant == BY_NAME):
+        if isinstance(entry, ReassignStream) and (entry.refers_to(known) or self.scope.mutant == BY_NAME):
             return known if entry.is_stale(known) else entry.applied_to(known)
         if isinstance(entry, FinalizeStream):
             is_late = self.scope.mutant == STALE_REPORT and known.move is not None
-            return known.finalized(0) if entry.finalizes(known) or is_late else known
-        return None if isinstance(entry, RemoveStream) and entry.means(known) else known
+            return known.finalized(0) if entry.completes_move_of(known) or is_late else known
+        return None if isinstance(entry, RemoveStream) and entry.refers_to(known) else known
 
     def _apply_metadata(self, state: State, name: str) -> State:
         server = self._server(state, name)
@@ -276,10 +276,10 @@ class MetadataModel(Model[State]):
         if (
             known is not None
             and not server.is_open
-            and (name in known.holders() or 0 < server.placed_in < known.revision)
+            and (name in known.replica_servers() or 0 < server.placed_in < known.revision)
         ):
             has_left = server.has_left and mutant != FOUNDS_AGAIN
-            is_founder = known.is_founded_by(name, server.placed_in, has_left=has_left)
+            is_founder = known.is_founding_member(name, server.placed_in, has_left=has_left)
             server = server._replace(placed_in=server.placed_in or known.revision, is_open=True, is_founder=is_founder)
         newest = 0 if mutant == TRUSTS_REPLAY else max(server.placed_in, _adopted_revision(state.log[: server.length]))
         is_kept = known is not None and known.is_kept_by(name, newest)
@@ -336,14 +336,16 @@ class MetadataModel(Model[State]):
         name, wanted, members = state.leader, _to_peers(known.peers), self._members(state, state.leader)
         if members == Members(wanted):
             report, latest = FinalizeStream("A", "S", _GROUP, known.revision), self._assignment(state)
-            if latest is not None and report.finalizes(latest):  # The meta leader does not propose an outdated report.
+            if latest is not None and report.completes_move_of(
+                latest
+            ):  # The meta leader does not propose an outdated report.
                 yield self._propose(state, report, f"{name} reports that revision {known.revision} is complete")
             return
         current = [each for each in members.everybody() if self._server(state, each).length == len(state.log)]
         others = sorted((each for each in members.voters if each != name), key=self._running.__contains__)
         is_alone = len(self._quorum_voters(state, name)) < len(members.voters)
         for alone in {False, is_alone}:
-            after = find_next(members, wanted, tuple(current), tuple(others), is_alone=alone)
+            after = next_membership(members, wanted, tuple(current), tuple(others), is_alone=alone)
             if after is None:
                 successors = [each for each in wanted if each in current and self._server(state, each).is_open]
                 yield from (self._elect_leader(state, each, f"{name} hands over to {each}") for each in successors)

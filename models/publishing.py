@@ -23,20 +23,20 @@ class Claim(NamedTuple):
     stored: bool
 
 
-def keeps_the_order(sent: Mapping[str, Sequence[str]], stored: Sequence[str]) -> bool:
+def is_order_preserved(sent: Mapping[str, Sequence[str]], stored: Sequence[str]) -> bool:
     """Return whether the messages of each connection are stored in the order in which they were sent (P5)."""
     position = {payload: index for index, payload in enumerate(stored)}
     orders = ([position[payload] for payload in payloads if payload in position] for payloads in sent.values())
     return all(order == sorted(order) for order in orders)
 
 
-def one_wins(claims: Sequence[Claim]) -> bool:
+def has_at_most_one_winner(claims: Sequence[Claim]) -> bool:
     """Return whether at most one of the publishes with the same expected sequence was stored (P7)."""
     winners = [(claim.scope, claim.last) for claim in claims if claim.stored]
     return len(set(winners)) == len(winners)
 
 
-def whole_or_not_at_all(batches: Sequence[Sequence[str]], stored: Sequence[str]) -> bool:
+def is_each_batch_atomic(batches: Sequence[Sequence[str]], stored: Sequence[str]) -> bool:
     """Return whether each batch is either stored completely and contiguously, or not stored at all (P10)."""
     for batch in batches:
         found = [index for index, payload in enumerate(stored) if payload in batch]
@@ -45,4 +45,4 @@ def whole_or_not_at_all(batches: Sequence[Sequence[str]], stored: Sequence[str])
     return True
 
 
-PROPERTY_IDS: Final = {"P5": keeps_the_order, "P7": one_wins, "P10": whole_or_not_at_all}
+PROPERTY_IDS: Final = {"P5": is_order_preserved, "P7": has_at_most_one_winner, "P10": is_each_batch_atomic}

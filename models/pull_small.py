@@ -251,7 +251,7 @@ class Pulls:
         self.queue.pause(self.config.pause_until or 0, self.now)
         self._compare()
 
-    def let_time_pass(self, passing: Nanos) -> None:
+    def advance_clock(self, passing: Nanos) -> None:
         """Advance the clock by ``passing``, and compare the core with the reference model whenever a timer fires."""
         end = self.now + passing
         while self.now < end:
@@ -357,7 +357,7 @@ class PullsModel(Model[int]):
             case "is acknowledged" | "is nakked":
                 pulls.answer(which, acks=what == "is acknowledged")
             case "passes":
-                pulls.let_time_pass(TICK)
+                pulls.advance_clock(TICK)
             case "is unpinned":
                 pulls.unpin()
             case _:
@@ -377,7 +377,7 @@ class PullsModel(Model[int]):
             self._fresh[number] = pulls
         return number
 
-    def broken(self, state: int) -> str:
+    def violated_property(self, state: int) -> str:
         return self._faults[state]
 
     def explain(self, before: int, after: int) -> str:

@@ -74,7 +74,7 @@ class PlainRaft:
         self.states = 0
         """The number of distinct combinations of full server states, ignoring the messages in flight."""
 
-    def views(self) -> set[tuple[View, ...]]:
+    def reachable_views(self) -> set[tuple[View, ...]]:
         """Explore the whole scope, and return a summary (view) of every reachable state of the Raft group.
 
         A message is never removed from the modelled network. If two states differ only in their messages, the state

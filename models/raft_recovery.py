@@ -54,7 +54,7 @@ class Recovery:
         group: list[int] = []
         for server in servers:
             subject = server.fork()
-            if subject.waits_for_disk():
+            if subject.is_syncing():
                 subject.sync()
                 subject.take()  # Also drop the messages that were waiting for the fsync to complete.
             group.append(self._intern_server(subject))

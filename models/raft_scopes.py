@@ -203,7 +203,7 @@ MUTANTS: Final = (
 )
 
 
-def plan_of(scope: Scope, violation: Violation) -> str:
+def counterexample_plan(scope: Scope, violation: Violation) -> str:
     """Return a counterexample as a YAML plan, or an empty string if the simulator cannot replay or check it."""
     if violation.property_id not in CHECKED or scope.compacts or scope.stored or scope.window > 1:
         return ""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import cache
 from typing import TypeAlias, final
 
-from refjs.models.drive import LOG, Drive, Files, opened
+from refjs.models.drive import LOG, Drive, Files, open_log_store
 from refjs.raft.durable_state import HardState, NullStore, Recovered
 from refjs.raft.encoding import decode_entry, encode, encode_entry
 from refjs.raft.messages import (
@@ -45,20 +45,21 @@ class Server:
     def fingerprint(self) -> tuple[object, ...]:
         """Return a hashable value that identifies this server state."""
         raft, durable = self.raft, self.durable
-        held = tuple(sorted({(wait, encode(message)) for wait, message in raft.state.outbox.held()}))
+        held = tuple(sorted({(wait, encode(message)) for wait, message in raft.state.outbox.held_messages()}))
         is_new_group = raft.state.is_new_group and raft.last_index == 0
-        known = (raft.me, raft.fingerprint(), is_new_group, held, self.waits_for_disk())
+        known = (raft.me, raft.fingerprint(), is_new_group, held, self.is_syncing())
         snapshot = (_snapshot_fingerprint(raft.state.snapshot), raft.state.snapshot_wanted)
         # The fingerprint omits the bytes of the hard state file, because only the last record affects recovery.
         log = b"" if self.drive is None else self.drive.read(LOG)
-        return (*known, self.applied, *snapshot, log, kept(durable), *self.after_power_failure())
+        return (*known, self.applied, *snapshot, log, recovered_fingerprint(durable), *self.power_failure_outcomes())
 
-    def after_power_failure(self) -> dict[tuple[object, ...], tuple[str, Files]]:
+    def power_failure_outcomes(self) -> dict[tuple[object, ...], tuple[str, Files]]:
         """Return the possible drive contents after a power failure, keyed by the state that the store recovers."""
         if self.drive is None:
             return {}
         return {
-            _recover_from_files(frozenset(left[1].items())): left for left in self.drive.after_power_failure().items()
+            _recover_from_files(frozenset(left[1].items())): left
+            for left in self.drive.power_failure_outcomes().items()
         }
 
     def log(self) -> tuple[Line, ...]:
@@ -72,14 +73,14 @@ class Server:
         snapshot = self.durable.snapshot
         return (*(read(snapshot.data) if snapshot is not None else ()), *map(_entry_fingerprint, self.durable.entries))
 
-    def waits_for_disk(self) -> bool:
+    def is_syncing(self) -> bool:
         """Return whether an fsync is in progress."""
         return self.ticket > self.raft.state.outbox.synced
 
     def fork(self) -> Server:
         """Return an independent copy of the server."""
         drive = None if self.drive is None else self.drive.fork()
-        store = NullStore() if drive is None else opened(drive)[0]
+        store = NullStore() if drive is None else open_log_store(drive)[0]
         copy = Server(self.raft.fork(store), self.durable, self.ticket, drive)
         copy.applied = self.applied
         return copy
@@ -88,13 +89,13 @@ class Server:
         """Complete the fsync that is in progress."""
         if self.drive is not None:
             self.drive.sync_now()
-        self.durable = self.on_disk()
+        self.durable = self.written_state()
         self.raft.synced(self.ticket, self.raft.state.now)
 
-    def on_disk(self) -> Recovered:
+    def written_state(self) -> Recovered:
         """Return the state that the server has written so far, including unsynced writes."""
         if self.drive is not None:
-            return opened(self.drive.fork())[1]
+            return open_log_store(self.drive.fork())[1]
         hard_state, memory_log, snapshot = (
             self.raft.state.hard_state,
             self.raft.state.memory_log,
@@ -107,7 +108,7 @@ class Server:
 
     def compact(self) -> None:
         """Replace the applied log entries with a snapshot of the state machine."""
-        self.raft.compact(self.raft.state.applied, written(self.applied))
+        self.raft.compact(self.raft.state.applied, encode_snapshot(self.applied))
 
     def ready(self) -> Ready:
         """Return Raft's pending output, after applying its snapshot and committed entries to the state machine."""
@@ -132,12 +133,12 @@ class Server:
                     self.sync()
             if self.raft.state.snapshot_wanted:  # The production server also compacts and offers a snapshot here.
                 self.compact()
-                self.raft.offer(written(self.applied))
+                self.raft.offer(encode_snapshot(self.applied))
             elif ready.sync == 0 or slow_sync:
                 return sent
 
 
-def text_of(message: Message) -> str:
+def describe_message(message: Message) -> str:
     """Describe a message for a counterexample. Different messages in one run get different descriptions."""
     name = type(message).__name__
     text = f"{name} of term {message.term} from {message.source}"
@@ -162,7 +163,7 @@ def text_of(message: Message) -> str:
             return text
 
 
-def written(applied: tuple[Line, ...]) -> bytes:
+def encode_snapshot(applied: tuple[Line, ...]) -> bytes:
     """Encode a state machine as a snapshot, with one line per entry and the newest entry first."""
     return b"\n".join([entry.hex().encode() for _, entry in reversed(applied)])
 
@@ -174,10 +175,10 @@ def read(data: bytes) -> tuple[Line, ...]:
 
 @cache
 def _recover_from_files(files: frozenset[tuple[str, bytes]]) -> tuple[object, ...]:
-    return kept(opened(Drive(dict(files)))[1])
+    return recovered_fingerprint(open_log_store(Drive(dict(files)))[1])
 
 
-def kept(recovered: Recovered) -> tuple[object, ...]:
+def recovered_fingerprint(recovered: Recovered) -> tuple[object, ...]:
     """Return a hashable value that identifies the state recovered by a log store."""
     hard_state, entries = recovered.hard_state, [(entry.term, entry.data) for entry in recovered.entries]
     how = (recovered.fresh, recovered.damage, recovered.hard_state_lost, recovered.is_new_group)

@@ -25,11 +25,11 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final, TypeAlias, final
 
-from refjs.models.drive import Drive, Files, opened
+from refjs.models.drive import Drive, Files, open_log_store
 from refjs.models.explorer import Found, Model
-from refjs.models.group_table import Behaviour, GroupTable, Step, numbers_in
+from refjs.models.group_table import Behaviour, GroupTable, Step, set_bit_indexes
 from refjs.models.raft_recovery import Recovery
-from refjs.models.raft_server import Line, Server, text_of
+from refjs.models.raft_server import Line, Server, describe_message
 from refjs.raft.config import RaftConfig, RaftRules
 from refjs.raft.durable_state import NullStore, Recovered, Store
 from refjs.raft.encoding import encode
@@ -153,7 +153,7 @@ class RaftModel(Model[int]):
             )
             for name in self.names
         ]
-        return self.table.state_of([self._intern_server(server) for server in servers])
+        return self.table.state_from_servers([self._intern_server(server) for server in servers])
 
     def successors(self, state: int) -> list[int]:
         return self.table.successors(state)
@@ -162,8 +162,8 @@ class RaftModel(Model[int]):
         states, transitions, bad = self.table.expand(level, seen)
         return Found(states, transitions, None if bad < 0 else bad)
 
-    def broken(self, state: int) -> str:
-        return self.table.fault_of(state)
+    def violated_property(self, state: int) -> str:
+        return self.table.violated_property(state)
 
     def explain(self, before: int, after: int) -> str:
         return next((label for label, state in self.table.steps(before) if state == after), "unknown step")
@@ -171,9 +171,11 @@ class RaftModel(Model[int]):
     def describe(self, state: int) -> Description:
         """Decode ``state`` into a form that can be compared across model instances."""
         cells = self.table.cells_of(state)
-        messages = [self._messages[index][at] for index, cell in enumerate(cells) for at in numbers_in(cell.inbox)]
+        messages = [self._messages[index][at] for index, cell in enumerate(cells) for at in set_bit_indexes(cell.inbox)]
         servers = tuple(self._servers[cell.server].fingerprint() for cell in cells)
-        return Description(servers, self._histories[self.table.history_of(state)][0], frozenset(map(encode, messages)))
+        return Description(
+            servers, self._histories[self.table.history_id_of(state)][0], frozenset(map(encode, messages))
+        )
 
     def repeat(self, asked: list[tuple[int, ...]], cells: list[list[tuple[int, int]]]) -> None:
         """Replay the queries that another model instance recorded, so that both instances assign the same state IDs."""
@@ -187,7 +189,7 @@ class RaftModel(Model[int]):
                 self._extend_history(history, server, damages > 0)
         for at_place in cells:
             for server, inbox in at_place:
-                self.table.cell(server, inbox)
+                self.table.intern_cell(server, inbox)
 
     # --- one step ----------------------------------------------------------------------------------------------
 
@@ -199,7 +201,7 @@ class RaftModel(Model[int]):
             subject.raft.step(message, subject.raft.state.now)
             return subject
 
-        return self._run_event(server, f"{message.target} receives {text_of(message)}", receive)
+        return self._run_event(server, f"{message.target} receives {describe_message(message)}", receive)
 
     def _local_steps(self, server: int) -> list[Step]:
         """Return the steps that a server can take without receiving a message."""
@@ -217,7 +219,7 @@ class RaftModel(Model[int]):
                 (f"{name} wants the voters {', '.join(each)}", partial(_change_voters, each)) for each in scope.changes
             ]
             steps += [self._run_event(server, label, event) for label, event in wanted]
-        if subject.waits_for_disk():
+        if subject.is_syncing():
             steps.append(self._run_event(server, f"{name} has synced its disk", _sync_disk))
         if scope.compacts and raft.state.applied > raft.state.memory_log.base_index:
             steps.append(self._run_event(server, f"{name} compacts its log", _compact_log))
@@ -226,7 +228,7 @@ class RaftModel(Model[int]):
                 self._run_event(
                     server, f"{name} loses power, and comes back {how}", partial(self._restart_with_files, files)
                 )
-                for how, files in subject.after_power_failure().values()
+                for how, files in subject.power_failure_outcomes().values()
             ]
         elif scope.crash:
             steps.append(self._run_event(server, f"{name} loses power", self._crash))
@@ -259,7 +261,7 @@ class RaftModel(Model[int]):
                 continue
             position, number = self._intern_message(message)
             sent[position] |= 1 << number
-        return self.table.add_set(tuple(sent))
+        return self.table.add_message_set(tuple(sent))
 
     def _start_server(self, name: ServerId, recovered: Recovered, drive: Drive | None = None) -> Server:
         """Start a server from ``recovered`` or from ``drive``, and complete the server's initial fsync."""
@@ -267,7 +269,7 @@ class RaftModel(Model[int]):
         store: Store = NullStore()
         if drive is not None:
             is_new = recovered.is_new_group
-            store, recovered = opened(drive)
+            store, recovered = open_log_store(drive)
             recovered.is_new_group = recovered.is_new_group or (is_new and recovered.fresh)
             assert not recovered.damage, "a power failure must not corrupt the log"
         config = RaftConfig(
@@ -297,7 +299,7 @@ class RaftModel(Model[int]):
         return self._start_server(subject.raft.me, subject.durable, Drive(files, state_elsewhere=self.scope.elsewhere))
 
     def _restart(self, subject: Server) -> Server:
-        return self._start_server(subject.raft.me, subject.on_disk(), subject.drive)
+        return self._start_server(subject.raft.me, subject.written_state(), subject.drive)
 
     def _restart_with_damage(self, subject: Server) -> Server:
         return self._start_server(subject.raft.me, Recovered(subject.durable.hard_state, fresh=False, damage="a hole"))
@@ -327,7 +329,7 @@ class RaftModel(Model[int]):
             for index, messages in enumerate(self._messages):
                 for at, other in enumerate(messages):
                     if _conflicts_with(message, other):
-                        self.table.add_conflicts(known, (index, at))
+                        self.table.add_conflict(known, (index, at))
             self._messages[target].append(message)
             for at, server in enumerate(self._servers):
                 self.table.stale[at] |= self._stale_bit(server, message, number)

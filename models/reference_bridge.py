@@ -13,7 +13,7 @@ Reply: TypeAlias = reference.PubAck | reference.ApiError | int
 """A reply from the reference model, which is a publish ack, an error, or the number of messages removed."""
 
 
-def config_of(config: reference.StreamConfig) -> StreamConfig:
+def to_core_config(config: reference.StreamConfig) -> StreamConfig:
     """Convert a stream configuration of the reference model to the core's ``StreamConfig``."""
     return StreamConfig(
         name=config.name,
@@ -37,13 +37,13 @@ def config_of(config: reference.StreamConfig) -> StreamConfig:
     )
 
 
-def entry_of(message: Message) -> Publish:
+def to_publish_entry(message: Message) -> Publish:
     """Return the log entry that publishes ``message`` in the core."""
     block = message.header_block()
     return Publish(message.subject.encode(), len(block), block + message.payload, message.timestamp)
 
 
-def reply_of(outcome: Outcome) -> Reply:
+def to_reference_reply(outcome: Outcome) -> Reply:
     """Convert the outcome of a stream operation in the core to the reply type of the reference model."""
     match outcome:
         case Stored():
@@ -58,7 +58,7 @@ def reply_of(outcome: Outcome) -> Reply:
             return reference.ApiError(outcome.error.code, outcome.error.text)
 
 
-def state_of(stream: reference.Stream) -> tuple[object, ...]:
+def stream_fingerprint(stream: reference.Stream) -> tuple[object, ...]:
     """Return a hashable value that is equal for two reference streams only if they behave identically."""
     ids = tuple((message.header("Nats-Msg-Id"), message.seq, message.timestamp) for message in stream.recent)
     return (stream.config, tuple(stream.messages), stream.first_seq, stream.last_seq, ids, stream.last_msg_id)

@@ -90,7 +90,7 @@ class SavedLevels(LevelStore[int]):
         saved = {
             "transitions": level.transitions,
             "asked": self._model.asked[self._asked :],
-            "cells": self._model.table.cells_after(self._cells),
+            "cells": self._model.table.cells_added_since(self._cells),
         }
         self._record_table_sizes()
         text = json.dumps(saved, separators=(",", ":")).encode() + b"\n"

@@ -16,7 +16,13 @@ from typing import Final, final
 
 from refjs import reference
 from refjs.models.explorer import Model
-from refjs.models.reference_bridge import Reply, config_of, entry_of, reply_of, state_of
+from refjs.models.reference_bridge import (
+    Reply,
+    stream_fingerprint,
+    to_core_config,
+    to_publish_entry,
+    to_reference_reply,
+)
 from refjs.reference import PubAck, StreamConfig
 from refjs.reference.message import Message
 from refjs.storage.codec import Reader, Writer
@@ -74,7 +80,7 @@ class SmallStream(Model[int]):
         self._numbers: dict[tuple[object, ...], int] = {}
 
     def initial(self) -> int:
-        stream = Stream(config_of(self.scope.core_rules or self.scope.rules), 0, DEFAULT)
+        stream = Stream(to_core_config(self.scope.core_rules or self.scope.rules), 0, DEFAULT)
         return self._intern_state(Known(_encode_stream(stream), reference.Stream(self.scope.rules), 0, "", ""))
 
     def successors(self, state: int) -> list[int]:
@@ -101,7 +107,7 @@ class SmallStream(Model[int]):
         message = Message(known.model.last_seq + 1, known.now, subject, b"", headers)
         model = copy(known.model)  # The reference stream replaces its lists and never changes them in place.
         label = f"a message{f' with the ID {msg_id}' if msg_id else ''} is published to {subject}"
-        return self._apply_and_compare(known, entry_of(message), model, model.publish(message), label)
+        return self._apply_and_compare(known, to_publish_entry(message), model, model.publish(message), label)
 
     def _states_after_removal(self, known: Known) -> list[int]:
         found: list[int] = []
@@ -121,7 +127,9 @@ class SmallStream(Model[int]):
         self, before: Known, entry: StreamEntry, model: reference.Stream, expected: Reply, label: str
     ) -> int:
         stream = read_stream(Reader(before.data), DEFAULT)
-        answered = reply_of(stream.publish(entry, wanted=True) if isinstance(entry, Publish) else stream.apply(entry))
+        answered = to_reference_reply(
+            stream.publish(entry, wanted=True) if isinstance(entry, Publish) else stream.apply(entry)
+        )
         fault = self._find_violation(before, stream, model)
         if answered != expected:
             fault = (
@@ -141,13 +149,13 @@ class SmallStream(Model[int]):
         return "" if same and (state.first_seq, state.last_seq) == (model.first_seq, model.last_seq) else "P2"
 
     def _intern_state(self, known: Known) -> int:
-        key = (known.data, state_of(known.model), known.now, known.fault)
+        key = (known.data, stream_fingerprint(known.model), known.now, known.fault)
         number = self._numbers.setdefault(key, len(self._known))
         if number == len(self._known):
             self._known.append(known)
         return number
 
-    def broken(self, state: int) -> str:
+    def violated_property(self, state: int) -> str:
         return self._known[state].fault
 
     def explain(self, before: int, after: int) -> str:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from importlib import import_module
 
 
-def missing_extra(feature: str, extra: str, module: str = "") -> str:
+def missing_extra_message(feature: str, extra: str, module: str = "") -> str:
     """Return an error message that tells the user which pip extra to install to use ``feature``.
 
     ``module`` is the name of the third-party module that could not be imported.
@@ -39,7 +39,9 @@ def lazy_names(
             missing = error.name or ""
             if missing.partition(".")[0] in {"refjs", "sim"}:
                 raise  # The missing module is part of refjs, so suggesting a pip extra would not help.
-            raise ModuleNotFoundError(missing_extra(f"{package}.{name}", extra, missing), name=missing) from error
+            raise ModuleNotFoundError(
+                missing_extra_message(f"{package}.{name}", extra, missing), name=missing
+            ) from error
         setattr(sys.modules[package], name, found)
         return found
 

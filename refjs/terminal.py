@@ -28,7 +28,7 @@ _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud8
 """Matches C0 and C1 control characters, line separators, bidirectional overrides and unencodable surrogates."""
 
 
-def printable(text: str, *, multiline: bool = False) -> str:
+def escape_control_chars(text: str, *, multiline: bool = False) -> str:
     r"""Return ``text`` with each control character replaced by an escape, such as ``\x1b`` or ``\n``.
 
     With ``multiline``, line feeds and tabs are kept. The function is idempotent.
@@ -40,7 +40,8 @@ def printable(text: str, *, multiline: bool = False) -> str:
 def make_console(*, stderr: bool = False, soft_wrap: bool = False, file: IO[str] | None = None) -> Console:
     """Return a console that prints text literally, without markup, emoji codes, highlighting or control characters.
 
-    The console does not escape line feeds, so pass a value through ``printable`` if the value must stay on one line.
+    The console does not escape line feeds, so pass a value through ``escape_control_chars`` if the value must stay on
+    one line.
     """
     return _LiteralConsole(stderr=stderr, soft_wrap=soft_wrap, file=file, markup=False, emoji=False, highlight=False)
 
@@ -62,7 +63,9 @@ class _LiteralConsole(Console):
         return super().render(renderable, options)
 
     def _escape_text(self, text: str) -> str:
-        return printable(text, multiline=True).encode(self.encoding, "backslashreplace").decode(self.encoding)
+        return (
+            escape_control_chars(text, multiline=True).encode(self.encoding, "backslashreplace").decode(self.encoding)
+        )
 
 
 class Progress:
@@ -129,7 +132,7 @@ class Progress:
         minutes, seconds = divmod(int(time.monotonic() - self._started), 60)
         count = f"{self._completed:,}" if self._total is None else f"{self._completed:,} of {self._total:,}"
         counted = f": {count} {self._unit}".rstrip() if self._completed or self._total else ""
-        return f"{printable(self._description)}{counted} ({minutes}:{seconds:02})"
+        return f"{escape_control_chars(self._description)}{counted} ({minutes}:{seconds:02})"
 
     def _draw_bar(self) -> None:
         if self._bar is None:

@@ -14,7 +14,7 @@ from refjs.types.rng import Rng
 from sim.plans.actions import Play
 from sim.plans.plan import Plan
 from sim.scenarios.field_generator import one
-from sim.scenarios.fuzz import single_vector
+from sim.scenarios.fuzz import single_vector_plan
 from sim.scenarios.plan_generator import FAULT_FREE_MS
 from sim.world.setup import Setup, Weather
 
@@ -34,7 +34,7 @@ The checkers ignore responses until the election deadline has passed, and shorte
 """
 
 
-def the_round(rng: Rng, scenarios: Sequence[str] = (_TALKING, *_PLAYING)) -> list[Plan]:
+def conformance_plans(rng: Rng, scenarios: Sequence[str] = (_TALKING, *_PLAYING)) -> list[Plan]:
     """Return the plans of the full conformance pass that belong to ``scenarios``, in random order."""
     playing = [name for name in _PLAYING if name in scenarios]
     plans = [
@@ -46,15 +46,15 @@ def the_round(rng: Rng, scenarios: Sequence[str] = (_TALKING, *_PLAYING)) -> lis
 
 def conversations() -> list[Plan]:
     """Return a plan for each conformance vector."""
-    from sim.clients.vector_client import held_here  # noqa: PLC0415 - reading the corpus takes a second
+    from sim.clients.vector_client import vectors_expected_to_pass  # noqa: PLC0415 - reading the corpus takes a second
 
-    return [single_vector(entry.vector.id, len(entry.vector.servers) or 1) for entry in held_here()]
+    return [single_vector_plan(entry.vector.id, len(entry.vector.servers) or 1) for entry in vectors_expected_to_pass()]
 
 
 def _build_script_plans(rng: Rng, scenarios: list[str]) -> list[Plan]:
-    from sim.clients.scripts import all_recorded  # noqa: PLC0415 - generating all cases takes seconds
+    from sim.clients.scripts import recorded_scripts  # noqa: PLC0415 - generating all cases takes seconds
 
-    scripts, plans = iter(sorted(all_recorded(), key=lambda _script: rng.next64())), list[Plan]()
+    scripts, plans = iter(sorted(recorded_scripts(), key=lambda _script: rng.next64())), list[Plan]()
     while some := list(islice(scripts, _TOGETHER)):
         playing = Play(FAULT_FREE_MS, "x1", tuple(script.name for script in some), replicas=1)
         end_ms = 3 * FAULT_FREE_MS + sum(script.trace.end + _BETWEEN_MS for script in some)

@@ -58,9 +58,9 @@ def _find_first_failure(item: pytest.Function, main: Any, seeds: range) -> str: 
         from sim.bad_input import BadInputError  # noqa: PLC0415
         from sim.scenarios.application import application  # noqa: PLC0415
     except ModuleNotFoundError as error:
-        from refjs.lazy_names import missing_extra  # noqa: PLC0415
+        from refjs.lazy_names import missing_extra_message  # noqa: PLC0415
 
-        return missing_extra("the marker refjs_sim", "sim", error.name or "")
+        return missing_extra_message("the marker refjs_sim", "sim", error.name or "")
     try:
         found = first_failure(application(item.name, lambda: main, str(item.path)), seeds)
     except BadInputError as error:

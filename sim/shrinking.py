@@ -73,7 +73,7 @@ class Failure:
     kind: Kind
     property_id: str
 
-    def seen_in(self, result: CheckResult) -> bool:
+    def is_reproduced_by(self, result: CheckResult) -> bool:
         """Return whether a check result has the same verdict and violates the same property."""
         violated = {verdict.property_id for verdict in result.verdicts if verdict.kind is self.kind}
         return result.kind is self.kind and self.property_id in violated
@@ -97,7 +97,7 @@ class NothingToShrinkError(BadInputError):
     """The plan does not fail, so it cannot be shrunk. The error message is one sentence."""
 
 
-def failure_of(result: CheckResult, prefer: str = "P3") -> Failure:
+def failure_to_preserve(result: CheckResult, prefer: str = "P3") -> Failure:
     """Return the failure to preserve while shrinking.
 
     If several properties are violated, the property named by ``prefer`` is chosen. The preferred property defaults to
@@ -163,7 +163,7 @@ def shrink(
     preserves data loss if the run lost data, and otherwise the first violation. The search stops early when ``is_over``
     returns true. Raises ``NothingToShrinkError`` if the run has no violation.
     """
-    search = _Search(failing, run, failure or failure_of(failing.result), is_over)
+    search = _Search(failing, run, failure or failure_to_preserve(failing.result), is_over)
     yield search.progress
     whole_ms = min(QUIET_MS, failing.plan.end_ms - failing.plan.heal_ms)
     quiet_ms = min(search.failure.quiet_ms, whole_ms)
@@ -215,7 +215,7 @@ class _Search:
         plan = self.best.plan
         if plan.end_ms < plan.heal_ms + quiet_ms:
             outcome = self._run(replace(plan, end_ms=plan.heal_ms + quiet_ms))
-            self.best = outcome if self.failure.seen_in(outcome.result) else self.best
+            self.best = outcome if self.failure.is_reproduced_by(outcome.result) else self.best
         return self.progress
 
     def _try_plan(self, plan: Plan) -> Run | None:
@@ -228,7 +228,7 @@ class _Search:
             outcome = self._run(plan)
         except BadPlanError:  # A remaining step depends on a step that was removed.
             return None
-        if not self.failure.seen_in(outcome.result):
+        if not self.failure.is_reproduced_by(outcome.result):
             return None
         # The steps that remain of a script could get another wrong response for an unrelated reason.
         is_excerpt = any(isinstance(action, Play) and action.steps for action in plan.clients or ())

@@ -23,7 +23,7 @@ _MISMATCHES: Final = (
 """Patterns that match the start of a msgspec validation error, each with its replacement text."""
 
 
-def counted(number: int, noun: str) -> str:
+def format_count(number: int, noun: str) -> str:
     """Format a number with a singular or plural noun, such as ``1 publish`` or ``2,000 deliveries``."""
     return f"{number:,} {noun if number == 1 else plural(noun)}"
 
@@ -41,7 +41,7 @@ def listed(names: Iterable[str]) -> str:
     return f"{', '.join(most)} and {last}" if most else last
 
 
-def clipped(text: str) -> str:
+def truncate_for_quote(text: str) -> str:
     """Return a request or a response as a text that is short enough to quote in a violation."""
     return text if len(text) <= _QUOTED_MAX else f"{text[:_QUOTED_MAX]}..."
 

@@ -4,7 +4,7 @@
 and the code must reach the same set of state summaries, which are called views. If only the specification or only the
 code can reach a state summary, one of the two has a bug.
 
-``why_refused`` uses SPIN to check that the specification allows the history of a simulated Raft group.
+``rejection_reason`` uses SPIN to check that the specification allows the history of a simulated Raft group.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final, TypeAlias, final
 
-from refjs.models.consumer_plain import ConsumerScope, consumer_views
+from refjs.models.consumer_plain import ConsumerScope, reachable_consumer_views
 from refjs.models.raft_plain import PlainRaft
 from refjs.models.specification.spin_scopes import Edit, SharedScope, SpinScope
 
@@ -72,7 +72,7 @@ class Compared:
     only_specification: Views
 
 
-def is_here() -> bool:
+def is_spin_installed() -> bool:
     """Return whether SPIN and the C compiler that it needs are installed."""
     return shutil.which("spin") is not None and shutil.which("gcc") is not None
 
@@ -97,10 +97,10 @@ def explore(scope: SpinScope, edits: Sequence[Edit] = (), *, views: bool = False
             "pan.c",
             must_succeed=True,
         )
-        return found_in(_run(folder, "./pan", "-m100000", "-w21", "-n"))
+        return parse_verifier_output(_run(folder, "./pan", "-m100000", "-w21", "-n"))
 
 
-def found_in(said: str) -> Explored:
+def parse_verifier_output(said: str) -> Explored:
     """Parse the output of SPIN's verifier. Raise ``SpinError`` if the search stopped without a verdict."""
     states = re.search(r"(\d+) states, stored", said)
     failed = re.search(r"assertion violated (.*) \(at depth", said)
@@ -125,13 +125,15 @@ def _apply_edits(edits: Sequence[Edit]) -> dict[str, str]:
 
 def compare(scope: SharedScope) -> Compared:
     """Explore one scope in both the specification and the production code. Raise ``SpinError`` if SPIN fails."""
-    found = explore(scope.specification, views=True)
+    found = explore(scope.spin_scope, views=True)
     plain = scope.code
-    code: Views = frozenset(consumer_views(plain) if isinstance(plain, ConsumerScope) else PlainRaft(plain).views())
+    code: Views = frozenset(
+        reachable_consumer_views(plain) if isinstance(plain, ConsumerScope) else PlainRaft(plain).reachable_views()
+    )
     return Compared(found, len(code & found.views), code - found.views, found.views - code)
 
 
-def why_refused(servers: int, transitions: Sequence[str]) -> str:
+def rejection_reason(servers: int, transitions: Sequence[str]) -> str:
     """Return the reason why the specification rejects a history, or an empty string if the history is allowed.
 
     Each transition consists of a message name that ``replay.pml`` accepts, followed by integer arguments. Raise

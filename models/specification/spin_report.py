@@ -41,9 +41,9 @@ class Row:
     as_expected: bool
 
 
-def compared_row(shared: SharedScope) -> Row:
+def run_comparison(shared: SharedScope) -> Row:
     """Explore a scope in both the specification and the code. Raise ``SpinError`` if SPIN fails."""
-    scope, compared = shared.specification, spin.compare(shared)
+    scope, compared = shared.spin_scope, spin.compare(shared)
     wrong = _describe_failure(scope, compared.specification)
     if not wrong and (compared.only_code or compared.only_specification):
         wrong = f"{len(compared.only_code):,} views only in refjs, {len(compared.only_specification):,} only in SPIN"
@@ -53,14 +53,14 @@ def compared_row(shared: SharedScope) -> Row:
     return Row("compared", scope.name, states, compared.both, wrong or "holds, with the same views", not wrong)
 
 
-def specification_row(scope: SpinScope) -> Row:
+def run_specification(scope: SpinScope) -> Row:
     """Explore a scope in the specification only. Raise ``SpinError`` if SPIN fails."""
     explored = spin.explore(scope)
     wrong = _describe_failure(scope, explored)
     return Row("alone", scope.name, explored.states, None, wrong or "holds", not wrong)
 
 
-def mutant_row(mutant: SpinMutant) -> Row:
+def run_mutant(mutant: SpinMutant) -> Row:
     """Explore the specification with an injected bug. Raise ``SpinError`` if SPIN fails."""
     explored = spin.explore(mutant.scope, mutant.edits)
     verdict = f"breaks {explored.broken}" if explored.broken else "holds"
@@ -74,9 +74,9 @@ def _describe_failure(scope: SpinScope, explored: spin.Explored) -> str:
 
 
 def _result_rows(*, full: bool) -> Iterator[Row]:
-    yield from map(compared_row, SHARED)
-    yield from map(specification_row, (*SPECIFICATION_ONLY, *LARGE) if full else SPECIFICATION_ONLY)
-    yield from map(mutant_row, MUTANTS)
+    yield from map(run_comparison, SHARED)
+    yield from map(run_specification, (*SPECIFICATION_ONLY, *LARGE) if full else SPECIFICATION_ONLY)
+    yield from map(run_mutant, MUTANTS)
 
 
 def report(*, full: bool, as_json: bool) -> int:
@@ -84,7 +84,7 @@ def report(*, full: bool, as_json: bool) -> int:
 
     The exit code is 0 if all results are as expected, 1 if any result is unexpected, and 2 if SPIN is missing or fails.
     """
-    if not spin.is_here():
+    if not spin.is_spin_installed():
         print(spin.HOW_TO_INSTALL, file=sys.stderr)
         return _NO_VERDICT
     rows: list[Row] = []

@@ -40,7 +40,7 @@ class SharedScope:
     states: int
 
     @property
-    def specification(self) -> SpinScope:
+    def spin_scope(self) -> SpinScope:
         """The same scope, expressed as SPIN switches."""
         code = self.code
         if isinstance(code, ConsumerScope):
@@ -96,7 +96,7 @@ LARGE: Final = (SpinScope("four terms, alternating candidates", "TERMS=4 TURNS",
 
 MUTANTS: Final = (
     SpinMutant(
-        "half of the voters count as a majority", SHARED[2].specification, "R1", (("count > size)", "count >= size)"),)
+        "half of the voters count as a majority", SHARED[2].spin_scope, "R1", (("count > size)", "count >= size)"),)
     ),
     SpinMutant("a server votes without comparing logs", TWO_TERMS, "R4", (("asked_last[of(t, c)] > last[s]", "true"),)),
     SpinMutant(
@@ -114,7 +114,7 @@ MUTANTS: Final = (
     ),
     SpinMutant(
         "a follower accepts entries from a deposed leader",
-        OVERWRITING.specification,
+        OVERWRITING.spin_scope,
         "R7",
         (("any(t, term[s], TERMS)", "any(t, 0, TERMS)"),),
     ),

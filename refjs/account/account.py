@@ -11,8 +11,8 @@ from refjs.account.mapping import Mappings
 from refjs.account.remote_usage import RemoteUsage
 from refjs.account.route import AccountReceivers, Route, ServiceRoute
 from refjs.account.subscription import Subscription
-from refjs.subject.grammar import DOT, has_wildcards, is_concrete, is_valid_pattern
-from refjs.subject.import_transform import as_pattern, interest_there
+from refjs.subject.grammar import DOT, has_no_empty_tokens, has_wildcards, is_valid_pattern
+from refjs.subject.import_transform import as_pattern, exporter_subject
 from refjs.subject.interest import Interest
 from refjs.subject.transform import Transform
 from refjs.types.message import Client
@@ -55,7 +55,7 @@ class StreamLink:
 
         The subscription subject ``wanted`` must overlap ``pattern``.
         """
-        return interest_there(self.source, self._name, wanted)
+        return exporter_subject(self.source, self._name, wanted)
 
     def receivers(self, subject: Subject) -> AccountReceivers | None:
         """Return the subscriptions in the importing account that receive a message on ``subject``, or None if none do.
@@ -64,7 +64,7 @@ class StreamLink:
         """
         there = subject if self._transform is None else self._transform.rewrite(subject, self._rng)
         if self._is_widened:
-            there = self.importer.find_literal(there)
+            there = self.importer.find_literal_subject(there)
         found = [s for s in self.importer.receivers(there) if s.sink is None or not s.local]
         return AccountReceivers(self.importer.name, there, Route(found)) if found else None
 
@@ -199,20 +199,20 @@ class Account:
             for subscription in subscriptions:
                 observer(subscription, -subscription.weight)
 
-    def forget_all(self) -> None:
+    def drop_all_subscriptions(self) -> None:
         """Drop all subscriptions at server shutdown, without notifying the observers."""
         self._interest = Interest()
         self._all = {}
-        self.forget_routes()
+        self.clear_route_cache()
 
-    def cast_shadow(self, shadow: Subscription) -> None:
+    def add_shadow(self, shadow: Subscription) -> None:
         """Add a shadow subscription, which advertises interest to other servers but receives no messages."""
         self.shadows[shadow] = None
         for observer in self.shadow_observers:
             observer(shadow, shadow.weight)
 
-    def lift_shadow(self, shadow: Subscription) -> None:
-        """Remove a shadow subscription that ``cast_shadow`` added."""
+    def remove_shadow(self, shadow: Subscription) -> None:
+        """Remove a shadow subscription that ``add_shadow`` added."""
         del self.shadows[shadow]
         for observer in self.shadow_observers:
             observer(shadow, -shadow.weight)
@@ -276,7 +276,7 @@ class Account:
             if b".." not in subject[:decided]:
                 self._common = [(subject[:decided], route), *self._common[: _COMMON_MAX - 1]]
             return route
-        is_alike = not is_bound and is_concrete(subject) and self._interest.ends_alike(subject)
+        is_alike = not is_bound and has_no_empty_tokens(subject) and self._interest.is_last_token_irrelevant(subject)
         known = self._routes_below if is_alike else self._routes
         if len(known) >= _ROUTES_MAX:
             known.clear()
@@ -301,7 +301,7 @@ class Account:
         links = () if self.links is None else self.links.match(subject)
         accounts = [found for link in links if (found := link.receivers(subject)) is not None]
         service_routes = () if self.service_routes is None else self.service_routes.match(subject)
-        route.open_up(AccountReceivers(self.name, subject, route), accounts, service_routes)
+        route.extend_across_accounts(AccountReceivers(self.name, subject, route), accounts, service_routes)
         self._routes[subject] = route
         return route
 
@@ -309,7 +309,7 @@ class Account:
         """Return this account's subscriptions that receive a message on ``subject``."""
         return [s for s in self._interest.match(subject) if s.receives(subject)]
 
-    def find_literal(self, pattern: Subject) -> Subject:
+    def find_literal_subject(self, pattern: Subject) -> Subject:
         """Return the first literal subject within ``pattern`` that has a subscriber, or else ``pattern`` itself."""
         return next((each for each in self._interest.patterns_colliding(pattern) if not has_wildcards(each)), pattern)
 
@@ -323,7 +323,7 @@ class Account:
             self._shared[subscriptions] = route
         return route
 
-    def forget_routes(self) -> None:
+    def clear_route_cache(self) -> None:
         """Clear the route cache, for example after a change to permissions, imports or exports."""
         self._routes, self._routes_below = {}, {}
         self._shared.clear()
@@ -335,7 +335,7 @@ class Account:
         self._last_subject = self._last_route = None
         self._former_subject = self._former_route = None
 
-    def fanouts(self) -> list[int]:
+    def cached_fanouts(self) -> list[int]:
         """Return the number of receivers of each cached route."""
         routes = [*self._routes.values(), *self._routes_below.values()]
         return [len(route.plain) + sum(len(group) for group in route.groups) for route in routes]

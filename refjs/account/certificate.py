@@ -10,7 +10,7 @@ from refjs.account.connection_kind import TlsState
 _CHARACTER: Final = re.compile(r"\\([0-9A-Fa-f]{2})|\\?(.)", re.DOTALL)
 
 
-def candidates(tls: TlsState) -> list[str]:
+def candidate_user_names(tls: TlsState) -> list[str]:
     """Return the user names that a client certificate may map to, in lookup order.
 
     A certificate's email addresses are tried first, followed by its DNS names, its URIs and its subject name.
@@ -19,7 +19,7 @@ def candidates(tls: TlsState) -> list[str]:
     return [*tls.emails, *tls.dns_names, *tls.uris, *subject]
 
 
-def same_name(one: str, other: str) -> bool:
+def is_same_dn(one: str, other: str) -> bool:
     """Return whether two distinguished names (RFC 4514) are equal, ignoring component order and formatting."""
     found = _parse_distinguished_name(one)
     return found is not None and found == _parse_distinguished_name(other)

@@ -75,7 +75,7 @@ class Cookies:
     jwt: str = ""
 
 
-def is_kind_claimed(kind: ConnectionKind, claimed: tuple[str, ...]) -> bool:
+def is_kind_allowed_by_jwt(kind: ConnectionKind, claimed: tuple[str, ...]) -> bool:
     """Return whether a JWT's allowed connection types include ``kind`` (PRO-AUT-009).
 
     Connection type names are compared case-insensitively. If the JWT lists no connection types, all types are allowed.

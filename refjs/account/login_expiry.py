@@ -11,23 +11,23 @@ from refjs.types.units import HOUR, SECOND, Nanos
 _DAY: Final = 24 * HOUR
 
 
-def is_outside(limits: UserLimits, zones: TimeZones, now: Nanos) -> bool:
+def is_outside_allowed_times(limits: UserLimits, zones: TimeZones, now: Nanos) -> bool:
     """Return whether ``now`` is outside all the time-of-day ranges that the user JWT allows."""
     return bool(limits.times) and not _time_left(limits, zones, now)
 
 
-def end_of_leave(user: UserClaims, limits: UserLimits, zones: TimeZones, now: Nanos) -> Nanos | None:
+def login_expiry_deadline(user: UserClaims, limits: UserLimits, zones: TimeZones, now: Nanos) -> Nanos | None:
     """Return when a user who connects at ``now`` must be disconnected, or None if the login never expires.
 
     A login outside the allowed time ranges expires immediately.
     """
-    ends = [end_of_claims(user.claims.expires, now)] if user.claims.expires else []
+    ends = [jwt_expiry_deadline(user.claims.expires, now)] if user.claims.expires else []
     if limits.times:
         ends.append(now + _time_left(limits, zones, now))
     return min(ends) if ends else None
 
 
-def end_of_claims(expires: int, now: Nanos) -> Nanos:
+def jwt_expiry_deadline(expires: int, now: Nanos) -> Nanos:
     """Return the time at which to close a connection whose JWT has the expiry timestamp ``expires``.
 
     As in nats-server, the JWT expiry timer runs for a whole number of seconds from ``now`` [observed 2.15.1].

@@ -86,7 +86,7 @@ def make_mappings(configs: Sequence[MappingConfig], cluster: str) -> Mappings | 
     """
     made: list[Mapping] = []
     for position, config in enumerate(configs):
-        if find_mapping_fault(config):
+        if find_mapping_error(config):
             continue
         source = config.source.encode()
         chosen = [t for t in config.targets if t.cluster == cluster] if cluster else []
@@ -112,7 +112,7 @@ def default_domain_mappings(domain: str) -> tuple[MappingConfig, ...]:
     return (MappingConfig("$JS.API.>", (MapTarget(f"$JS.{domain}.API.>"),)), *buckets)
 
 
-def find_mapping_fault(config: MappingConfig) -> str:
+def find_mapping_error(config: MappingConfig) -> str:
     """Return nats-server's error message for an invalid mapping, or an empty string if it is valid (CFG-TOP-007).
 
     A mapping with an empty destination is also rejected. nats-server accepts an empty mapping destination but crashes

@@ -5,7 +5,7 @@ from __future__ import annotations
 from ipaddress import ip_address, ip_network
 
 
-def is_network(text: str) -> bool:
+def is_valid_cidr(text: str) -> bool:
     """Return whether ``text`` is a network in CIDR notation, including the prefix length."""
     try:
         ip_network(text, strict=False)
@@ -14,7 +14,7 @@ def is_network(text: str) -> bool:
     return "/" in text
 
 
-def is_inside(host: str, networks: tuple[str, ...]) -> bool:
+def is_in_networks(host: str, networks: tuple[str, ...]) -> bool:
     """Return whether ``host`` is an IP address in one of ``networks``, which must all be valid."""
     try:
         address = ip_address(host)

@@ -34,7 +34,7 @@ class _Patterns:
         self._queues: Interest[bytes] | None = None
         self._open_ended: _Patterns | None = None
 
-    def open_ended(self) -> _Patterns:
+    def full_wildcard_entries(self) -> _Patterns:
         """Return the entries whose subject ends in ``>``. Only those cover a subscription that ends in ``>``."""
         if self._open_ended is None:
             entries = [
@@ -59,7 +59,7 @@ class _Patterns:
                     queues.insert(parts[0], parts[1] if len(parts) > 1 else b"")
         return queues
 
-    def hold(self, subject: Subject) -> bool:
+    def matches_subject(self, subject: Subject) -> bool:
         """Return whether ``subject`` matches any entry in the permission list, regardless of queue groups.
 
         Wildcards in ``subject`` are treated as literal tokens.
@@ -148,7 +148,9 @@ class CompiledPermissions:
         known = self._known.get(subject)
         if known is None:
             allow = self._lists.publish_allow
-            known = (allow is None or allow.hold(subject)) and not self._lists.publish_deny.hold(subject)
+            known = (allow is None or allow.matches_subject(subject)) and not self._lists.publish_deny.matches_subject(
+                subject
+            )
             if len(self._known) >= _KNOWN_MAX:
                 self._known.clear()
             self._known[subject] = known
@@ -167,7 +169,7 @@ class CompiledPermissions:
             return False
         return rule.expires <= 0 or self._clock() - reply.since <= rule.expires
 
-    def note_reply(self, reply: Subject) -> None:
+    def allow_reply(self, reply: Subject) -> None:
         """Allow the client to publish a response to the reply subject of a message that it received.
 
         No temporary permission is granted if the client may already publish to the reply subject. As in nats-server,
@@ -181,7 +183,7 @@ class CompiledPermissions:
                 self._replies_most = max(_REPLIES_MAX, 2 * len(self._replies))
             self._replies[reply] = _Reply(self._clock())
 
-    def forget_replies(self) -> None:
+    def revoke_allowed_replies(self) -> None:
         """Revoke the client's permission to reply to the messages that it has received so far."""
         self._replies.clear()
 
@@ -193,7 +195,7 @@ class CompiledPermissions:
         tokens = subject.split(DOT)
         if ANY_REST in tokens and not self._profile.star_permits_rest:
             subject = DOT.join(tokens[: tokens.index(ANY_REST) + 1])
-            allow, deny = None if allow is None else allow.open_ended(), deny.open_ended()
+            allow, deny = None if allow is None else allow.full_wildcard_entries(), deny.full_wildcard_entries()
         if allow is not None and not allow.allow(subject, queue):
             return False
         return not deny.deny(subject, queue)

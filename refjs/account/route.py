@@ -24,11 +24,11 @@ class ServiceRoute(ABC):
     """Whether this route carries service replies, which may arrive from another server."""
 
     @abstractmethod
-    def carry(self, message: Message) -> bool:
+    def forward_message(self, message: Message) -> bool:
         """Forward a message to the other account, and return whether the message had a receiver."""
 
     @abstractmethod
-    def is_open(self, target: Subject) -> bool:
+    def has_receiver(self, target: Subject) -> bool:
         """Return whether the other account has a receiver for a message on ``target``."""
 
 
@@ -65,10 +65,10 @@ class CrossAccountRoute:
     def has_interest(self, target: Subject) -> bool:
         """Return whether a message on ``target`` has a receiver in another account."""
         return bool(self.accounts or self.groups) or any(
-            service_route.is_open(target) for service_route in self.service_routes
+            service_route.has_receiver(target) for service_route in self.service_routes
         )
 
-    def unite(self, own: AccountReceivers) -> None:
+    def merge_queue_groups(self, own: AccountReceivers) -> None:
         """Move the queue groups that span several accounts from the per-account routes to ``groups``."""
         parts: dict[bytes, list[AccountReceivers]] = {}
         for receivers in [own, *self.accounts]:
@@ -101,7 +101,7 @@ class Route:
         """Whether delivery must choose a queue group member or forward the message to another server or account."""
         self.cross_account: CrossAccountRoute | None = None
 
-    def groups_of(self, account: str, target: Subject) -> list[list[Subscription]]:
+    def queue_groups_of(self, account: str, target: Subject) -> list[list[Subscription]]:
         """Return all queue groups of ``account`` for ``target``, including groups shared with other accounts."""
         if self.cross_account is None:
             return self.groups
@@ -131,11 +131,11 @@ class Route:
             return any(route.plain for route in routes)
         return any(members[0].queue == group for route in routes for members in route.groups)
 
-    def open_up(
+    def extend_across_accounts(
         self, own: AccountReceivers, accounts: Sequence[AccountReceivers], service_routes: Sequence[ServiceRoute]
     ) -> None:
         """Extend the route with the receivers in other accounts, if there are any."""
         if accounts or service_routes:
             self.cross_account = CrossAccountRoute(own.name, accounts, service_routes)
-            self.cross_account.unite(own)
+            self.cross_account.merge_queue_groups(own)
             self.spreads = True

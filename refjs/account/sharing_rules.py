@@ -14,7 +14,7 @@ from refjs.subject.grammar import (
     is_valid_config_subject,
     is_valid_pattern,
 )
-from refjs.subject.import_transform import as_pattern, imported_as, parse_service_import, parse_stream_import
+from refjs.subject.import_transform import as_pattern, importer_subject, parse_service_import, parse_stream_import
 from refjs.subject.transform import Transform
 from refjs.types.quoting import go_quote
 from refjs.types.units import Subject
@@ -33,16 +33,16 @@ def stream_transform(item: StreamImport) -> Transform | str | None:
 
 def stream_name(item: StreamImport) -> Subject:
     """Return the subject on which the importing account receives the stream's messages."""
-    return imported_as(item.subject.encode(), item.to.encode(), item.prefix.encode())
+    return importer_subject(item.subject.encode(), item.to.encode(), item.prefix.encode())
 
 
 def service_transform(item: ServiceImport) -> Transform | str | None:
     """Return a service import's subject transform, None if the subject is unchanged, or an error message."""
-    subject, to = item.subject.encode(), service_name(item)
+    subject, to = item.subject.encode(), local_service_subject(item)
     return None if to == subject else parse_service_import(to, subject)
 
 
-def service_name(item: ServiceImport) -> Subject:
+def local_service_subject(item: ServiceImport) -> Subject:
     """Return the subject to which the importing account sends its requests."""
     return (item.to or item.subject).encode()
 
@@ -76,7 +76,7 @@ def _export_allows(export: StreamExport | ServiceExport, subject: Subject, impor
     if not is_subset(subject, export.subject.encode()):
         return False
     position = export.account_token_position
-    if position and not has_token_at(export):
+    if position and not has_account_token_wildcard(export):
         return False
     if position:
         tokens = subject.split(b".")
@@ -87,7 +87,7 @@ def _export_allows(export: StreamExport | ServiceExport, subject: Subject, impor
 # -- validation --------------------------------------------------------------------------------------------------------
 
 
-def find_sharing_faults(configs: Sequence[AccountConfig]) -> list[str]:
+def find_sharing_errors(configs: Sequence[AccountConfig]) -> list[str]:
     """Return nats-server's error messages for all invalid exports and imports in the given accounts."""
     accounts = {config.name: config for config in configs}
     unknown = [fault for config in configs for fault in _unknown_account_errors(config, accounts)]
@@ -121,13 +121,13 @@ def _export_errors(config: AccountConfig) -> list[str]:
         f"Error adding {kind} export {go_quote(export.subject)}: sublist: invalid subject"
         for kind, exports in (("stream", config.stream_exports), ("service", config.service_exports))
         for export in exports
-        if export.account_token_position and not has_token_at(export)
+        if export.account_token_position and not has_account_token_wildcard(export)
     ]
     latencies = [_latency_error(service) for service in config.service_exports]
     return faults + [fault for fault in latencies if fault]
 
 
-def has_token_at(export: StreamExport | ServiceExport) -> bool:
+def has_account_token_wildcard(export: StreamExport | ServiceExport) -> bool:
     """Return whether the export's subject has a ``*`` wildcard at its ``account_token_position``."""
     tokens = export.subject.encode().split(b".")
     position = export.account_token_position
@@ -182,13 +182,13 @@ def _service_import_error(
     start = f"Error adding service import {go_quote(item.subject)}: "
     if find_service_export(exporter, config.name, item) is None:
         return start + "service " + NOT_AUTHORIZED
-    if closes_cycle(config.name, item, made):
+    if creates_import_cycle(config.name, item, made):
         return start + "import forms a cycle"
-    if not is_valid_config_subject(service_name(item)):
+    if not is_valid_config_subject(local_service_subject(item)):
         return start + "sublist: invalid subject"
     transform = service_transform(item)
     if isinstance(transform, str):
-        to = service_name(item).decode()
+        to = local_service_subject(item).decode()
         start += f"failed to create mapping transform for service import subject from {go_quote(to)} "
         return start + f"to {go_quote(item.subject)}: {transform}"
     return ""
@@ -212,9 +212,9 @@ def _has_stream_import_cycle(first: StreamImport, accounts: Mapping[str, Account
     return False
 
 
-def closes_cycle(name: str, item: ServiceImport, made: Mapping[str, list[ServiceImport]]) -> bool:
+def creates_import_cycle(name: str, item: ServiceImport, made: Mapping[str, list[ServiceImport]]) -> bool:
     """Return whether adding the service import ``item`` to account ``name`` would create an import cycle."""
-    return _has_service_import_cycle(item.account, as_pattern(service_name(item)), {name}, made)
+    return _has_service_import_cycle(item.account, as_pattern(local_service_subject(item)), {name}, made)
 
 
 def _has_service_import_cycle(
@@ -229,7 +229,7 @@ def _has_service_import_cycle(
             if item.account in seen:
                 return True
             seen.add(name)
-            called = as_pattern(service_name(item))
+            called = as_pattern(local_service_subject(item))
             wanted = called if is_subset(called, wanted) else wanted
             if _has_service_import_cycle(item.account, wanted, seen, made):
                 return True

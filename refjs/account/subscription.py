@@ -29,11 +29,11 @@ class AccountLink(ABC):
         """Whether the remote server supports message tracing."""
 
     @abstractmethod
-    def permits(self, subject: Subject) -> bool:
+    def may_forward(self, subject: Subject) -> bool:
         """Return whether the link's permissions allow sending a message on ``subject``."""
 
     @abstractmethod
-    def carry(self, message: Message, queues: list[bytes]) -> None:
+    def forward_message(self, message: Message, queues: list[bytes]) -> None:
         """Send a message to the remote server's plain subscriptions and to one member of each group in ``queues``."""
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from base64 import b64encode
 from typing import Final, NamedTuple
 
-from refjs.api_json.cluster_json import group_json
+from refjs.api_json.cluster_json import cluster_info_json
 from refjs.api_json.config_json import consumer_config_json, source_info_json, stream_config_json
 from refjs.errors.table import ApiError
 from refjs.types.config import StreamConfig
@@ -66,13 +66,13 @@ def refusal(kind: str, error: ApiError) -> bytes:
     return _encode_response(kind, f',"error":{error.to_json()}{_ZEROS.get(kind, "")}')
 
 
-def rescue_refusal(error: ApiError, server: str, server_id: str) -> bytes:
+def meta_rescue_error(error: ApiError, server: str, server_id: str) -> bytes:
     """Encode the error response to a request to lower the quorum size of the meta group (CLU-MET-010)."""
     named = f',"server":{quote(server)},"server_id":{quote(server_id)}'
     return _encode_response("meta_rescue_response", f',"error":{error.to_json()}{named}')
 
 
-def rescued(server: str, server_id: str, before: int, quorum: int) -> bytes:
+def meta_rescue(server: str, server_id: str, before: int, quorum: int) -> bytes:
     """Encode the response which confirms that the meta group's quorum size was lowered (CLU-MET-010)."""
     members = f',"server":{quote(server)},"server_id":{quote(server_id)},"prev_quorum":{before},"new_quorum":{quorum}'
     return _encode_response("meta_rescue_response", members)
@@ -92,7 +92,7 @@ def pub_ack_prefix(stream: str, domain: str) -> bytes:
     return f'{{"stream":{quote(stream)},{where}"seq":'.encode()
 
 
-def pub_refusal(stream: str, error: ApiError) -> bytes:
+def pub_ack_error(stream: str, error: ApiError) -> bytes:
     """Encode the error response for a rejected publish to ``stream`` (ERR-GEN-002)."""
     return f'{{"error":{error.to_json()},"stream":{quote(stream)},"seq":0}}'.encode()
 
@@ -107,7 +107,7 @@ def stream_create(info: StreamInfo, profile: Profile, *, did_create: bool = True
     )
 
 
-def stream_restored(info: StreamInfo, profile: Profile) -> bytes:
+def stream_restore_complete(info: StreamInfo, profile: Profile) -> bytes:
     """Encode the final response of a successful stream restore (STR-RST-002)."""
     if info.cluster is None:  # A standalone nats-server leaves out the status of a mirror and of sources.
         info = StreamInfo(info.config, info.created, info.state, info.ts)
@@ -117,7 +117,7 @@ def stream_restored(info: StreamInfo, profile: Profile) -> bytes:
 def stream_snapshot(config: StreamConfig, state: StreamState) -> bytes:
     """Encode the response to a STREAM.SNAPSHOT request (STR-SNAP-001)."""
     return _encode_response(
-        "stream_snapshot_response", f',"config":{stream_config_json(config, None)},"state":{state_json(state)}'
+        "stream_snapshot_response", f',"config":{stream_config_json(config, None)},"state":{stream_state_json(state)}'
     )
 
 
@@ -193,15 +193,15 @@ def stream_msg_get(message: StoredMessage, *, no_headers: bool = False) -> bytes
 
 def consumer(kind: str, info: ConsumerInfo, profile: Profile) -> bytes:
     """Encode the response to a CONSUMER.CREATE or CONSUMER.INFO request (CON-API-011)."""
-    return _encode_response(kind, "," + consumer_members(info, profile))
+    return _encode_response(kind, "," + consumer_info_fields(info, profile))
 
 
 def consumer_reset(info: ConsumerInfo, seq: Seq, profile: Profile) -> bytes:
     """Encode the CONSUMER.RESET response, which includes the sequence at which delivery resumes (CON-RST-001)."""
-    return _encode_response("consumer_reset_response", f',{consumer_members(info, profile)},"reset_seq":{seq}')
+    return _encode_response("consumer_reset_response", f',{consumer_info_fields(info, profile)},"reset_seq":{seq}')
 
 
-def consumer_unpinned() -> bytes:
+def consumer_unpin() -> bytes:
     """Encode the response to a CONSUMER.UNPIN request (CON-PRI-004)."""
     return _encode_response("consumer_unpin_response", "")
 
@@ -213,12 +213,12 @@ def consumer_names(page: Page, names: list[str]) -> bytes:
 
 def consumer_list(page: Page, infos: list[ConsumerInfo], missing: list[str] | None = None) -> bytes:
     """Encode one page of a CONSUMER.LIST response, without the server version in the metadata (CON-API-015)."""
-    shown = ",".join([f"{{{consumer_members(info)}}}" for info in infos])
+    shown = ",".join([f"{{{consumer_info_fields(info)}}}" for info in infos])
     absent = f',"missing":{string_array(missing)}' if missing else ""
     return _encode_response("consumer_list_response", f'{_paging_json(page)},"consumers":[{shown}]{absent}')
 
 
-def consumer_paused(until: Nanos | None, now: Nanos) -> bytes:
+def consumer_pause(until: Nanos | None, now: Nanos) -> bytes:
     """Encode the response to a CONSUMER.PAUSE request (CON-PAU-001)."""
     shown = format_time(NEVER if until is None else until)
     if until is None or until <= now:
@@ -283,7 +283,7 @@ def _stream_info_json(info: StreamInfo, profile: Profile | None, placed: str = "
     config = stream_config_json(info.config, profile)
     placed += _cluster_field_json(info.cluster, profile)
     return (
-        f'"config":{config},"created":"{format_time(info.created)}","state":{state_json(info.state)}{placed}'
+        f'"config":{config},"created":"{format_time(info.created)}","state":{stream_state_json(info.state)}{placed}'
         f'{_mirror_and_sources_json(info)}{alternates},"ts":"{format_time(info.ts)}"'
     )
 
@@ -297,10 +297,10 @@ def _mirror_and_sources_json(info: StreamInfo) -> str:
 def _cluster_field_json(group: GroupInfo | None, profile: Profile | None) -> str:
     """Encode the ``cluster`` field, or return an empty string on a standalone server."""
     shows_accounts = profile is None or profile.shows_leader_since
-    return "" if group is None else f',"cluster":{group_json(group, shows_accounts=shows_accounts)}'
+    return "" if group is None else f',"cluster":{cluster_info_json(group, shows_accounts=shows_accounts)}'
 
 
-def state_json(state: StreamState) -> str:
+def stream_state_json(state: StreamState) -> str:
     """Encode a stream's state as JSON, omitting ``num_subjects`` and ``num_deleted`` if they are zero (STR-INF-002)."""
     subjects = f',"subjects":{{{state.subjects}}}' if state.subjects else ""
     deleted = f',"deleted":[{state.deleted}]' if state.deleted else ""
@@ -315,7 +315,7 @@ def state_json(state: StreamState) -> str:
     )
 
 
-def consumer_members(info: ConsumerInfo, profile: Profile | None = None, *, config: bool = True) -> str:
+def consumer_info_fields(info: ConsumerInfo, profile: Profile | None = None, *, config: bool = True) -> str:
     """Encode the JSON fields of a consumer info.
 
     The consumer's configuration is included if ``config`` is true. If ``profile`` is None, the server version is not

@@ -26,7 +26,7 @@ from refjs.api_json.stream_config_request import STREAM_CONFIG, stream_config_of
 from refjs.errors.table import BAD_REQUEST, ApiError
 from refjs.lazy_dataclass import dataclass
 from refjs.types.config import ConsumerConfig, StreamConfig
-from refjs.types.digits import u64_of
+from refjs.types.digits import parse_u64_text
 from refjs.types.json_members import Members
 from refjs.types.json_syntax import Json
 from refjs.types.profile import Profile
@@ -43,7 +43,7 @@ class _Counts(Kind):
         if node.kind == "null":
             return None
         if node.kind != "object":
-            raise self.mismatch(node, path)
+            raise self.type_mismatch_error(node, path)
         counts: dict[str, str] = {}
         for key, item in zip(node.keys, node.items, strict=True):
             counts[key] = str(UINT64.read(item, f"{path}.{key}", 0))
@@ -66,7 +66,7 @@ class _ByName(Kind):
         if node.kind == "null":
             return None
         if node.kind != "object":
-            raise self.mismatch(node, path)
+            raise self.type_mismatch_error(node, path)
         records: list[Record] = []
         for key, item in zip(node.keys, node.items, strict=True):
             record = self.element.read(item, f"{path}.{key}", None)
@@ -188,13 +188,13 @@ def read_consumer(text: bytes) -> ConsumerBackup | str:
     )
     for each in state.records("pending"):
         key = each.text("key")
-        seq = u64_of(key)
+        seq = parse_u64_text(key)
         if seq is None:
             return f"invalid sequence {key}"
         backup.pending.append((seq, each.integer("Sequence"), each.integer("Timestamp")))
     backup.pending.sort()
     for key, count in state.text_map("redelivered").items():
-        seq = u64_of(key)
+        seq = parse_u64_text(key)
         if seq is not None:
             backup.redelivered[seq] = int(count)
     return backup
@@ -206,7 +206,7 @@ def _read_sequence_info(record: Record | None) -> SequenceInfo:
     )
 
 
-def consumer_json(backup: ConsumerBackup) -> str:
+def consumer_backup_json(backup: ConsumerBackup) -> str:
     """Encode a consumer as a JSON record for a backup."""
     state = Members()
     state.raw("delivered", _sequence_json(backup.delivered))

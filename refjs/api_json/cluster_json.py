@@ -8,17 +8,17 @@ from refjs.types.peer_id import peer_id
 from refjs.types.records import DesiredInfo, GroupInfo, PeerInfo
 
 
-def group_json(group: GroupInfo, *, shows_accounts: bool = True) -> str:
+def cluster_info_json(group: GroupInfo, *, shows_accounts: bool = True) -> str:
     """Encode the leader and replicas of a stream or consumer as JSON (CLU-INF-001)."""
     members = Members()
-    members.some_text("name", group.cluster)
-    members.some_text("raft_group", group.group)
-    members.some_text("leader", group.leader)
+    members.optional_text("name", group.cluster)
+    members.optional_text("raft_group", group.group)
+    members.optional_text("leader", group.leader)
     if shows_accounts:
         if group.leader_since:
             members.time("leader_since", group.leader_since)
-        members.some_flag("system_account", value=bool(group.traffic_account))
-        members.some_text("traffic_account", group.traffic_account)
+        members.optional_flag("system_account", value=bool(group.traffic_account))
+        members.optional_text("traffic_account", group.traffic_account)
     if group.replicas:
         members.raw("replicas", replicas_json(group.replicas))
     if group.desired is not None:
@@ -35,9 +35,9 @@ def _peer_json(peer: PeerInfo) -> str:
     members = Members()
     members.text("name", peer.name)
     members.flag("current", value=peer.current)
-    members.some_flag("offline", value=peer.offline)
+    members.optional_flag("offline", value=peer.offline)
     members.number("active", peer.active)
-    members.some_number("lag", peer.lag)
+    members.optional_number("lag", peer.lag)
     members.text("peer", peer_id(peer.name))
     return members.done()
 
@@ -45,7 +45,7 @@ def _peer_json(peer: PeerInfo) -> str:
 def _desired_placement_json(desired: DesiredInfo, cluster: str) -> str:
     members = Members()
     members.time("created", desired.created)
-    members.some_text("name", cluster)
+    members.optional_text("name", cluster)
     named = []
     for peer in desired.peers:
         each = Members()

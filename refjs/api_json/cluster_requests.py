@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, final
 
-from refjs.api_json.fields import INT, TEXT, TEXTS, Record, Struct, decode, decode_optional, is_empty_request
+from refjs.api_json.fields import INT, TEXT, TEXTS, Record, Struct, decode, decode_optional_body, is_empty_request
 from refjs.api_json.stream_config_request import PLACEMENT
 from refjs.errors import table
 from refjs.errors.table import ApiError
@@ -45,14 +45,14 @@ def decode_step_down(body: bytes, profile: Profile) -> Placement | ApiError:
 
     If the step-down request has an empty body, any server may become the new leader.
     """
-    record = decode_optional(body, STEP_DOWN, profile)
+    record = decode_optional_body(body, STEP_DOWN, profile)
     if isinstance(record, ApiError):
         return record
     wish = record.record("placement")
     return Placement() if wish is None else Placement(wish.text("cluster"), wish.texts("tags"), wish.text("preferred"))
 
 
-def decode_peer(body: bytes, kind: str, profile: Profile) -> str | ApiError:
+def decode_peer_remove(body: bytes, kind: str, profile: Profile) -> str | ApiError:
     """Decode the name or ID of the server to remove from a stream's or consumer's peer set (CLU-CHG-005).
 
     ``kind`` is the type of the response to the request.
@@ -61,12 +61,12 @@ def decode_peer(body: bytes, kind: str, profile: Profile) -> str | ApiError:
     return record if isinstance(record, ApiError) else record.text("peer") or table.BAD_REQUEST
 
 
-def decode_server(body: bytes, profile: Profile) -> str | ApiError:
+def decode_server_remove(body: bytes, profile: Profile) -> str | ApiError:
     """Decode the name or ID of the server to remove from the cluster (CLU-MET-007)."""
     return _read_peer(decode(body, _REMOVE, profile))
 
 
-def decode_evacuated(body: bytes, profile: Profile) -> str | ApiError:
+def decode_server_evacuate(body: bytes, profile: Profile) -> str | ApiError:
     """Decode the name or ID of the server whose streams are to be moved to other servers (CLU-CHG-007)."""
     return _read_peer(decode(body, _EVACUATE, profile))
 
@@ -77,7 +77,7 @@ def _read_peer(record: Record | ApiError) -> str | ApiError:
     return record.text("peer_id") or record.text("peer") or table.BAD_REQUEST
 
 
-def decode_move(body: bytes, profile: Profile) -> MoveRequest | ApiError:
+def decode_stream_move(body: bytes, profile: Profile) -> MoveRequest | ApiError:
     """Decode a stream move request (CLU-CHG-009).
 
     The ``cluster`` and ``domain`` fields are ignored, because a stream can move only within one cluster.
@@ -86,7 +86,7 @@ def decode_move(body: bytes, profile: Profile) -> MoveRequest | ApiError:
     return record if isinstance(record, ApiError) else MoveRequest(record.text("server"), record.texts("tags") or [])
 
 
-def decode_rescue(body: bytes, profile: Profile) -> int | ApiError:
+def decode_meta_rescue(body: bytes, profile: Profile) -> int | ApiError:
     """Decode the requested quorum size for the metadata group from a META.RESCUE request (CLU-MET-010)."""
     if is_empty_request(body):
         return table.BAD_REQUEST

@@ -31,32 +31,32 @@ def stream_config_json(config: StreamConfig, profile: Profile | None) -> str:
     """Encode a stream configuration as a JSON object."""
     members = Members()
     members.text("name", config.name)
-    members.some_text("description", config.description)
-    members.some_texts("subjects", config.subjects)
+    members.optional_text("description", config.description)
+    members.optional_texts("subjects", config.subjects)
     members.text("retention", config.retention)
     members.number("max_consumers", config.max_consumers)
     members.number("max_msgs", config.max_msgs)
     members.number("max_bytes", config.max_bytes)
     members.number("max_age", config.max_age)
     members.number("max_msgs_per_subject", config.max_msgs_per_subject)
-    members.some_number("max_msg_size", config.max_msg_size)
+    members.optional_number("max_msg_size", config.max_msg_size)
     members.text("discard", config.discard)
     members.text("storage", config.storage)
     members.number("num_replicas", config.num_replicas)
-    members.some_flag("no_ack", value=config.no_ack)
-    members.some_number("duplicate_window", config.duplicate_window)
+    members.optional_flag("no_ack", value=config.no_ack)
+    members.optional_number("duplicate_window", config.duplicate_window)
     if config.placement is not None:
         members.raw("placement", placement_json(config.placement))
     _add_mirror_and_sources(members, config)
     members.text("compression", config.compression)
-    members.some_number("first_seq", config.first_seq)
+    members.optional_number("first_seq", config.first_seq)
     if config.subject_transform is not None:
         members.raw("subject_transform", transform_json(config.subject_transform))
     if config.republish is not None:
         members.raw("republish", _republish_json(config.republish))
     members.flag("allow_direct", value=config.allow_direct)
     members.flag("mirror_direct", value=config.mirror_direct)
-    members.some_flag("discard_new_per_subject", value=config.discard_new_per_subject)
+    members.optional_flag("discard_new_per_subject", value=config.discard_new_per_subject)
     members.flag("sealed", value=config.sealed)
     members.flag("deny_delete", value=config.deny_delete)
     members.flag("deny_purge", value=config.deny_purge)
@@ -65,7 +65,7 @@ def stream_config_json(config: StreamConfig, profile: Profile | None) -> str:
     if profile is None or profile.per_message_ttl:
         members.flag("allow_msg_ttl", value=config.allow_msg_ttl)
     _add_newer_stream_fields(members, config)
-    members.some_map("metadata", _reported_metadata(config.metadata, profile))
+    members.optional_map("metadata", _reported_metadata(config.metadata, profile))
     return members.done()
 
 
@@ -77,51 +77,51 @@ def _add_mirror_and_sources(members: Members, config: StreamConfig) -> None:
 
 
 def _add_newer_stream_fields(members: Members, config: StreamConfig) -> None:
-    members.some_number("subject_delete_marker_ttl", config.subject_delete_marker_ttl)
-    members.some_flag("allow_msg_counter", value=config.allow_msg_counter)
-    members.some_flag("allow_atomic", value=config.allow_atomic)
-    members.some_flag("allow_msg_schedules", value=config.allow_msg_schedules)
+    members.optional_number("subject_delete_marker_ttl", config.subject_delete_marker_ttl)
+    members.optional_flag("allow_msg_counter", value=config.allow_msg_counter)
+    members.optional_flag("allow_atomic", value=config.allow_atomic)
+    members.optional_flag("allow_msg_schedules", value=config.allow_msg_schedules)
     if config.persist_mode is not PersistMode.DEFAULT:
         members.text("persist_mode", config.persist_mode)
-    members.some_flag("allow_batched", value=config.allow_batched)
+    members.optional_flag("allow_batched", value=config.allow_batched)
 
 
 def consumer_config_json(config: ConsumerConfig, profile: Profile | None) -> str:
     """Encode a consumer configuration as a JSON object."""
     members = Members()
-    members.some_text("durable_name", config.durable_name)
-    members.some_text("name", config.name)
-    members.some_text("description", config.description)
+    members.optional_text("durable_name", config.durable_name)
+    members.optional_text("name", config.name)
+    members.optional_text("description", config.description)
     members.text("deliver_policy", config.deliver_policy)
-    members.some_number("opt_start_seq", config.opt_start_seq)
+    members.optional_number("opt_start_seq", config.opt_start_seq)
     if config.opt_start_time is not None:
         members.text("opt_start_time", format_time(config.opt_start_time))
     members.text("ack_policy", config.ack_policy)
-    members.some_number("ack_wait", config.ack_wait)
-    members.some_number("max_deliver", config.max_deliver)
+    members.optional_number("ack_wait", config.ack_wait)
+    members.optional_number("max_deliver", config.max_deliver)
     if config.backoff:
         members.raw("backoff", "[" + ",".join([str(wait) for wait in config.backoff]) + "]")
-    members.some_text("filter_subject", config.filter_subject)
-    members.some_texts("filter_subjects", config.filter_subjects)
+    members.optional_text("filter_subject", config.filter_subject)
+    members.optional_texts("filter_subjects", config.filter_subjects)
     members.text("replay_policy", config.replay_policy)
-    members.some_number("rate_limit_bps", config.rate_limit_bps)
-    members.some_text("sample_freq", config.sample_freq)
-    members.some_number("max_waiting", config.max_waiting)
-    members.some_number("max_ack_pending", config.max_ack_pending)
-    members.some_flag("flow_control", value=config.flow_control)
-    members.some_flag("headers_only", value=config.headers_only)
-    members.some_number("max_batch", config.max_batch)
-    members.some_number("max_expires", config.max_expires)
-    members.some_number("max_bytes", config.max_bytes)
-    members.some_text("deliver_subject", config.deliver_subject)
-    members.some_text("deliver_group", config.deliver_group)
-    members.some_number("idle_heartbeat", config.idle_heartbeat)
-    members.some_number("inactive_threshold", config.inactive_threshold)
+    members.optional_number("rate_limit_bps", config.rate_limit_bps)
+    members.optional_text("sample_freq", config.sample_freq)
+    members.optional_number("max_waiting", config.max_waiting)
+    members.optional_number("max_ack_pending", config.max_ack_pending)
+    members.optional_flag("flow_control", value=config.flow_control)
+    members.optional_flag("headers_only", value=config.headers_only)
+    members.optional_number("max_batch", config.max_batch)
+    members.optional_number("max_expires", config.max_expires)
+    members.optional_number("max_bytes", config.max_bytes)
+    members.optional_text("deliver_subject", config.deliver_subject)
+    members.optional_text("deliver_group", config.deliver_group)
+    members.optional_number("idle_heartbeat", config.idle_heartbeat)
+    members.optional_number("inactive_threshold", config.inactive_threshold)
     members.number("num_replicas", config.num_replicas)
-    members.some_flag("mem_storage", value=config.mem_storage)
-    members.some_flag("direct", value=config.direct)
-    members.some_flag("sourcing", value=config.sourcing)
-    members.some_map("metadata", _reported_metadata(config.metadata, profile))
+    members.optional_flag("mem_storage", value=config.mem_storage)
+    members.optional_flag("direct", value=config.direct)
+    members.optional_flag("sourcing", value=config.sourcing)
+    members.optional_map("metadata", _reported_metadata(config.metadata, profile))
     _add_newer_consumer_fields(members, config)
     return members.done()
 
@@ -131,9 +131,9 @@ def _add_newer_consumer_fields(members: Members, config: ConsumerConfig) -> None
     if config.pause_until is not None:
         members.text("pause_until", format_time(config.pause_until))
     if config.priority_policy is not PriorityPolicy.NONE:
-        members.some_texts("priority_groups", config.priority_groups)
+        members.optional_texts("priority_groups", config.priority_groups)
         members.text("priority_policy", config.priority_policy)
-        members.some_number("priority_timeout", config.priority_timeout)
+        members.optional_number("priority_timeout", config.priority_timeout)
 
 
 def _reported_metadata(stored: dict[str, str], profile: Profile | None) -> dict[str, str]:
@@ -147,10 +147,10 @@ def source_json(source: StreamSource) -> str:
     """Encode the configuration of a mirror or source as a JSON object."""
     members = Members()
     members.text("name", source.name)
-    members.some_number("opt_start_seq", source.opt_start_seq)
+    members.optional_number("opt_start_seq", source.opt_start_seq)
     if source.opt_start_time is not None:
         members.text("opt_start_time", format_time(source.opt_start_time))
-    members.some_text("filter_subject", source.filter_subject)
+    members.optional_text("filter_subject", source.filter_subject)
     if source.subject_transforms:
         members.raw("subject_transforms", transforms_json(source.subject_transforms))
     if source.external is not None:
@@ -167,10 +167,10 @@ def source_info_json(info: SourceInfo) -> str:
     if source.external is not None:
         members.raw("external", external_json(source.external))
     members.number("lag", info.lag)
-    members.some_number("seq", info.seq)
+    members.optional_number("seq", info.seq)
     members.number("active", info.active)
-    members.some_raw("error", info.error)
-    members.some_text("filter_subject", source.filter_subject)
+    members.optional_raw("error", info.error)
+    members.optional_text("filter_subject", source.filter_subject)
     if source.subject_transforms:
         members.raw("subject_transforms", transforms_json(source.subject_transforms))
     return members.done()
@@ -199,29 +199,29 @@ def external_json(external: ExternalStream) -> str:
 
 def _source_consumer_json(consumer: SourceConsumer) -> str:
     members = Members()
-    members.some_text("name", consumer.name)
-    members.some_text("deliver_subject", consumer.deliver_subject)
+    members.optional_text("name", consumer.name)
+    members.optional_text("deliver_subject", consumer.deliver_subject)
     return members.done()
 
 
 def _republish_json(republish: Republish) -> str:
     members = Members()
-    members.some_text("src", republish.src)
+    members.optional_text("src", republish.src)
     members.text("dest", republish.dest)
-    members.some_flag("headers_only", value=republish.headers_only)
+    members.optional_flag("headers_only", value=republish.headers_only)
     return members.done()
 
 
 def placement_json(placement: Placement) -> str:
     """Encode a stream's placement (cluster and tags) as a JSON object."""
     members = Members()
-    members.some_text("cluster", placement.cluster)
-    members.some_texts("tags", placement.tags or [])
+    members.optional_text("cluster", placement.cluster)
+    members.optional_texts("tags", placement.tags or [])
     return members.done()
 
 
 def _consumer_limits_json(limits: ConsumerLimits) -> str:
     members = Members()
-    members.some_number("inactive_threshold", limits.inactive_threshold)
-    members.some_number("max_ack_pending", limits.max_ack_pending)
+    members.optional_number("inactive_threshold", limits.inactive_threshold)
+    members.optional_number("max_ack_pending", limits.max_ack_pending)
     return members.done()

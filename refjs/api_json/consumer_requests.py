@@ -20,7 +20,7 @@ from refjs.api_json.fields import (
     Word,
     decode,
     decode_leniently,
-    decode_optional,
+    decode_optional_body,
 )
 from refjs.errors.table import (
     CONSUMER_CREATE_FILTER_SUBJECT_MISMATCH,
@@ -130,7 +130,7 @@ def decode_consumer_create(body: bytes, profile: Profile) -> ConsumerCreateReque
 
 def decode_consumer_page(body: bytes, profile: Profile) -> int | ApiError:
     """Decode the page offset from a CONSUMER.NAMES or CONSUMER.LIST request."""
-    record = decode_optional(body, PAGE, profile)
+    record = decode_optional_body(body, PAGE, profile)
     return record if isinstance(record, ApiError) else max(record.integer("offset"), 0)
 
 
@@ -140,7 +140,7 @@ def decode_consumer_pause(body: bytes, profile: Profile) -> Nanos | ApiError | N
     Return None if the request asks to resume the consumer. A pause request whose body is not JSON also resumes the
     consumer.
     """
-    record = decode_optional(body, PAUSE, profile)
+    record = decode_optional_body(body, PAUSE, profile)
     return record if isinstance(record, ApiError) else _time_or_none(record.time("pause_until"))
 
 

@@ -109,7 +109,7 @@ class Kind(ABC):
         """Decode a JSON value like ``read``, but ignore unknown fields."""
         return self.read(node, path, old)
 
-    def mismatch(self, node: Json, path: str) -> FieldError:
+    def type_mismatch_error(self, node: Json, path: str) -> FieldError:
         """Return the error for a JSON value of the wrong type."""
         return FieldError(f"json: cannot unmarshal {node.kind} into {_location_text(path)} of type {self.go_type}")
 
@@ -122,7 +122,7 @@ class Text(Kind):
         if node.kind == "null":
             return old if isinstance(old, str) else ""
         if node.kind != "string":
-            raise self.mismatch(node, path)
+            raise self.type_mismatch_error(node, path)
         return node.text
 
 
@@ -134,7 +134,7 @@ class Flag(Kind):
         if node.kind == "null":
             return old if isinstance(old, bool) else False
         if node.kind != "bool":
-            raise self.mismatch(node, path)
+            raise self.type_mismatch_error(node, path)
         return node.text == "true"
 
 
@@ -151,7 +151,7 @@ class Integer(Kind):
         if node.kind == "null":
             return old if isinstance(old, int) else 0
         if node.kind != "number":
-            raise self.mismatch(node, path)
+            raise self.type_mismatch_error(node, path)
         if not node.text.removeprefix("-").isdigit() or len(node.text) > len(str(self.high)) + 1:
             raise self._bad_number_error(node, path)
         value = int(node.text)
@@ -174,7 +174,7 @@ class Time(Kind):
         if node.kind == "null":
             return None
         if node.kind != "string":
-            raise self.mismatch(node, path)
+            raise self.type_mismatch_error(node, path)
         try:
             return parse_time(node.text)
         except TimeTextError as error:
@@ -219,7 +219,7 @@ class CompressionWord(Kind):
     def read(self, node: Json, path: str, old: Value) -> Value:
         del path, old
         if node.kind not in ("string", "null"):
-            raise self.mismatch(node, "")
+            raise self.type_mismatch_error(node, "")
         if node.text not in ("none", "s2"):
             raise FieldError("unknown compression algorithm")
         return node.text
@@ -234,7 +234,7 @@ class Texts(Kind):
         if node.kind == "null":
             return None
         if node.kind != "array":
-            raise self.mismatch(node, path)
+            raise self.type_mismatch_error(node, path)
         values = [TEXT.read(item, f"{path}.{index}", "") for index, item in enumerate(node.items)]
         return [value for value in values if isinstance(value, str)]
 
@@ -248,7 +248,7 @@ class Durations(Kind):
         if node.kind == "null":
             return None
         if node.kind != "array":
-            raise self.mismatch(node, path)
+            raise self.type_mismatch_error(node, path)
         values = [DURATION.read(item, f"{path}.{index}", 0) for index, item in enumerate(node.items)]
         return [value for value in values if isinstance(value, int)]
 
@@ -261,7 +261,7 @@ class TextMap(Kind):
         if node.kind == "null":
             return None
         if node.kind != "object":
-            raise self.mismatch(node, path)
+            raise self.type_mismatch_error(node, path)
         merged = dict(old) if isinstance(old, dict) else {}
         for key, item in zip(node.keys, node.items, strict=True):
             value = TEXT.read(item, f"{path}.{key}", "")
@@ -288,7 +288,7 @@ class Struct(Kind):
         if node.kind == "null":
             return None
         if node.kind != "object":
-            raise self.mismatch(node, path)
+            raise self.type_mismatch_error(node, path)
         record = old if isinstance(old, Record) else Record()
         self.read_into(record, node, path, strict=strict)
         return record
@@ -325,7 +325,7 @@ class Structs(Kind):
         if node.kind == "null":
             return None
         if node.kind != "array":
-            raise self.mismatch(node, path)
+            raise self.type_mismatch_error(node, path)
         values = [read(item, f"{path}.{index}", None) for index, item in enumerate(node.items)]
         return [value if isinstance(value, Record) else Record() for value in values]
 
@@ -355,7 +355,7 @@ def decode(body: bytes, request: Struct, profile: Profile) -> Record | ApiError:
             if value.kind == "object":
                 request.read_into(record, value, name, strict=profile.strict_json)
             elif value.kind != "null":
-                raise request.mismatch(value, "")
+                raise request.type_mismatch_error(value, "")
         if profile.newer_members:
             _mark_newer_fields_unknown(record, profile)
     except FieldError as error:
@@ -391,13 +391,13 @@ def decode_leniently(body: bytes, request: Struct) -> Record | str:
         if value.kind == "object":
             request.read_into(record, value, request.go_type.rpartition(".")[2], strict=False)
         elif value.kind != "null":
-            raise request.mismatch(value, "")
+            raise request.type_mismatch_error(value, "")
     except (JsonSyntaxError, FieldError) as error:
         return str(error)
     return record
 
 
-def decode_optional(body: bytes, request: Struct, profile: Profile) -> Record | ApiError:
+def decode_optional_body(body: bytes, request: Struct, profile: Profile) -> Record | ApiError:
     """Decode an optional request body, ignoring a body that does not start with ``{`` or ``[`` (STR-API-010)."""
     return decode(body if body.lstrip(_BLANKS)[:1] in (b"{", b"[") else b"", request, profile)
 

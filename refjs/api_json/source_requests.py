@@ -70,7 +70,7 @@ class CopyRequest:
         if len(self.filters) == 1:
             config.text("filter_subject", self.filters[0])
         else:
-            config.some_texts("filter_subjects", self.filters)
+            config.optional_texts("filter_subjects", self.filters)
         config.text("replay_policy", "instant")
         config.flag("flow_control", value=True)
         config.text("deliver_subject", self.deliver_subject)
@@ -78,8 +78,8 @@ class CopyRequest:
         config.number("inactive_threshold", _INACTIVE_NS)
         config.number("num_replicas", 0)
         config.flag("direct", value=True)
-        config.some_flag("sourcing", value=self.knows_sourcing)
-        config.some_map("metadata", self.metadata)
+        config.optional_flag("sourcing", value=self.knows_sourcing)
+        config.optional_map("metadata", self.metadata)
         request = Members()
         request.text("stream_name", self.stream)
         request.raw("config", config.done())
@@ -106,7 +106,7 @@ class CopyAnswer:
     """Whether the consumer uses flow control replies to acknowledge delivered messages."""
 
 
-def decode_copy_answer(body: bytes) -> CopyAnswer:
+def decode_copy_response(body: bytes) -> CopyAnswer:
     """Decode the response to a ``CopyRequest``; an unparsable response becomes an error with error code 0."""
     record = decode_leniently(body, _ANSWER)
     if isinstance(record, str):

@@ -13,7 +13,7 @@ from refjs.api_json.fields import (
     UINT64,
     Struct,
     decode,
-    decode_optional,
+    decode_optional_body,
     is_empty_request,
 )
 from refjs.errors.table import BAD_REQUEST, ApiError
@@ -97,7 +97,7 @@ class StreamPageRequest:
 
 def decode_purge(body: bytes, profile: Profile) -> PurgeRequest | ApiError:
     """Decode a STREAM.PURGE request, in which ``seq`` and ``keep`` are mutually exclusive (STR-PRG-001)."""
-    record = decode_optional(body, PURGE, profile)
+    record = decode_optional_body(body, PURGE, profile)
     if isinstance(record, ApiError):
         return record
     request = PurgeRequest(record.text("filter"), record.integer("seq"), record.integer("keep"))
@@ -137,7 +137,7 @@ def decode_message_delete(body: bytes, profile: Profile) -> MessageDeleteRequest
 
 def decode_stream_info(body: bytes, profile: Profile) -> StreamInfoRequest | ApiError:
     """Decode the body of a STREAM.INFO request."""
-    record = decode_optional(body, STREAM_INFO, profile)
+    record = decode_optional_body(body, STREAM_INFO, profile)
     if isinstance(record, ApiError):
         return record
     return StreamInfoRequest(
@@ -156,7 +156,7 @@ def decode_stream_list(body: bytes, profile: Profile) -> StreamPageRequest | Api
 
 
 def _decode_page_request(body: bytes, request: Struct, profile: Profile) -> StreamPageRequest | ApiError:
-    record = decode_optional(body, request, profile)
+    record = decode_optional_body(body, request, profile)
     if isinstance(record, ApiError):
         return record
     return StreamPageRequest(max(record.integer("offset"), 0), record.text("subject"))

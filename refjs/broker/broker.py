@@ -27,7 +27,7 @@ from refjs.broker.monitoring.page_source import PageSource
 from refjs.broker.monitoring.requests import SystemRequests
 from refjs.broker.monitoring.server_info import ServerDescription
 from refjs.engine.announcement import Announcement
-from refjs.engine.closed_connections import reason_of
+from refjs.engine.closed_connections import close_reason_for
 from refjs.engine.cluster_view import ClusterView, SingleServer
 from refjs.engine.connection import Connection
 from refjs.engine.engine import Engine, Hooks
@@ -66,7 +66,7 @@ from refjs.storage.memory import MemoryDisk
 from refjs.types.log_line import Level
 from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND, ConnId, Nanos
-from refjs.wire.parser import size_bound
+from refjs.wire.parser import max_body_size
 
 if TYPE_CHECKING:
     from refjs.broker.monitoring.pages import Answer
@@ -116,7 +116,7 @@ class Broker:
         self.identities = Identities(self.engine, outside, self.jetstream)
         authenticator = self.identities.authenticator
         self.clients = Clients(self.engine, authenticator)
-        self.identities.follow_updates(self.clients)
+        self.identities.watch_jwt_updates(self.clients)
         if options.websocket_security is not None:
             self.clients.logins.of_websockets = StaticUsers(options.websocket_security, self.engine.crypto)
         own = options.leaf.security
@@ -165,7 +165,7 @@ class Broker:
     @property
     def max_payload(self) -> int:
         """The maximum payload size that a client may send, in bytes."""
-        return size_bound(self.options.max_payload)
+        return max_body_size(self.options.max_payload)
 
     # -- turns --------------------------------------------------------------------------------------------------
 
@@ -218,8 +218,8 @@ class Broker:
             case Announced():
                 self._publish_announcement(event.announcement)
             case PasswordChecked():
-                self.clients.password_checked(event.conn, matches=event.matches)
-                self.leafnodes.password_checked(event.conn, matches=event.matches)
+                self.clients.on_password_checked(event.conn, matches=event.matches)
+                self.leafnodes.on_password_checked(event.conn, matches=event.matches)
             case DiskFailed():
                 if self.jetstream is not None and not self.jetstream.ended:
                     self._handle_disk_error(DiskError(event.reason))
@@ -237,7 +237,7 @@ class Broker:
             case LeafReceived():
                 self.leafnodes.receive(event.conn, event.operations)
             case LeafOpened():
-                self.leafnodes.opened(event)
+                self.leafnodes.accept_inbound(event)
             case HubReached():
                 self.leafnodes.reached(event)
             case _:
@@ -274,14 +274,14 @@ class Broker:
             self.options.security = security
             self.sharing.wait()
             self.identities.reload_trust(security.trust)
-            self.sharing.go_on()
+            self.sharing.resume_route_updates()
         elif known is not None and security.trust is None and security.callout == self.options.security.callout:
             from refjs.broker.clients.security_reload import SecurityReload  # noqa: PLC0415 - needed only on reload
 
             self.sharing.wait()
             SecurityReload(self.engine, self.clients.logins, self.clients.reviews, known).apply(security)
-            self.sharing.go_on()
-            self.leafnodes.reconsider()
+            self.sharing.resume_route_updates()
+            self.leafnodes.recheck_logins()
         else:
             text = "a reload that turns operator mode on or off or changes the auth callout is not supported by refjs"
             self.engine.log(Level.ERROR, f"Failed to reload server configuration: {text}")
@@ -301,12 +301,12 @@ class Broker:
         if self.jetstream is not None:
             self.jetstream.bound(limits.bounds)
         if concerns_clients:
-            self.clients.limits_changed()
+            self.clients.apply_limits()
         if limits.new_reply_subjects is not None and limits.new_reply_subjects != options.new_reply_subjects:
             options.new_reply_subjects = limits.new_reply_subjects
             for streams in self.jetstream.streams.values() if self.jetstream is not None else ():
                 for consumer in [each for host in streams.hosts.values() for each in host.consumers.values()]:
-                    consumer.renew_reply_subjects()
+                    consumer.update_reply_format()
 
     def _new_jetstream(self) -> JetStream:
         from refjs.jetstream.api.jetstream import JetStream  # noqa: PLC0415 - large and optional
@@ -324,7 +324,7 @@ class Broker:
         self.engine.logs = _open_local_logs(options, event.disk, event.keys)
         if options.jetstream:
             self.jetstream = self._new_jetstream()
-            self.requests.serve_purges()
+            self.requests.enable_account_purge()
         self.source.jetstream = self.jetstream
         syncs = options.jetstream and options.sync_interval
         self.engine.timers.set(self._sync_timer, self.engine.now + options.sync_interval if syncs else None)
@@ -332,7 +332,7 @@ class Broker:
     def _handle_lifecycle_event(self, event: Reloaded | Stopping) -> None:
         match event:
             case Reloaded():
-                self.requests.reloaded(event.ticket, event.error)
+                self.requests.respond_to_reload(event.ticket, event.error)
             case Stopping():
                 self.events.publish_shutdown("SHUTDOWN")
                 if self.jetstream is not None:
@@ -347,9 +347,9 @@ class Broker:
     def _publish_announcement(self, announcement: Announcement) -> None:
         if announcement.lame_duck:
             self.events.publish_shutdown("LAMEDUCK")
-        self.sharing.cluster_named()
-        self.clients.announce(announcement)
-        self.leafnodes.announce(announcement)
+        self.sharing.on_cluster_name_changed()
+        self.clients.send_info_update(announcement)
+        self.leafnodes.send_info_update(announcement)
 
     def run_until_idle(self) -> None:
         """Run all pending work and fire due timers until the broker is idle or the turn's budget is used up."""
@@ -366,7 +366,7 @@ class Broker:
             engine.router.deliver_posts()
         while engine.awake:
             awake, engine.awake = engine.awake, []
-            if engine.backlog.is_used and engine.backlog.must_postpone():
+            if engine.backlog.is_used and engine.backlog.postpone_if_over_budget():
                 engine.postponed += awake  # The workers stay marked as awake, so that no other turn runs them.
                 return
             for worker in awake:
@@ -393,7 +393,7 @@ class Broker:
         if self.engine.router.dirty:
             self._flush_connections(effects)
         elif self.engine.lines:
-            effects += self.engine.take_lines()
+            effects += self.engine.take_log_lines()
         if self.engine.checks:
             effects += self.engine.checks
             self.engine.checks = []
@@ -412,7 +412,7 @@ class Broker:
                 self._close_connection(connection, ended)
                 router.deliver_posts()
         if self.engine.lines:
-            effects += self.engine.take_lines()
+            effects += self.engine.take_log_lines()
         for connection in router.dirty:
             if connection.out:
                 self._flush_connection(connection, effects)
@@ -429,10 +429,10 @@ class Broker:
     def _close_connection(self, connection: Connection, effects: list[Effect]) -> None:
         if connection.kind in LEAF_KINDS:
             reason = self.leafnodes.reason(connection)
-            effects.append(CloseConnection(connection.id, reason, self.leafnodes.retry_after(connection)))
+            effects.append(CloseConnection(connection.id, reason, self.leafnodes.extra_reconnect_delay(connection)))
             self.leafnodes.close(connection.id, reason)
             return
-        reason = reason_of(connection.closing)
+        reason = close_reason_for(connection.closing)
         effects.append(CloseConnection(connection.id, reason))
         self.clients.close(connection.id, reason)
 
@@ -487,10 +487,10 @@ class Broker:
     def page(self, name: str, query: Mapping[str, str], now: Nanos) -> Answer | None:
         """Return the HTTP monitoring page ``name`` at time ``now``, or None if no such page exists (EVT-MON-001)."""
         from refjs.broker.monitoring.page_options import UrlOptions  # noqa: PLC0415 - rarely needed
-        from refjs.broker.monitoring.pages import by_http  # noqa: PLC0415 - rarely needed
+        from refjs.broker.monitoring.pages import render_http_page  # noqa: PLC0415 - rarely needed
 
         self.engine.now = max(self.engine.now, now)
-        return by_http(self.source, name, UrlOptions(query))
+        return render_http_page(self.source, name, UrlOptions(query))
 
     def check_invariants(self) -> None:
         """Assert all invariants of the broker's JetStream state."""

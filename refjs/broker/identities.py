@@ -56,38 +56,38 @@ class Identities:
         from refjs.broker.clients.operator_users import OperatorUsers
 
         trust = Trust(security.trust, engine.crypto.signature_matches)
-        trust.demands(engine.profile.release)
+        trust.check_server_version(engine.profile.release)
         self.claimed = ClaimedAccounts(engine, trust, outside.claims)
         callout = Callout(engine, outside.identity, outside.zones, token)
         self.lookups = ClaimLookups(engine, self.claimed)
         self.authenticator = self._users = OperatorUsers(engine, self.claimed, self.lookups, callout)
         _find_system_account(self.claimed, security.system_account)
         for account in [*security.trust.leaf_accounts, *([] if jetstream is None else jetstream.sleeping_accounts())]:
-            self.claimed.want(account)
+            self.claimed.load_when_available(account)
 
-    def follow_updates(self, clients: Clients) -> None:
+    def watch_jwt_updates(self, clients: Clients) -> None:
         """In operator mode, start to apply updated account JWTs to the connections of ``clients``."""
         if self.claimed is not None and self._users is not None:
             from refjs.broker.clients.claim_updates import ClaimUpdates
 
             self._updates = ClaimUpdates(self._engine, clients, self._users)
-            self.claimed.updated = self._updates.account_updated
+            self.claimed.updated = self._updates.on_account_updated
 
     def reload_trust(self, config: TrustConfig) -> None:
         """Apply reloaded operator settings to all accounts and connections (PRO-AUT-020)."""
         from refjs.account.claims.trust import Trust
 
         assert self.claimed is not None, "the server must be in operator mode"
-        assert self._updates is not None, "``follow_updates`` must be called first"
+        assert self._updates is not None, "``watch_jwt_updates`` must be called first"
         self.claimed.reload(Trust(config, self._engine.crypto.signature_matches))
-        self._updates.trust_reloaded()
+        self._updates.on_trust_reloaded()
         for account in config.leaf_accounts:
-            self.claimed.want(account)
+            self.claimed.load_when_available(account)
 
 
 def _find_system_account(accounts: ClaimedAccounts, name: str) -> None:
     from refjs.account.claims.claim_fields import ClaimsError
 
-    fault = accounts.find_system(name) if name != SYSTEM else ""
+    fault = accounts.load_system_account(name) if name != SYSTEM else ""
     if fault:
         raise ClaimsError(f"error resolving system account: {fault}")

@@ -20,8 +20,8 @@ from nats.js.api import StorageType
 
 from refjs.cli.subcommand import run as run_subcommand
 from refjs.conform import Report, TargetError, Verdict, run_vectors
-from refjs.conform.releases import defects_of
-from refjs.terminal import Progress, printable
+from refjs.conform.releases import known_failure_baseline
+from refjs.terminal import Progress, escape_control_chars
 from refjs.testing.peer import RealServer, RefjsServer, ServerNotReadyError, distributed_nats_server
 from refjs.types.profile import RELEASES
 from sim.commands import command as sim
@@ -76,7 +76,7 @@ def _print_line(text: str) -> None:
 
 
 def _report_failure(text: str) -> int:
-    print(f"refjs demo: {printable(text)}.", file=sys.stderr)
+    print(f"refjs demo: {escape_control_chars(text)}.", file=sys.stderr)
     return _FAILED
 
 
@@ -132,7 +132,7 @@ async def _consume_orders(client: Client) -> bool:
 def _show_simulation(out: Path) -> bool:
     _print_line("\n2. A simulated cluster of three servers loses its leader under load.")
     words = ["sim", "run", SCENARIO, "--seed", "1", "--story", "--picture", str(out / f"{SCENARIO}.png")]
-    _print_line(f"$ refjs {printable(shlex.join(words))}")
+    _print_line(f"$ refjs {escape_control_chars(shlex.join(words))}")
     return run_subcommand(sim, words) == _OK
 
 
@@ -156,7 +156,7 @@ def _run_vectors(name: str, url: str) -> Report:
     """Run the test vectors against one server and print the numbers of passed and failed vectors."""
     with Progress(f"checking {name}"):
         report = run_vectors(url)
-    label = name if name == "refjs" else f"{name} {printable(report.profile.version)}"
+    label = name if name == "refjs" else f"{name} {escape_control_chars(report.profile.version)}"
     failed = report.count(Verdict.FAILED, Verdict.DEVIATES)
     _print_line(f"{label}: {report.count(Verdict.PASSED)} vectors passed, {failed} failed.")
     return report
@@ -177,7 +177,7 @@ def _format_bug_table(report: Report) -> list[str]:
 
 def _find_fixing_release(vector: str, release: str) -> str:
     """Return the first release after ``release`` that passes ``vector``, according to the recorded results."""
-    if release not in RELEASES or vector not in defects_of(release):
+    if release not in RELEASES or vector not in known_failure_baseline(release):
         return "unknown"
     later = RELEASES[RELEASES.index(release) + 1 :]
-    return next((each for each in later if vector not in defects_of(each)), "not yet")
+    return next((each for each in later if vector not in known_failure_baseline(each)), "not yet")

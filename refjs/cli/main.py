@@ -167,9 +167,9 @@ def _missing_module_message(name: str, error: ModuleNotFoundError) -> str:
         return f"refjs {name} is not part of this installation: run make {name} in a clone of the repository"
     if missing.startswith("refjs.") or not command.extra:
         raise error
-    from refjs.lazy_names import missing_extra  # noqa: PLC0415 - no imports before ``main`` runs
+    from refjs.lazy_names import missing_extra_message  # noqa: PLC0415 - no imports before ``main`` runs
 
-    return missing_extra(f"refjs {name}", command.extra, missing)
+    return missing_extra_message(f"refjs {name}", command.extra, missing)
 
 
 def _help_text() -> str:

@@ -30,7 +30,7 @@ class Bootstrap:
         self.waits_for_peers = False
         """Whether all configured routes lead back to this server, so that it must wait for other servers to connect."""
 
-    def consider(self, connected: Iterable[Hello], configured: Iterable[Hello | None]) -> tuple[str, ...]:
+    def choose_initial_members(self, connected: Iterable[Hello], configured: Iterable[Hello | None]) -> tuple[str, ...]:
         """Return the initial members if the cluster can be bootstrapped now, or an empty tuple otherwise.
 
         ``connected`` lists the servers with an established route. ``configured`` lists the server that each configured

@@ -38,13 +38,13 @@ class CatchUp:
         self._keeps_up = False
         """Whether the replica reached the previous target in time."""
 
-    def note_append(self, message: AppendEntries, now: Nanos) -> None:
+    def record_leader_commit(self, message: AppendEntries, now: Nanos) -> None:
         """Record the commit index of a message that Raft has processed, if the message came from the leader."""
         has_commit = message.prev_index > 0 or len(message.entries) > 0  # heartbeats during a snapshot have none
         if has_commit and message.term == self._state.term and message.source == self._state.leader:
             self._record_commit(message.commit, now)
 
-    def note_heartbeat(self, now: Nanos) -> None:
+    def record_own_commit(self, now: Nanos) -> None:
         """Record a leader's own commit index, so that the replica stays current after it hands over leadership."""
         if self._state.role is Role.LEADER and _has_quorum(self._state, now):
             self._record_commit(self._state.commit, now)

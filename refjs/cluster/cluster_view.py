@@ -18,7 +18,7 @@ from refjs.engine.options import BrokerOptions
 from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.jetstream.api.jetstream import JetStream
-from refjs.jetstream.api.stream_moves import is_placed_alike
+from refjs.jetstream.api.stream_moves import has_same_placement
 from refjs.raft.node import Raft
 from refjs.raft.state import Role
 from refjs.replica.metadata_entries import AssignStream
@@ -71,7 +71,7 @@ class GroupedClusterView(ClusterView):
             for name, group in self._logs.groups.items()
         ]
 
-    def note_old_streams(self, jetstream: JetStream | None) -> None:
+    def record_preexisting_streams(self, jetstream: JetStream | None) -> None:
         """Record which streams may be older than this process. Timestamps cannot tell, because clocks differ."""
         meta = self._logs.groups[META]
         if self._old_streams is None and jetstream is not None and meta.catch_up.is_current(self._logs.now):
@@ -87,7 +87,7 @@ class GroupedClusterView(ClusterView):
                 info.replicas = [PeerInfo(ServerId(each), current=False, offline=True) for each in assignment.peers]
             return info
         info.leader = group.raft.leader
-        if len(assignment.holders()) == 1:
+        if len(assignment.replica_servers()) == 1:
             return info
         config = decode_stream_config(assignment.config)
         info.group = stream_group_name(assignment.group, len(assignment.peers), config.storage)
@@ -100,7 +100,7 @@ class GroupedClusterView(ClusterView):
             listed, now = info.servers(), self._logs.now
             joining = [ServerId(each) for each in assignment.peers if each not in listed]
             info.replicas += [
-                PeerInfo(each, current=False, offline=not self._roster.online(each, now)) for each in joining
+                PeerInfo(each, current=False, offline=not self._roster.is_online(each, now)) for each in joining
             ]
             info.replicas.sort(key=lambda peer: peer.name)
             info.desired = _desired_placement(assignment, group)
@@ -129,7 +129,7 @@ class GroupedClusterView(ClusterView):
         return self._logs.groups[META].raft.leader
 
     def honours_deciders(self) -> bool:
-        return not any(self._roster.lacks(each, Capability.DECIDERS) for each in self._roster.others)
+        return not any(self._roster.lacks_capability(each, Capability.DECIDERS) for each in self._roster.others)
 
     def note_consumer(self, account: str, stream: str, consumer: str) -> None:
         self.changed_consumers.append((account, stream, consumer))
@@ -143,15 +143,15 @@ class GroupedClusterView(ClusterView):
 
     def damaged(self, assignment: AssignStream) -> bool:
         group = self._logs.groups.get(assignment.group)
-        if group is None or assignment.holders() != [group.raft.me]:
+        if group is None or assignment.replica_servers() != [group.raft.me]:
             return False
         return group.health is ReplicaHealth.FENCED
 
     def all_offline(self, assignment: AssignStream) -> bool:
-        return not any(self._roster.online(ServerId(each), self._logs.now) for each in assignment.holders())
+        return not any(self._roster.is_online(ServerId(each), self._logs.now) for each in assignment.replica_servers())
 
     def is_online(self, server: str) -> bool:
-        return self._roster.online(ServerId(server), self._logs.now)
+        return self._roster.is_online(ServerId(server), self._logs.now)
 
     def members(self, group: str) -> list[PeerInfo]:
         known = self._logs.groups[group]
@@ -159,7 +159,7 @@ class GroupedClusterView(ClusterView):
 
     def _peer_info(self, group: Group, peer: ServerId) -> PeerInfo:
         now, raft = self._logs.now, group.raft
-        offline = not self._roster.online(peer, now)
+        offline = not self._roster.is_online(peer, now)
         progress = raft.state.progress.get(peer)
         if progress is None:
             active = now - raft.state.heard_at if peer == raft.leader and peer != raft.me else 0
@@ -184,7 +184,7 @@ class GroupedClusterView(ClusterView):
 
     def check_servers(self, assignment: AssignStream, wanted: StreamConfig) -> ApiError | None:
         refused = self._check_growth(assignment, wanted)
-        if refused is not None or is_placed_alike(decode_stream_config(assignment.config), wanted):
+        if refused is not None or has_same_placement(decode_stream_config(assignment.config), wanted):
             return refused
         chosen = self._logs.choose(wanted, self._servers_to_keep(assignment, wanted))
         return chosen if isinstance(chosen, ApiError) else None
@@ -193,7 +193,7 @@ class GroupedClusterView(ClusterView):
         """Return an error if one of a stream's servers cannot reserve the increase in ``max_bytes`` (CLU-CHG-008)."""
         before, in_memory = decode_stream_config(assignment.config), wanted.storage is StorageKind.MEMORY
         growth = wanted.max_bytes - max(before.max_bytes, 0)
-        for peer in assignment.peers if growth > 0 and is_placed_alike(before, wanted) else []:
+        for peer in assignment.peers if growth > 0 and has_same_placement(before, wanted) else []:
             status = self._roster.status(ServerId(peer))
             if status is not None and 0 <= (status.free_memory if in_memory else status.free_storage) < growth:
                 return table.MEMORY_RESOURCES_EXCEEDED if in_memory else table.STORAGE_RESOURCES_EXCEEDED
@@ -211,7 +211,7 @@ class GroupedClusterView(ClusterView):
 
     def peers_after(self, assignment: AssignStream, wanted: StreamConfig) -> list[str]:
         complete = len(assignment.peers) == wanted.num_replicas
-        if complete and is_placed_alike(decode_stream_config(assignment.config), wanted):
+        if complete and has_same_placement(decode_stream_config(assignment.config), wanted):
             return []
         leader = self.leader_of(assignment)
         keep = sorted(self._servers_to_keep(assignment, wanted), key=lambda peer: peer != leader)
@@ -258,7 +258,7 @@ class GroupedClusterView(ClusterView):
 
     def _is_eligible_successor(self, peer: ServerId, wish: Placement) -> bool:
         status = self._roster.status(peer)
-        if status is None or status.leaving or not self._roster.online(peer, self._logs.now):
+        if status is None or status.leaving or not self._roster.is_online(peer, self._logs.now):
             return False
         preferred = not wish.preferred or peer == self.find(wish.preferred)
         return preferred and wish.cluster in ("", status.cluster) and matches_tags(wish.tags or [], status.tags)
@@ -282,7 +282,7 @@ class GroupedClusterView(ClusterView):
         meta.touch()
         return None
 
-    def announce_removals(self) -> None:
+    def run_removal_callbacks(self) -> None:
         """Call the completion callback of each server removal that has committed.
 
         If a new leader has overwritten the log entry that removes a server, the removal's callback is never called. A

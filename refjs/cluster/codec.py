@@ -130,7 +130,7 @@ def encode(message: PeerMessage, last_target: LastTarget | None = None) -> bytes
     return out.done()
 
 
-def pieces_of(message: PeerMessage, last_target: LastTarget) -> list[bytes]:
+def encode_as_buffers(message: PeerMessage, last_target: LastTarget) -> list[bytes]:
     """Encode ``message`` as a list of buffers, which avoids copying large log entries."""
     if not isinstance(message, GroupMessage) or not isinstance(message.message, AppendEntries):
         return [encode(message, last_target)]
@@ -223,7 +223,7 @@ def decode(data: bytes, last_target: LastTarget | None = None) -> PeerMessage:
     return message
 
 
-def parties(message: PeerMessage) -> tuple[str, str]:
+def sender_and_recipient(message: PeerMessage) -> tuple[str, str]:
     """Return the sender and the recipient of ``message``, with an empty string for a name that is not included."""
     match message:
         case RouteTo():
@@ -248,7 +248,7 @@ def strays(messages: list[PeerMessage], sender: str, receiver: str) -> str:
     for message in messages:
         if isinstance(message, RouteTo) and message.peer == receiver and message.traced is None:
             continue
-        source, target = parties(message)
+        source, target = sender_and_recipient(message)
         if source not in ("", sender) or target not in ("", receiver):
             return f"from {source} to {target}"
     return ""

@@ -15,7 +15,7 @@ from refjs.account.external_services import ExternalServices
 from refjs.broker.broker import Broker
 from refjs.cluster.group import Group
 from refjs.cluster.group_compaction import GroupCompaction
-from refjs.cluster.logs import META, ClusterLogs, last_revision
+from refjs.cluster.logs import META, ClusterLogs, last_unapplied_revision
 from refjs.cluster.messages import ServerStatus
 from refjs.cluster.options import ClusterOptions
 from refjs.cluster.roster import Roster
@@ -73,7 +73,7 @@ class DetachedLogs(LocalLogs):
         self._opened: dict[str, tuple[Log[GroupEntry], Replica]] = {}
 
     def open_meta(self) -> tuple[Log[MetaEntry], list[tuple[int, MetaEntry]]]:
-        log, held = self.open_own_meta()
+        log, held = self.open_standalone_meta()
         self.cluster.open_meta()
         self.cluster.take_lines()  # Its warning about standalone streams does not apply.
         meta = self.cluster.groups[META]
@@ -94,7 +94,7 @@ class DetachedLogs(LocalLogs):
         """
         for history in histories:
             first = history[0]
-            if len(first.initial_members) == 1 and self.cluster.placed_in(first) == 1:
+            if len(first.initial_members) == 1 and self.cluster.placement_revision(first) == 1:
                 return ServerId(first.initial_members[0])
         return meta.raft.me
 
@@ -106,7 +106,7 @@ class DetachedLogs(LocalLogs):
         me = self.member.me
         if not any(each.peers == [me] for each in history):
             return None
-        first = next(each for each in history if me in each.holders())
+        first = next(each for each in history if me in each.replica_servers())
         config = decode_stream_config(first.config)
         if config.storage is StorageKind.MEMORY:
             return None
@@ -114,7 +114,7 @@ class DetachedLogs(LocalLogs):
         group = self.cluster.groups.get(first.group)
         if group is None:
             return None
-        revision = last_revision(group)
+        revision = last_unapplied_revision(group)
         if not revision or group.raft.fenced or group.raft.members.everybody() != (me,):
             group.dropped = True
             return None
@@ -122,7 +122,7 @@ class DetachedLogs(LocalLogs):
         self._opened[first.group] = opened
         return [each for each in history if each.revision <= max(revision, history[0].revision)][-1]
 
-    def note_served(self, jetstream: JetStream) -> None:
+    def record_served_streams(self, jetstream: JetStream) -> None:
         """Record and log which streams are served. A standalone stream of the same name or subject takes precedence."""
         accepted = [each for each in jetstream.assignments() if each.group in self._opened]
         self.served = {(each.account, each.name): each for each in accepted}
@@ -178,7 +178,7 @@ def _assignment_histories(meta: Group) -> list[list[AssignStream]]:
                 histories[entry.group] = [entry]
         elif isinstance(entry, ReassignStream) and entry.update and entry.basis in (0, history[-1].revision):
             history.append(entry.applied_to(history[-1]))
-        elif isinstance(entry, FinalizeStream) and entry.finalizes(history[-1]):
+        elif isinstance(entry, FinalizeStream) and entry.completes_move_of(history[-1]):
             history.append(history[-1].finalized(entry.term))
     return list(histories.values())
 
@@ -214,7 +214,7 @@ class DetachedMember:
             options, now=now, seed=rng.next64(), logs=logs, crypto=crypto, outside=outside, process=process
         )
         assert self.broker.jetstream is not None, "a server with a store must have JetStream"
-        logs.note_served(self.broker.jetstream)
+        logs.record_served_streams(self.broker.jetstream)
         self._run_until_idle(now)
 
     def step(self, event: Event, now: Nanos) -> list[Effect]:
@@ -261,7 +261,7 @@ class DetachedMember:
         if waiting:
             self._disk.sync_now()
         for group, ticket in waiting:
-            cluster.group_synced(group, ticket)
+            cluster.on_group_synced(group, ticket)
             group.touch()
 
     def next_deadline(self) -> Nanos | None:

@@ -120,7 +120,7 @@ PING: Final = b"\x00\x00\x00\x01\x70"
 PONG: Final = b"\x00\x00\x00\x01\x71"
 
 
-def greeting(hello: Hello) -> bytes:
+def encode_initial_info(hello: Hello) -> bytes:
     """Return the INFO line that the accepting server sends first."""
     return b"INFO " + hello.encode() + _END
 
@@ -135,7 +135,7 @@ def refusal(reason: str) -> bytes:
     return f"-ERR '{reason}'\r\n".encode()
 
 
-def hello_update(hello: Hello) -> bytes:
+def encode_hello_update(hello: Hello) -> bytes:
     """Return the frame that carries this server's updated ``Hello``."""
     return _framed(bytes((_HELLO_UPDATE,)) + hello.encode())
 
@@ -171,7 +171,7 @@ def split(effects: Sequence[NodeEffect]) -> tuple[list[Effect], dict[ServerId, O
         if isinstance(effect, SendPeer):
             if effect.message is not last:  # a message for several servers is encoded only once
                 last = effect.message
-                pieces = codec.pieces_of(last, last_target)
+                pieces = codec.encode_as_buffers(last, last_target)
                 pieces.insert(0, sum([len(piece) for piece in pieces]).to_bytes(_HEAD, "big"))
             outgoing = batch.get(effect.peer)
             if outgoing is None:

@@ -22,7 +22,7 @@ _CHECKPOINTS: Final = 4
 """Even on a small disk, a log grows to this multiple of its checkpoint, which keeps checkpoint costs low."""
 
 
-def watch_space(disk: HeadroomDisk, group: Group, bodies: GroupBodies, jetstream: JetStream) -> bool:
+def update_reclaimer(disk: HeadroomDisk, group: Group, bodies: GroupBodies, jetstream: JetStream) -> bool:
     """Give a replica a ``Reclaimer`` for as long as it needs one, and return whether it has one."""
     host = jetstream.host_of(group.name)
     if host is None or (bodies.reclaimer is not None and bodies.reclaimer.is_done(host.replica)):
@@ -54,7 +54,7 @@ def _can_copy_tail(disk: HeadroomDisk, group: Group) -> bool:
     """Return whether there is room for the unapplied entries, which a compaction copies to the new log file."""
     state = group.raft.state
     tail = state.memory_log.slice(state.applied + 1, state.memory_log.last_index)
-    return 2 * sum([len(entry.data) for entry in tail]) <= disk.room
+    return 2 * sum([len(entry.data) for entry in tail]) <= disk.available_bytes
 
 
 def reclaim_space(disk: HeadroomDisk, group: Group, jetstream: JetStream) -> None:
@@ -68,13 +68,13 @@ def reclaim_space(disk: HeadroomDisk, group: Group, jetstream: JetStream) -> Non
     if not bodies.is_unused and _can_copy_tail(disk, group):
         bodies.reclaimer.step(host.replica, partial(group.write_checkpoint, host.replica, NO_PAST))
     if may_compress(disk):
-        bodies.compress(host.replica)
+        bodies.compress_step(host.replica)
     else:
-        bodies.segments.abandon_compression()
+        bodies.segments.abort_compression()
     bodies.is_busy = bodies.is_busy or bodies.is_unused or (bodies.reclaimer.is_busy and _can_copy_tail(disk, group))
 
 
-def look_after_disk(logs: ClusterLogs, roster: Roster, now: Nanos) -> None:
+def relieve_full_disk(logs: ClusterLogs, roster: Roster, now: Nanos) -> None:
     """Make idle replicas free their space and finish erasures, and hand each stream to a server that has room."""
     for group in logs.groups.values():
         if group.body_store is not None and group.body_store.segments.usage.is_erasing:
@@ -94,4 +94,6 @@ def look_after_disk(logs: ClusterLogs, roster: Roster, now: Nanos) -> None:
 
 def _has_room(roster: Roster, server: ServerId, now: Nanos) -> bool:
     status = roster.status(server)
-    return status is not None and roster.online(server, now) and not status.leaving and status.free_storage != DISK_FULL
+    return (
+        status is not None and roster.is_online(server, now) and not status.leaving and status.free_storage != DISK_FULL
+    )

@@ -197,7 +197,7 @@ class Group:
         Damage to a record loses every message in it. Messages therefore share a record only if another server has them.
         """
         if self.body_store is not None and has_messages(entry):
-            self.body_store.locate(committed, entry, shares=self.has_others())
+            self.body_store.assign_log_locations(committed, entry, shares=self.has_others())
 
     def take_snapshot(self) -> bytes | None:
         """Return and clear the pending snapshot, if any. Restoring a snapshot makes a damaged replica intact."""
@@ -219,8 +219,8 @@ class Group:
         raft.compact(raft.state.applied, state, past_max, again=True)
         if raft.halted:
             raise DiskError(raft.halted)
-        bodies.compacted()
-        bodies.clean()
+        bodies.finish_save()
+        bodies.delete_unused_files()
         return state
 
     def learn_commit_from_journal(self) -> None:
@@ -315,7 +315,7 @@ class Group:
 
     def _on_timeout(self, now: Nanos) -> None:
         self.raft.advance(now)
-        self.catch_up.note_heartbeat(now)
+        self.catch_up.record_own_commit(now)
         self.touch()
 
 
@@ -365,17 +365,17 @@ class GroupLog(Log[E], Generic[E]):
             self._locate(entry, decoded)
         return decoded
 
-    def note_applied(self, index: int, before: Seq, after: Seq) -> None:
+    def record_applied(self, index: int, before: Seq, after: Seq) -> None:
         terms = self._terms
         while len(terms) > 1 and terms[-2][0] <= index:
             terms.pop()
         if self._journal is not None:
             self._journal.pending.append((index, terms[-1][1], before, after))
 
-    def limits_rows(self) -> bool:
+    def must_keep_entries_small(self) -> bool:
         return True
 
-    def take_snapshot(self) -> bytes | None:
+    def take_snapshot_to_restore(self) -> bytes | None:
         return self._group.take_snapshot()
 
     def erase(self, message: StoredMessage) -> None:

@@ -20,7 +20,7 @@ from refjs.raft.durable_state import DiskStore
 from refjs.raft.encoding import data_offset, decode_entry, decode_snapshot, encode_snapshot
 from refjs.raft.messages import Entry, Snapshot
 from refjs.replica.entries import GroupCodec, GroupEntry
-from refjs.replica.erasure import condemn, erase_strays
+from refjs.replica.erasure import erase_stray_records, mark_for_erasure
 from refjs.replica.locations import set_locations
 from refjs.replica.reclaim import Reclaimer
 from refjs.replica.replica import Replica
@@ -75,7 +75,7 @@ A stream that constantly adds and removes messages always has some unused space.
 """
 
 
-def is_index(state: bytes) -> bool:
+def is_index_snapshot(state: bytes) -> bool:
     """Return whether ``state`` is an index snapshot produced by ``GroupBodies.save``."""
     return state.startswith(_INDEX_MARK)
 
@@ -89,9 +89,9 @@ def _split_index_snapshot(state: bytes) -> tuple[bytes, Reader]:
     return reader.blob(), reader
 
 
-def revision_of(state: bytes) -> int:
+def snapshot_revision(state: bytes) -> int:
     """Return the stream's assignment revision from ``state``, which is an index snapshot or a full snapshot."""
-    if not is_index(state):
+    if not is_index_snapshot(state):
         return Replica.revision_in(state)
     reader = Reader(state[len(_INDEX_MARK) :])
     reader.u64()
@@ -157,7 +157,7 @@ class GroupBodies(BodyStore):
 
     def restore(self, state: bytes, profile: Profile) -> Replica:
         """Restore a replica from ``state``, which is an index snapshot from ``save`` or a full snapshot."""
-        if not is_index(state):
+        if not is_index_snapshot(state):
             self.clear()
             self.is_unused = True
             return Replica.restore(state, profile, self)
@@ -178,8 +178,10 @@ class GroupBodies(BodyStore):
         """
         log, usage = self._log, self.segments.usage
         if log is not None:
-            salts = {log.salt_for(each) for each in self.journal.first_indexes() if self.journal.is_damaged(each)}
-            layouts = {number: usage.log_layout(number) for number, _ in usage.in_use()}
+            salts = {
+                log.salt_for_first_index(each) for each in self.journal.first_indexes() if self.journal.is_damaged(each)
+            }
+            layouts = {number: usage.log_layout(number) for number, _ in usage.live_segments()}
             self._to_empty = [number for number, (begin, salt) in layouts.items() if begin and salt in salts]
             self.gives_back |= bool(self._to_empty)
 
@@ -189,26 +191,26 @@ class GroupBodies(BodyStore):
         self._remove_old_checkpoints()
         if self._log is not None:
             self._log.remove_damaged_copy()
-        erase_strays(store, self.stream_bodies)
+        erase_stray_records(store, self.stream_bodies)
 
     def copy_store(self, state: bytes, profile: Profile) -> MessageStore:
         """Return a second store with the messages of ``state``, the latest snapshot. Only one of them may change."""
         return Replica.from_index(_split_index_snapshot(state)[0], profile, self).stream.store
 
-    def return_to(self, state: bytes) -> None:
+    def roll_back_to(self, state: bytes) -> None:
         """Undo all changes since ``state``, the latest snapshot. Without a snapshot, only release what was added."""
         if state:
             self.segments.resume(_split_index_snapshot(state)[1], beside_log=True)
         else:
             self.release_all()
 
-    def limit_segment(self) -> None:
+    def rotate_segment_if_full(self) -> None:
         """Complete the current segment if a download has filled it. The fsync keeps the final one short."""
         if self.segments.size >= _DOWNLOADED_MAX:
             self.segments.split()
             self._disk.sync_now()
 
-    def prepare(self, replica: Replica) -> bool:
+    def prepare_snapshot_step(self, replica: Replica) -> bool:
         """Do one incremental step of preparing a snapshot. Return whether more steps should run before ``save``."""
         store = replica.stream.store
         if self._parts >= _PARTS_MAX:
@@ -217,7 +219,7 @@ class GroupBodies(BodyStore):
         self._parts += 1
         if paging.save_index(store, _PAGES):
             return True
-        self._sparse = self._sparse or (self.segments.usage.sparse() if self.reclaimer is None else 0)
+        self._sparse = self._sparse or (self.segments.usage.next_sparse_segment() if self.reclaimer is None else 0)
         self._emptied_to = (
             compaction.empty_segment(store, self._sparse, self._emptied_to, _MOVED) if self._sparse else 0
         )
@@ -226,10 +228,12 @@ class GroupBodies(BodyStore):
     def save(self, replica: Replica, applied: int = 0) -> bytes:
         """Make the messages of ``replica`` durable, and return an index snapshot for the Raft log.
 
-        The caller must compact the log up to the entry ``applied``, and then call ``compacted``.
+        The caller must compact the log up to the entry ``applied``, and then call ``finish_save``.
         """
         self._ensure_initialized()
-        sparse = self._sparse if self._parts or self.reclaimer is not None else self.segments.usage.sparse()
+        sparse = (
+            self._sparse if self._parts or self.reclaimer is not None else self.segments.usage.next_sparse_segment()
+        )
         if sparse and (self._emptied_to or not self._parts):
             compaction.empty_segment(replica.stream.store, sparse, self._emptied_to)
         state = self._save(replica.stream.store, replica.index, applied)
@@ -238,7 +242,7 @@ class GroupBodies(BodyStore):
 
     def save_download(self, store: MessageStore, encode: Callable[[], bytes], applied: int) -> bytes:
         """Do the same as ``save`` for a snapshot from the leader. ``encode`` returns its checkpoint."""
-        self.condemn([])
+        self.mark_for_erasure([])
         if self.check_room_to_erase(store):
             self.prepare_erasure(store)
         self.downloaded = self._save(store, encode, applied)
@@ -262,13 +266,13 @@ class GroupBodies(BodyStore):
         state = _INDEX_MARK + writer.done()
         self.checkpoint_size = len(state)
         if self._headroom is not None:
-            self._headroom.note_checkpoint(len(state))
+            self._headroom.reserve_for_checkpoint(len(state))
         if self._log is not None:
             self._former_checkpoint = self._log.checkpoint_file
             self._log.checkpoint_as = f"{self._checkpoints}{number}" if len(state) >= _APART_MIN else ""
         return state
 
-    def compacted(self) -> None:
+    def finish_save(self) -> None:
         """Finish ``save`` after the snapshot has replaced the Raft log file."""
         self.segments.trim(self._completed)
         self._remove_old_checkpoints()
@@ -285,8 +289,10 @@ class GroupBodies(BodyStore):
         """Keep the journal of the current log file, and those that a single replica needs to rebuild its index."""
         log, usage = self._log, self.segments.usage
         if log is not None:
-            salts = {log.salt} | {usage.log_layout(number)[1] for number, _ in usage.in_use() if not self.is_shared}
-            self.journal.prune(lambda first_index: log.salt_for(first_index) in salts)
+            salts = {log.salt} | {
+                usage.log_layout(number)[1] for number, _ in usage.live_segments() if not self.is_shared
+            }
+            self.journal.prune(lambda first_index: log.salt_for_first_index(first_index) in salts)
 
     def flush_journal(self) -> None:
         """Write the sequence journal of the current log file."""
@@ -304,21 +310,21 @@ class GroupBodies(BodyStore):
             for index, fact in self.journal.read(each).items()
         }
 
-    def compress(self, replica: Replica) -> None:
+    def compress_step(self, replica: Replica) -> None:
         """Do one step of compressing the completed segments, if the stream is configured for compression."""
         is_wanted = replica.stream.config.compression is Compression.S2
         if is_wanted:
-            self.stream_bodies.compress()
+            self.stream_bodies.compress_next_part()
         self.is_busy = (is_wanted and self.segments.has_uncompressed()) or (self.is_unused and self._parts > 0)
 
-    def has_waste(self) -> bool:
+    def has_reclaimable_space(self) -> bool:
         """Return whether the body store has disk space to reclaim."""
         usage = self.segments.usage
         if not self.gives_back and usage.released and usage.is_wasteful(WASTE_MAX):
-            self.gives_back, self._to_empty = True, usage.all_sparse()
+            self.gives_back, self._to_empty = True, usage.sparse_segments()
         return self.gives_back
 
-    def empty_sparse(self, replica: Replica) -> bool:
+    def drain_sparse_segment(self, replica: Replica) -> bool:
         """Move one batch of live messages out of a mostly unused segment file.
 
         Return False when the caller should write a snapshot and delete the emptied segments.
@@ -338,22 +344,22 @@ class GroupBodies(BodyStore):
         The caller must ensure that recovery will never need an earlier snapshot.
         """
         self.segments.remove_unused()
-        self.segments.usage.put_up_with_waste()
+        self.segments.usage.accept_remaining_waste()
         self.gives_back = bool(self._to_empty)
 
-    def clean(self) -> None:
+    def delete_unused_files(self) -> None:
         """Delete the files that neither of the last two snapshots needs."""
-        self.segments.clean()
+        self.segments.remove_dead()
 
     def check(self) -> str:
         """Read all live data and return a description of any damage, or an empty string."""
         return self.segments.check()
 
-    def condemn(self, erased: list[StoredMessage]) -> None:
+    def mark_for_erasure(self, erased: list[StoredMessage]) -> None:
         """Mark the records of ``erased`` as stray. Snapshots record that the erasure is unfinished."""
         self._ensure_initialized()
         for message in erased:
-            condemn(self.stream_bodies, message)
+            mark_for_erasure(self.stream_bodies, message)
         self.segments.usage.is_erasing = True
 
     def check_room_to_erase(self, store: MessageStore) -> bool:
@@ -362,10 +368,10 @@ class GroupBodies(BodyStore):
         if disk is not None and disk.is_low:
             usage = self.segments.usage
             moved = sum(find_messages_to_move(store, self.segments).values())
-            rewritten = self.segments.measure_compressed([each[0] for each in usage.strays()])
+            rewritten = self.segments.max_uncompressed_size([each[0] for each in usage.strays()])
             needed = 2 * (moved + rewritten + self.checkpoint_size)
             disk.measure()
-            self.room_awaited = needed if needed > disk.room else 0
+            self.room_awaited = needed if needed > disk.available_bytes else 0
         return not self.room_awaited
 
     def prepare_erasure(self, store: MessageStore) -> None:
@@ -385,8 +391,8 @@ class GroupBodies(BodyStore):
         if not find_messages_to_move(store, self.segments) and self.check_room_to_erase(store):
             self.finish_erasure(store)
 
-    def measure_rewrite(self) -> int:
-        return self.stream_bodies.measure_rewrite()
+    def max_rewrite_size(self) -> int:
+        return self.stream_bodies.max_rewrite_size()
 
     # -- messages -----------------------------------------------------------------------------------------------
 
@@ -394,7 +400,7 @@ class GroupBodies(BodyStore):
         if not self.segments.number:
             self.clear()
 
-    def locate(self, committed: Entry, entry: GroupEntry, *, shares: bool) -> None:
+    def assign_log_locations(self, committed: Entry, entry: GroupEntry, *, shares: bool) -> None:
         """Give each message of ``entry`` its location in the Raft log, so that the body is not written again.
 
         If ``shares`` is false, the messages of an entry with several messages are still copied to separate records.
@@ -413,8 +419,8 @@ class GroupBodies(BodyStore):
     def add_stray(self, location: int) -> None:
         self.stream_bodies.add_stray(location)
 
-    def read_combined(self, location: int, other: int) -> bytes:
-        return self.stream_bodies.read_combined(location, other)
+    def merge_damaged_copies(self, location: int, other: int) -> bytes:
+        return self.stream_bodies.merge_damaged_copies(location, other)
 
     def find_survivors(self, lowest: int, highest: int, is_wanted: Callable[[Seq], bool]) -> dict[Seq, Survivor]:
         found: dict[Seq, Survivor] = {}
@@ -427,7 +433,9 @@ class GroupBodies(BodyStore):
     def _survivors_in_log(self, number: int) -> dict[Seq, Survivor]:
         """Return the messages of an earlier log file that have an entry of their own and are in the journal."""
         (begin, salt), log, found = self.segments.usage.log_layout(number), self._log, dict[Seq, Survivor]()
-        firsts = [each for each in self.journal.first_indexes() if log is not None and log.salt_for(each) == salt]
+        firsts = [
+            each for each in self.journal.first_indexes() if log is not None and log.salt_for_first_index(each) == salt
+        ]
         facts, codec = self.journal.read(firsts[0]) if firsts else {}, GroupCodec()
         for record, index, data in self.segments.records(number):
             fact = facts.get(index)
@@ -443,7 +451,7 @@ class GroupBodies(BodyStore):
     def put(self, data: bytes, origin: int = 0, label: bytes = b"") -> int:
         self._ensure_initialized()
         location = self.stream_bodies.put(data, origin, label)
-        if self.segments.gathered > _GATHERED_MAX:
+        if self.segments.buffered_bytes > _GATHERED_MAX:
             self.segments.flush()
         return location
 
@@ -456,8 +464,8 @@ class GroupBodies(BodyStore):
     def read(self, location: int) -> bytes:
         return self.stream_bodies.read(location)
 
-    def claim(self, location: int, size: int) -> None:
-        self.stream_bodies.claim(location, size)
+    def mark_in_use(self, location: int, size: int) -> None:
+        self.stream_bodies.mark_in_use(location, size)
 
     def release(self, location: int, size: int) -> None:
         self.stream_bodies.release(location, size)
@@ -466,7 +474,7 @@ class GroupBodies(BodyStore):
         self.stream_bodies.release_all()
 
 
-def log_of(disk: Disk, group: str, keys: Keyring) -> EncryptedFile:
+def open_raft_log_file(disk: Disk, group: str, keys: Keyring) -> EncryptedFile:
     """Return the Raft log file of ``group``, whichever known key it is encrypted with.
 
     When the log is re-encrypted with a new key, the stream's message bodies are re-encrypted too.
@@ -475,7 +483,7 @@ def log_of(disk: Disk, group: str, keys: Keyring) -> EncryptedFile:
     def moved(former: str, current: str, checkpoint: bytes) -> bytes | None:
         """Re-encrypt the messages with the new key and return the new snapshot, or None if a message is lost."""
         snapshot = decode_snapshot(checkpoint) if checkpoint else None
-        if snapshot is None or not is_index(snapshot.data):
+        if snapshot is None or not is_index_snapshot(snapshot.data):
             return checkpoint
         old, new = (
             GroupBodies(disk, _store_directory(group, key), keys.cipher(key, group)) for key in (former, current)
@@ -490,7 +498,9 @@ def log_of(disk: Disk, group: str, keys: Keyring) -> EncryptedFile:
     return EncryptedFile(disk, keys, group, stem=f"{group}/log", moved=moved)
 
 
-def bodies_of(disk: Disk, group: str, log: str, cipher: Cipher | None, store: DiskStore | None = None) -> GroupBodies:
+def open_group_bodies(
+    disk: Disk, group: str, log: str, cipher: Cipher | None, store: DiskStore | None = None
+) -> GroupBodies:
     """Return the body store for the Raft log file ``log``, and delete body stores encrypted with other keys.
 
     ``store`` is the open Raft log, in whose entries the body store finds new messages.

@@ -11,13 +11,13 @@ from contextlib import suppress
 from typing import final
 
 from refjs.cluster import snapshot_download
-from refjs.cluster.full_disk import can_compact_early, can_erase_now, may_compact, reclaim_space, watch_space
+from refjs.cluster.full_disk import can_compact_early, can_erase_now, may_compact, reclaim_space, update_reclaimer
 from refjs.cluster.group import Group
 from refjs.cluster.group_bodies import GroupBodies
 from refjs.cluster.logs import META, ClusterLogs
 from refjs.cluster.messages import ReplicaNote
 from refjs.cluster.recovery import damaged_logs, message_repair
-from refjs.cluster.recovery.salvage import salvage_broken
+from refjs.cluster.recovery.salvage import salvage_broken_leader
 from refjs.cluster.replica_health import ReplicaHealth
 from refjs.cluster.replica_work import Topic
 from refjs.jetstream.api.jetstream import JetStream
@@ -53,7 +53,7 @@ class GroupCompaction:
         try:
             self._process_group(group, jetstream)
         except LostBodyError as error:
-            self._logs.note_damage(group, str(error), ReplicaHealth.BROKEN)
+            self._logs.mark_damaged(group, str(error), ReplicaHealth.BROKEN)
 
     def _process_group(self, group: Group, jetstream: JetStream) -> None:
         if group.name == META:
@@ -64,7 +64,7 @@ class GroupCompaction:
             return
         disk, bodies, is_low = self._logs.disk, group.body_store, False
         if bodies is not None and (disk.is_low or bodies.reclaimer is not None):
-            is_low = watch_space(disk, group, bodies, jetstream)
+            is_low = update_reclaimer(disk, group, bodies, jetstream)
         if group.erased and group.state_health is not ReplicaHealth.BROKEN:
             self._erase_deleted_messages(group, jetstream)
         if group.work.is_due:
@@ -77,7 +77,7 @@ class GroupCompaction:
     def _run_maintenance(self, group: Group, jetstream: JetStream, *, is_low: bool) -> None:
         """Continue an erasure, offer a snapshot, compact, reclaim disk space and compress, as far as each is due."""
         disk, bodies = self._logs.disk, group.body_store
-        if bodies is not None and bodies.segments.usage.is_erasing and bodies.room_awaited <= disk.room:
+        if bodies is not None and bodies.segments.usage.is_erasing and bodies.room_awaited <= disk.available_bytes:
             self._erase_deleted_messages(group, jetstream)
         if group.raft.state.snapshot_wanted:
             self._offer_snapshot(group, jetstream)
@@ -89,7 +89,7 @@ class GroupCompaction:
         if is_low:
             reclaim_space(disk, group, jetstream)
             return
-        if group.body_store is not None and group.body_store.has_waste():
+        if group.body_store is not None and group.body_store.has_reclaimable_space():
             self._reclaim_disk_space(group, group.body_store, jetstream)
         if group.body_store is not None and not group.raft.halted:
             self._compress_bodies(group, group.body_store, jetstream)
@@ -112,8 +112,8 @@ class GroupCompaction:
         if group.state_health is ReplicaHealth.BROKEN and not group.has_others():
             work.is_due = True
             if group.raft.leads():
-                salvage_broken(logs, group, host)
-        if group.state_health is ReplicaHealth.INCOMPLETE and work.download is None and logs.exchanges_notes(group):
+                salvage_broken_leader(logs, group, host)
+        if group.state_health is ReplicaHealth.INCOMPLETE and work.download is None and logs.can_exchange_notes(group):
             message_repair.continue_repair(logs, group, host)
 
     def _compress_bodies(self, group: Group, body_store: GroupBodies, jetstream: JetStream) -> None:
@@ -121,7 +121,7 @@ class GroupCompaction:
         if host is None:
             body_store.is_busy = False
         else:
-            body_store.compress(host.replica)
+            body_store.compress_step(host.replica)
 
     def _apply_with_bodies(self, group: Group, body_store: GroupBodies, jetstream: JetStream) -> None:
         """Apply the committed entries, and raise an error if an entry needs a message that the disk has lost.
@@ -153,12 +153,14 @@ class GroupCompaction:
         host = jetstream.host_of(group.name)
         if host is None or not host.engine.incremental:
             return False
-        return host.is_counting() or (group.body_store is not None and group.body_store.prepare(host.replica))
+        return host.is_counting_pending() or (
+            group.body_store is not None and group.body_store.prepare_snapshot_step(host.replica)
+        )
 
     def _offer_snapshot(self, group: Group, jetstream: JetStream) -> None:
         """Provide a snapshot for the followers that need one."""
         host = jetstream.host_of(group.name)
-        if host is not None and self._logs.exchanges_notes(group):
+        if host is not None and self._logs.can_exchange_notes(group):
             snapshot_download.offer_snapshot(self._logs, group, host)
         elif group.health is not ReplicaHealth.INCOMPLETE:
             self._compact_log(group, jetstream, jetstream.size_of(group.name))
@@ -170,7 +172,7 @@ class GroupCompaction:
         try:
             whole = jetstream.snapshot_of(group.name)
         except LostMessage as error:
-            self._logs.note_damage(group, str(error))
+            self._logs.mark_damaged(group, str(error))
             return
         if whole is not None:
             group.raft.offer(whole)
@@ -181,7 +183,7 @@ class GroupCompaction:
         host = jetstream.host_of(group.name)
         if host is None or group.health > ReplicaHealth.FENCED:
             body_store.gives_back = False
-        elif not body_store.empty_sparse(host.replica) and not body_store.prepare(host.replica):
+        elif not body_store.drain_sparse_segment(host.replica) and not body_store.prepare_snapshot_step(host.replica):
             group.write_checkpoint(host.replica, NO_PAST)
             body_store.give_back()
 
@@ -196,17 +198,17 @@ class GroupCompaction:
         if host is None or body_store is None:
             return
         store = host.replica.stream.store
-        body_store.condemn(erased)
+        body_store.mark_for_erasure(erased)
         if not is_promised and not can_erase_now(self._logs.disk, group, store):
             if erased:
                 text = "the disk is too full for a secure delete, so the message stays on the disk until space is freed"
-                self._logs.log_about(group, Level.WARN, text)
+                self._logs.log_for_group(group, Level.WARN, text)
             return
         snapshot_download.drop_snapshots(group)
         body_store.prepare_erasure(store)
         group.write_checkpoint(host.replica, NO_PAST)
         body_store.finish_erasure(store)
-        self._logs.note_missing(group, host.replica)
+        self._logs.fetch_missing_bodies(group, host.replica)
 
     def _compact_log(self, group: Group, jetstream: JetStream, size: int) -> None:
         """Replace the applied log entries with a snapshot.
@@ -218,7 +220,7 @@ class GroupCompaction:
             group.raft.compact(group.raft.state.applied, jetstream.snapshot())
             if not group.raft.halted:
                 self._logs.meta_compacted_at = self._logs.now
-                self._logs.forget_left()
+                self._logs.delete_left_group_markers()
         elif host is not None and group.body_store is not None:
             group.write_checkpoint(host.replica, size)
 
@@ -236,14 +238,14 @@ def _end_transfers(group: Group) -> None:
 def _dispatch_note(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNote) -> None:
     """Pass a note to the module that owns its topic. A note of an unknown topic is ignored."""
     if note.topic == Topic.PART_REQUEST:
-        snapshot_download.send_part(logs, group, host, note)
+        snapshot_download.send_snapshot_part(logs, group, host, note)
     elif note.topic == Topic.PART:
-        snapshot_download.take_part(logs, group, host, note)
+        snapshot_download.receive_snapshot_part(logs, group, host, note)
     elif note.topic == Topic.BODY_REQUEST:
         message_repair.send_bodies(logs, group, host, note)
     elif note.topic == Topic.BODIES:
-        message_repair.take_bodies(logs, group, host, note)
+        message_repair.receive_bodies(logs, group, host, note)
     elif note.topic == Topic.LOG_REQUEST:
-        damaged_logs.send_log(logs, group, note)
+        damaged_logs.send_log_report(logs, group, note)
     elif note.topic == Topic.LOG:
-        damaged_logs.take_log(logs, group, host, note)
+        damaged_logs.receive_log_report(logs, group, host, note)

@@ -144,7 +144,7 @@ class Handovers:
             elif now >= until or self.input.is_full():
                 self._resume_group(name)
         is_due = self._has_resumed or now >= self.pulls.retry_at
-        if is_due and self.pulls.orphans and self.pulls.send_orphans(now, self.input.covers):
+        if is_due and self.pulls.orphans and self.pulls.resend_orphaned_pulls(now, self.input.covers):
             has_work = True
             self._broker.engine.router.deliver_posts()  # These requests are older than the delayed input.
         if self._has_resumed:
@@ -159,12 +159,12 @@ class Handovers:
         self._logs.timers.set(self._timer, min([*deadlines, *self._paused_until.values()], default=None))
         return has_work
 
-    def end_pauses(self, now: Nanos) -> None:
+    def flush_paused_input(self, now: Nanos) -> None:
         """Process all delayed input, because this server is about to stop."""
         for name in list(self._paused_until):
             self._resume_group(name)
-        self.pulls.send_orphans(now, self.input.covers)
-        self.pulls.end_orphans()
+        self.pulls.resend_orphaned_pulls(now, self.input.covers)
+        self.pulls.end_orphaned_pulls()
         self.input.release(now)
 
     def _start_transfers(self, now: Nanos) -> bool:
@@ -178,7 +178,7 @@ class Handovers:
                     Level.WARN, f"JetStream group {name}: the leader steps down without a reply from {silent}"
                 )
                 departure.awaited.clear()
-            is_paused = not any(self._roster.online(each, now) for each in departure.awaited)
+            is_paused = not any(self._roster.is_online(each, now) for each in departure.awaited)
             if group.dropped:
                 del self._departures[name]
                 self._announce_resume(name, now)
@@ -230,7 +230,9 @@ class Handovers:
         """
         if group.raft.state.applied < group.raft.last_index:
             return False
-        return not self._is_querying() if group.name == META else self._broker.engine.timers.soonest() > now + 1
+        return (
+            not self._is_querying() if group.name == META else self._broker.engine.timers.earliest_deadline() > now + 1
+        )
 
     def _scope_of(self, group: Group) -> HandoverScope | None:
         """Return the messages that ``group`` serves, or None if this server does not serve the group's stream."""
@@ -254,7 +256,7 @@ class Handovers:
     def _resume_group(self, group: str, leader: str = "") -> None:
         scope = self.input.scope_of(group)
         if leader and scope is not None and scope.streams:
-            self.pulls.note_leader(scope.account, scope.streams[0], leader)
+            self.pulls.record_new_leader(scope.account, scope.streams[0], leader)
         self._sessions.pop(group, None)
         if self._paused_until.pop(group, None) is not None:
             self.input.resume(group)
@@ -267,7 +269,7 @@ class Handovers:
         self._resume_group(group, self._roster.me)
 
     def _online_peers(self) -> list[ServerId]:
-        return [each for each in self._roster.others if self._roster.online(each, self._logs.now)]
+        return [each for each in self._roster.others if self._roster.is_online(each, self._logs.now)]
 
     def _all_understand(self, servers: list[ServerId]) -> bool:
         return all(self._roster.understands(each, Capability.HANDOVER) for each in servers)

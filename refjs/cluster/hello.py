@@ -124,7 +124,7 @@ def _capabilities(announced: Sequence[str], release: str) -> Capabilities:
     return frozenset() if release == _RELEASE_OF_0_1_0 else frozenset({Capability.STORE_FORMAT_4})
 
 
-def why_not(ours: Hello, theirs: Hello) -> str:
+def incompatibility_reason(ours: Hello, theirs: Hello) -> str:
     """Return the reason why two servers cannot form a cluster, or an empty string if they can."""
     if theirs.protocol == 0:
         return NOT_REFJS_TEXT
@@ -140,11 +140,11 @@ def why_not(ours: Hello, theirs: Hello) -> str:
     if theirs.cluster != ours.cluster and not (ours.dynamic or theirs.dynamic):
         return f'Rejecting connection, cluster name "{theirs.cluster}" does not match "{ours.cluster}"'
     if theirs.name == ours.name and theirs.server_id != ours.server_id:
-        return named_alike(ours, theirs)
+        return duplicate_name_error(ours, theirs)
     return ""
 
 
-def named_alike(one: Hello, other: Hello) -> str:
+def duplicate_name_error(one: Hello, other: Hello) -> str:
     """Return the error message for two servers with the same name, including their addresses and the fix."""
     positions = " and at ".join(sorted(each.route or f"an unknown address ({each.server_id})" for each in (one, other)))
     return f'Remote server has a duplicate name: "{one.name}" is at {positions}; give one of them another server_name'

@@ -100,12 +100,12 @@ class ClusterInterest(AccountWatcher):
         for account in accounts.values():
             self.account_added(account)
 
-    def forget_all(self) -> None:
+    def drop_all_subscriptions(self) -> None:
         """Discard all subscriptions without notifying other servers, because this server has stopped."""
         self._counts, self._leaf_counts = {}, {}
         self._peers = {}
         for account in self._accounts.values():
-            account.forget_all()
+            account.drop_all_subscriptions()
 
     # -- accounts -------------------------------------------------------------------------------------------------
 

@@ -87,7 +87,7 @@ class LeaderQueries:
         self._open[number] = _Question(query, streams, callback, timer, now + TIMEOUT)
         self._attempt_query(number, now)
 
-    def is_waiting(self) -> bool:
+    def has_pending(self) -> bool:
         """Return whether any query is pending."""
         return len(self._open) > 0
 
@@ -98,7 +98,7 @@ class LeaderQueries:
             self._finish_query(number)
             return
         self._on_reply += [SendPeer(other, query) for other in self._roster.others]
-        question.silent = {other: None for other in self._roster.others if self._roster.online(other, now)}
+        question.silent = {other: None for other in self._roster.others if self._roster.is_online(other, now)}
         self._timers.set(question.timer, question.deadline)
 
     def receive(self, message: LeaderQuery | LeaderReply, now: Nanos) -> None:

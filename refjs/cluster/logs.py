@@ -12,22 +12,22 @@ from dataclasses import replace
 from typing import Final, final
 
 from refjs.cluster.group import Group, GroupLog
-from refjs.cluster.group_bodies import bodies_of, log_of, revision_of
+from refjs.cluster.group_bodies import open_group_bodies, open_raft_log_file, snapshot_revision
 from refjs.cluster.messages import GroupMessage, ReplicaNote
 from refjs.cluster.options import ClusterOptions
-from refjs.cluster.placement import Candidate, choose, zone_of
+from refjs.cluster.placement import Candidate, choose, unique_tag_of
 from refjs.cluster.replica_health import ReplicaHealth
 from refjs.cluster.replica_work import IN_PARTS, Topic
 from refjs.cluster.roster import Roster
 from refjs.cluster.waiting_founders import WaitingFounders
-from refjs.engine.logs import Logs, fault_of
+from refjs.engine.logs import Logs, open_error_text
 from refjs.engine.timers import Timers
 from refjs.errors.table import ApiError
 from refjs.raft.config import RaftConfig
 from refjs.raft.durable_state import DiskStore
 from refjs.raft.messages import AppendEntries, Entry, EntryKind, InstallSnapshot, Message, RequestVote
 from refjs.raft.node import Raft
-from refjs.replica.damaged_state import go_on_without_lost
+from refjs.replica.damaged_state import drop_lost_references
 from refjs.replica.entries import Adopt, GroupCodec, GroupEntry
 from refjs.replica.metadata_entries import AssignStream, MetadataCodec, MetaEntry
 from refjs.replica.replica import Replica
@@ -117,7 +117,7 @@ class ClusterLogs(Logs):
         self._unapplied: list[Entry] = []
         """The meta log entries that were on disk at startup and have not yet been replaced by a snapshot."""
         self.disk = with_headroom(disk)
-        self._disk = self.disk.for_writes
+        self._disk = self.disk.disk_for_writes
         self._rng = rng
         self.now = now
         self.groups: dict[str, Group] = {}
@@ -158,7 +158,7 @@ class ClusterLogs(Logs):
         # re-encrypted when the stream is opened.
         except (NotAllowed, Unreadable):
             groups = {META}
-        logs = [log_of(self._disk, group, self._keys) for group in sorted(groups)]
+        logs = [open_raft_log_file(self._disk, group, self._keys) for group in sorted(groups)]
         for log in logs:
             with suppress(NotAllowed, Unreadable):  # the error is reported when the log is opened
                 log.check()
@@ -194,7 +194,7 @@ class ClusterLogs(Logs):
         """
         text = f"JetStream stream {assignment.label} is offline on this server because its files are unusable: {error}"
         self.log(Level.ERROR, text)
-        return ClosedLog(fault_of(error), hidden=True)
+        return ClosedLog(open_error_text(error), hidden=True)
 
     def _open_stream_group(
         self, assignment: AssignStream, config: StreamConfig, profile: Profile
@@ -227,7 +227,7 @@ class ClusterLogs(Logs):
 
     def _is_initial_member(self, assignment: AssignStream) -> bool:
         has_left = self._read_revision(_left_marker_file(assignment.group)) > 0
-        return assignment.is_founded_by(self._options.me, self.placed_in(assignment), has_left=has_left)
+        return assignment.is_founding_member(self._options.me, self.placement_revision(assignment), has_left=has_left)
 
     def _is_new_stream(self, assignment: AssignStream) -> bool:
         """Return whether the stream was created after this server started.
@@ -247,14 +247,14 @@ class ClusterLogs(Logs):
         store = replica.stream.store
         replica.stream.count_lost(work.lost)
         work.lost, known = [], list(work.damaged_segments)
-        work.forget_damage()
+        work.clear_damage()
         # Without the lost messages, the entries after the snapshot could have other outcomes than they had at first.
         if store.lost:
             work.remains = store
-            self.note_damage(group, "its index is damaged", ReplicaHealth.BROKEN)
+            self.mark_damaged(group, "its index is damaged", ReplicaHealth.BROKEN)
             return Replica(replica.stream.config, assignment.timestamp, profile, bodies)
-        if damage := go_on_without_lost(replica):
-            self.log_about(group, Level.ERROR, damage)
+        if damage := drop_lost_references(replica):
+            self.log_for_group(group, Level.ERROR, damage)
         if bodies.segments.usage.is_erasing:
             group.raft.state.store.forget_past()  # A power failure can have undone the deletion of the old log files.
             bodies.resume_erasure(store)
@@ -262,57 +262,57 @@ class ClusterLogs(Logs):
             unrepaired = {number: "its repair is not finished" for number in known if number in bodies.segments.usage}
             for number, problem in (unrepaired if is_downloaded else bodies.segments.find_damage()).items():
                 work.damaged_segments[number] = False
-                self.note_damage(group, problem)
-            self.note_missing(group, replica)
+                self.mark_damaged(group, problem)
+            self.fetch_missing_bodies(group, replica)
         return replica
 
-    def note_damage(self, group: Group, damage: str, health: ReplicaHealth = ReplicaHealth.INCOMPLETE) -> None:
+    def mark_damaged(self, group: Group, damage: str, health: ReplicaHealth = ReplicaHealth.INCOMPLETE) -> None:
         """Record that this replica has lost data and must be restored from another replica."""
         if group.lose(health):
-            is_local = health is ReplicaHealth.INCOMPLETE and self.exchanges_notes(group)
+            is_local = health is ReplicaHealth.INCOMPLETE and self.can_exchange_notes(group)
             source = "of the damaged messages from the other replicas" if is_local else "from the leader"
             action = f"requesting a snapshot {source}" if group.has_others() else "continuing from what can be read"
-            self.log_about(group, Level.ERROR, f"{damage}; {action}")
+            self.log_for_group(group, Level.ERROR, f"{damage}; {action}")
             group.is_damage_logged = True
         group.look_at_work()
 
-    def note_unreadable(self, group: Group, replica: Replica, loss: LostMessage) -> None:
+    def start_segment_repair(self, group: Group, replica: Replica, loss: LostMessage) -> None:
         """Start the repair of the segment in which a message cannot be read."""
         message = replica.stream.store.get(loss.seq) if group.state_health is not ReplicaHealth.BROKEN else None
         if message is not None and loss.seq not in group.work.unreadable:
             if message.location:
                 group.work.damaged_segments[message.location >> SEGMENT_SHIFT] = False
-            self.note_damage(group, f"message {loss.seq} cannot be read")
+            self.mark_damaged(group, f"message {loss.seq} cannot be read")
 
-    def note_missing(self, group: Group, replica: Replica) -> None:
+    def fetch_missing_bodies(self, group: Group, replica: Replica) -> None:
         """Start fetching the messages whose bodies this replica does not have."""
         pages = replica.stream.store.pages
         if pages is not None and pages.missing and group.has_others():
-            self.note_damage(group, f"{len(pages.missing)} messages are missing")
+            self.mark_damaged(group, f"{len(pages.missing)} messages are missing")
 
     def gives_up(self, assignment: AssignStream, replica: Replica, loss: LostMessage) -> bool:
         group = self.groups[assignment.group]
         if not group.has_others():
             return False
-        self.note_unreadable(group, replica, loss)
-        if not self.exchanges_notes(group):
+        self.start_segment_repair(group, replica, loss)
+        if not self.can_exchange_notes(group):
             group.step_aside(self.now, for_any=True)
         return True
 
     def replaces_index(self, assignment: AssignStream, damage: str) -> bool:
-        self.note_damage(self.groups[assignment.group], damage, ReplicaHealth.BROKEN)
+        self.mark_damaged(self.groups[assignment.group], damage, ReplicaHealth.BROKEN)
         return True
 
-    def exchanges_notes(self, group: Group) -> bool:
+    def can_exchange_notes(self, group: Group) -> bool:
         """Return whether no member of ``group`` is known to run a version that cannot read a ``ReplicaNote``."""
-        return not any(self._roster.lacks(each, Capability.REPLICA_NOTES) for each in group.others())
+        return not any(self._roster.lacks_capability(each, Capability.REPLICA_NOTES) for each in group.others())
 
     def send(self, peer: ServerId, group: Group, topic: Topic, body: bytes) -> None:
         """Send a note to another replica of ``group``, if that server can read it."""
         if self._roster.understands(peer, Capability.REPLICA_NOTES):
             self._roster.send(peer, ReplicaNote(self._options.me, group.name, topic.value, body))
 
-    def hear_note(self, note: ReplicaNote) -> None:
+    def receive_replica_note(self, note: ReplicaNote) -> None:
         """Queue a note for its group, which handles it after applying the committed entries."""
         group = self.groups.get(note.group)
         is_open = group is not None and group.body_store is not None and group.raft.state.open and not group.raft.halted
@@ -320,7 +320,7 @@ class ClusterLogs(Logs):
             group.work.notes.append(note)
             group.look_at_work()
 
-    def adjust_announcements(self, group: Group, messages: list[Message]) -> list[Message]:
+    def adjust_snapshot_offers(self, group: Group, messages: list[Message]) -> list[Message]:
         """Repeat each snapshot announcement with every heartbeat, and send none to a server that cannot read it."""
         adjusted: list[Message] = []
         for message in messages:
@@ -333,12 +333,12 @@ class ClusterLogs(Logs):
                 continue
             if self._roster.understands(message.target, Capability.REPLICA_NOTES):
                 adjusted.append(InstallSnapshot(message.source, message.target, group.raft.term, transfer.snapshot))
-            elif not self.exchanges_notes(group):
+            elif not self.can_exchange_notes(group):
                 group.raft.cancel_snapshot(transfer.snapshot.index)
                 group.touch()
         return adjusted
 
-    def look_after_work(self) -> None:
+    def run_replica_maintenance(self) -> None:
         """Write the sequence journals, and retry the requests between replicas that have had no answer."""
         for group in self.groups.values():
             if group.body_store is not None and not group.raft.halted:
@@ -347,7 +347,7 @@ class ClusterLogs(Logs):
                     group.look_at_work()
 
     def prepare_restart(self) -> None:
-        self.look_after_work()
+        self.run_replica_maintenance()
 
     def follow(self, assignment: AssignStream) -> None:
         group = self.groups.get(assignment.group)
@@ -362,7 +362,7 @@ class ClusterLogs(Logs):
         group.settled = assignment.revision if assignment.move is None else group.settled
         group.touch()
 
-    def hear(self, message: GroupMessage) -> None:
+    def receive_raft_message(self, message: GroupMessage) -> None:
         """Deliver a Raft message to its group. Buffer a vote request if the group is not open yet."""
         group = self.groups.get(message.group)
         if self._should_ignore_server(message.group, group, message.message.source):
@@ -406,7 +406,7 @@ class ClusterLogs(Logs):
         timeout = self._options.election_min if meta.leader else self._options.election_max + self._options.heartbeat
         return self.now < meta.state.heard_at + timeout and (not meta.leader or meta.leader in meta.peers)
 
-    def group_synced(self, group: Group, ticket: int) -> None:
+    def on_group_synced(self, group: Group, ticket: int) -> None:
         """Report a completed fsync to a group, and deliver any vote requests that were buffered for the group."""
         group.raft.synced(ticket, self.now)
         for request in self._early_votes.take(group.name):
@@ -422,10 +422,10 @@ class ClusterLogs(Logs):
         members = assignment.initial_members
         first = sum(assignment.group.encode()) % len(members)
         order = _to_server_ids(members[first:] + members[:first])
-        return next((each for each in order if is_new and self._roster.online(each, self.now)), order[0])
+        return next((each for each in order if is_new and self._roster.is_online(each, self.now)), order[0])
 
     def _open_raft_group(self, name: str, servers: list[ServerId], *, is_new: bool = False) -> Group:
-        file, cipher = log_of(self._disk, name, self._keys).open_with_current_key()
+        file, cipher = open_raft_log_file(self._disk, name, self._keys).open_with_current_key()
         store = DiskStore(self._disk, name, (file, cipher), state_elsewhere=name != META)
         rules = self._options.rules
         # A server with an empty log may have lost its entries and could vote for a candidate that lacks them.
@@ -460,7 +460,7 @@ class ClusterLogs(Logs):
         group = Group(name, raft, self.touched)
         group.is_damage_logged, group.work.replayed_to = is_damaged, raft.last_index
         if name != META:
-            group.body_store = bodies_of(self._disk, name, file, cipher, store)
+            group.body_store = open_group_bodies(self._disk, name, file, cipher, store)
         self.groups[name] = group
         group.touch()
         return group
@@ -477,7 +477,7 @@ class ClusterLogs(Logs):
         elif not group.led_since:
             group.led_since = self.now
         if self._founders.waiting:
-            self._founders.hold(group, self.now)
+            self._founders.postpone_election(group, self.now)
             if group.name == META and group.catch_up.is_current(self.now):
                 self._founders.release(self.now)
         deadline = group.raft.next_deadline()
@@ -498,7 +498,7 @@ class ClusterLogs(Logs):
         """Queue a line for the server log."""
         self._lines.append(LogLine(level, text))
 
-    def log_about(self, group: Group, level: Level, text: str) -> None:
+    def log_for_group(self, group: Group, level: Level, text: str) -> None:
         """Queue a line about ``group`` for the server log."""
         self.log(level, f"JetStream group {group.name}: {text}")
 
@@ -539,7 +539,7 @@ class ClusterLogs(Logs):
             if files:
                 self._disk.sync_now()
 
-    def forget_left(self) -> None:
+    def delete_left_group_markers(self) -> None:
         """Delete the files that record which Raft groups this server has left.
 
         The records of departed groups are needed only while a restart could replay old stream assignments from the meta
@@ -548,7 +548,7 @@ class ClusterLogs(Logs):
         for name in self._disk.list(LEFT):
             self._disk.remove(name)
 
-    def placed_in(self, assignment: AssignStream) -> int:
+    def placement_revision(self, assignment: AssignStream) -> int:
         """Return the revision of the assignment that placed the stream on this server, or 0 if there is none."""
         return self._read_revision(_joined_marker_file(assignment))
 
@@ -564,7 +564,7 @@ class ClusterLogs(Logs):
         self, config: StreamConfig, keep: list[str], without: Sequence[str] = (), beside: Sequence[str] = ()
     ) -> list[str] | ApiError:
         spread, everybody = self._options.spread, self._placement_candidates()
-        taken = [zone_of(each, spread) for each in everybody if each.server in beside]
+        taken = [unique_tag_of(each, spread) for each in everybody if each.server in beside]
         return choose(config, [each for each in everybody if each.server not in without], keep, spread, taken)
 
     def _placement_candidates(self) -> list[Candidate]:
@@ -572,7 +572,7 @@ class ClusterLogs(Logs):
         candidates = []
         for server in self.groups[META].raft.members.everybody():
             kept, replicated = self._kept.get(server, (0, 0))
-            online = self._roster.online(server, self.now)
+            online = self._roster.is_online(server, self.now)
             candidates.append(Candidate(server, self._roster.status(server), online, kept, replicated))
         return candidates
 
@@ -590,7 +590,7 @@ class ClusterLogs(Logs):
             self.short.pop(assignment.group, None)
             return
         members, before = self.groups[META].raft.members.everybody(), self.short.get(assignment.group, [])
-        had_it = [*before, *_to_server_ids(assignment.holders())]
+        had_it = [*before, *_to_server_ids(assignment.replica_servers())]
         self.short[assignment.group] = [each for each in members if each in had_it and each not in assignment.peers]
 
     def has_kept(self, assignment: AssignStream) -> bool:
@@ -600,22 +600,24 @@ class ClusterLogs(Logs):
         return False
 
     def keeps(self, assignment: AssignStream, adopted: int | None = None) -> bool:
-        if self._options.me in assignment.holders():
+        if self._options.me in assignment.replica_servers():
             return True
         group = self.groups.get(assignment.group)
         if adopted is None or group is None:
             return False
-        return assignment.is_kept_by(self._options.me, max(adopted, last_revision(group), self.placed_in(assignment)))
+        return assignment.is_kept_by(
+            self._options.me, max(adopted, last_unapplied_revision(group), self.placement_revision(assignment))
+        )
 
 
-def last_revision(group: Group) -> int:
+def last_unapplied_revision(group: Group) -> int:
     """Return the latest revision of the stream's assignment that is stored but not yet applied, or 0.
 
     After a restart, a replica applies no log entries until its group has a leader, even if the entries were
     acknowledged. A restarted replica may not have restored its snapshot yet either, so the snapshot is searched too.
     """
     state, codec = group.raft.state, GroupCodec()
-    begun_with = 0 if state.restoring is None else revision_of(state.restoring.data)
+    begun_with = 0 if state.restoring is None else snapshot_revision(state.restoring.data)
     held = state.memory_log.slice(state.applied + 1, state.memory_log.last_index)
     entries = [codec.decode(each.data) for each in held if each.kind is EntryKind.NORMAL]
     return max([entry.revision for entry in entries if isinstance(entry, Adopt)], default=begun_with)

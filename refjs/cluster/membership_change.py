@@ -74,7 +74,7 @@ def reshape(
     others = sorted(
         [peer for peer in members.voters if peer != raft.me], key=lambda peer: state.progress[peer].heard_at
     )
-    after = find_next(members, wanted, ready, tuple(others), is_alone=state.members.lowered == 1)
+    after = next_membership(members, wanted, ready, tuple(others), is_alone=state.members.lowered == 1)
     if after is None:
         return _transfer_leadership(raft, wanted, now, hand_over)
     if after != members:
@@ -84,7 +84,7 @@ def reshape(
     return MembershipProgress(Stage.CATCHUP, "waiting for peer to catch up before adding it")
 
 
-def find_next(members: Members, wanted: Peers, ready: Peers, others: Peers, *, is_alone: bool) -> Members | None:
+def next_membership(members: Members, wanted: Peers, ready: Peers, others: Peers, *, is_alone: bool) -> Members | None:
     """Return the next membership on the way to ``wanted``, or None if the leader is the last voter that must leave.
 
     ``ready`` lists the learners that have caught up. ``others`` lists the other voters with the least responsive one
@@ -103,7 +103,7 @@ def find_next(members: Members, wanted: Peers, ready: Peers, others: Peers, *, i
     return Members(tuple([peer for peer in members.voters if peer != leaving[0]])) if leaving else None
 
 
-def may_go_alone(members: Members, me: ServerId, change: Change, *, settled: int, adopted: int) -> bool:
+def can_continue_alone(members: Members, me: ServerId, change: Change, *, settled: int, adopted: int) -> bool:
     """Return whether one of two voters may continue without the other, which ``change`` removes.
 
     Every committed entry is on both voters, so the other one cannot have formed a quorum without this server, unless an

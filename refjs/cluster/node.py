@@ -30,7 +30,7 @@ from refjs.cluster.events import (
     SendPeer,
     SyncsDone,
 )
-from refjs.cluster.full_disk import look_after_disk
+from refjs.cluster.full_disk import relieve_full_disk
 from refjs.cluster.group import Group
 from refjs.cluster.group_compaction import GroupCompaction
 from refjs.cluster.handover import Handovers
@@ -56,7 +56,7 @@ from refjs.cluster.messages import (
 )
 from refjs.cluster.options import ClusterOptions
 from refjs.cluster.placement import DISK_FULL
-from refjs.cluster.recovery.damaged_replicas import hand_over_sleeping, renew_damaged
+from refjs.cluster.recovery.damaged_replicas import hand_over_disabled_streams, recover_damaged_replicas
 from refjs.cluster.recovery.lost_quorums import LostQuorums
 from refjs.cluster.recovery.membership_manager import MembershipManager
 from refjs.cluster.recovery.quorum_override import QuorumOverride
@@ -158,7 +158,7 @@ class Node:
             self._roster,
             self._outgoing,
             advertise=self._interest.send_updates,
-            is_querying=self._leader_queries.is_waiting,
+            is_querying=self._leader_queries.has_pending,
         )
         self._pulls = self._handovers.pulls
         self._single_replica_recovery = SingleReplicaRecovery(self._logs, self.broker.engine)
@@ -189,7 +189,7 @@ class Node:
         is_status_due = now >= self._roster.send_at
         if is_status_due:
             self._accounts.tick(now)
-            self._pulls.look_after(now)
+            self._pulls.drop_stale_requests(now)
             self._run_recovery_policies(now)
         effects: list[NodeEffect] = []
         self._finish_turn(effects, now)
@@ -197,7 +197,7 @@ class Node:
         if flushed:
             effects += flushed
         if self._cluster_view.changed_consumers:
-            self._accounts.consumer_lists.send_noted(self._cluster_view.changed_consumers)
+            self._accounts.consumer_lists.flush_consumer_reports(self._cluster_view.changed_consumers)
         if self._accounts.usage.changed:
             self._accounts.usage.send_changes()
         if self._interest.has_changed or now >= self._interest.heartbeat_at:
@@ -217,11 +217,11 @@ class Node:
         for routed in self.broker.engine.router.take_routed():
             effects.append(SendPeer(ServerId(routed.peer), routed))
             if routed.message.reply and routed.message.target.startswith(NEXT):
-                self._pulls.note_request(routed, now)
+                self._pulls.track_request(routed, now)
 
     def end(self) -> None:
         """Release most of the node's memory without waiting for garbage collection. Do not call ``step`` afterwards."""
-        self._interest.forget_all()
+        self._interest.drop_all_subscriptions()
         for group in self._logs.groups.values():
             group.raft.state.memory_log.free_memory()
         if self.broker.jetstream is not None:
@@ -237,7 +237,7 @@ class Node:
         if self._logs.touched:
             return self._logs.now
         of_peers = min(self._interest.heartbeat_at, self._roster.send_at)
-        of_timers = min(self.broker.engine.timers.soonest(), self._logs.timers.soonest())
+        of_timers = min(self.broker.engine.timers.earliest_deadline(), self._logs.timers.earliest_deadline())
         return min(of_peers, of_timers)
 
     def _take(self, event: NodeEvent, now: Nanos) -> None:
@@ -266,7 +266,7 @@ class Node:
             self._handovers.input.take(event, now)
             return
         if isinstance(event, Stopping):
-            self._handovers.end_pauses(now)
+            self._handovers.flush_paused_input(now)
         self._take(event, now)
 
     def _handle_rare_event(self, event: RareEvent | PeerEvent, now: Nanos) -> None:
@@ -356,7 +356,7 @@ class Node:
     def _receive_routed(self, routed: RouteTo) -> None:
         account = self.broker.accounts.get(routed.account)
         if self._pulls.inboxes:
-            self._pulls.note_reply(routed)
+            self._pulls.track_reply(routed)
         if self._interest.has_silent and account is not None and _is_stale_request(account, routed.message):
             return
         if account is not None and routed.traced is None:
@@ -368,7 +368,7 @@ class Node:
         if note.topic == Topic.SESSIONS.value:
             self._handovers.receive_sessions(note)
         elif self._storage_limits is None or self._storage_limits.admits_note(note):
-            self._logs.hear_note(note)
+            self._logs.receive_replica_note(note)
 
     def _receive_raft(self, received: GroupMessage, now: Nanos) -> None:
         """Deliver as much of a Raft message as the server has room for, and record the leader's commit index."""
@@ -380,10 +380,10 @@ class Node:
                 admitted = limits.admit(received)
         if admitted is None:
             return
-        self._logs.hear(admitted)
+        self._logs.receive_raft_message(admitted)
         message = admitted.message
         if isinstance(message, AppendEntries) and (group := self._logs.groups.get(admitted.group)) is not None:
-            group.catch_up.note_append(message, now)
+            group.catch_up.record_leader_commit(message, now)
 
     def _handle_leader_report(self, message: GroupMembersFinal | GroupAbandoned) -> None:
         """Pass a group leader's report to the membership manager."""
@@ -391,9 +391,9 @@ class Node:
         if jetstream is None:
             return
         if isinstance(message, GroupMembersFinal):
-            self._membership_manager.report_members_final(jetstream, message)
+            self._membership_manager.record_change_complete(jetstream, message)
         else:
-            self._membership_manager.abandoned(jetstream, message)
+            self._membership_manager.remove_failed_restore(jetstream, message)
 
     def _on_peer_lost(self, peer: ServerId, now: Nanos) -> None:
         """Stop routing to an unreachable server, and trigger elections in the groups that it led."""
@@ -413,7 +413,7 @@ class Node:
         """Return whether an interest is a plain subscription that is neither an inbox nor part of JetStream."""
         account, subject, queue = key
         streams = None if self.broker.jetstream is None else self.broker.jetstream.streams.get(account)
-        is_stored = streams is not None and streams.captures(subject)
+        is_stored = streams is not None and streams.has_stream_subject(subject)
         return not (queue or is_stored or subject.startswith(_NOT_FOR_LATER))
 
     def _bootstrap_meta_group(self, members: tuple[ServerId, ...], now: Nanos) -> None:
@@ -464,7 +464,7 @@ class Node:
             self._advance_membership(group)
         messages, sync = group.ready()
         if group.work.has_announced:
-            messages = self._logs.adjust_announcements(group, messages)
+            messages = self._logs.adjust_snapshot_offers(group, messages)
         if messages:
             effects += [SendPeer(m.target, GroupMessage(group.name, m)) for m in messages]
         if sync:
@@ -482,9 +482,9 @@ class Node:
         self._logs.followed(group)
         if group.name == META:
             self._accounts.load_stream_owners()
-            self._membership_manager.note_members(group)
-            self._cluster_view.announce_removals()
-            self._cluster_view.note_old_streams(self.broker.jetstream)
+            self._membership_manager.record_committed_members(group)
+            self._cluster_view.run_removal_callbacks()
+            self._cluster_view.record_preexisting_streams(self.broker.jetstream)
             self._log_meta_leader(group.raft.leader)
             if group.led_since and not led_before:
                 publish_metadata_leader(self.broker.engine, self.cluster.me, self._cluster_view.members(META))
@@ -538,18 +538,18 @@ class Node:
         jetstream = self.broker.jetstream
         if jetstream is None:
             return
-        self._membership_manager.look_after(jetstream, now)
-        self._lost_quorums.look_after(jetstream, now)
-        self._single_replica_recovery.look_after(jetstream, now)
-        self._quorum_override.look_after(jetstream, now)
-        renew_damaged(self._logs, now)
-        self._logs.look_after_work()
+        self._membership_manager.reconcile_membership(jetstream, now)
+        self._lost_quorums.publish_advisories(jetstream, now)
+        self._single_replica_recovery.recover_damaged_streams(jetstream, now)
+        self._quorum_override.end_if_expired(jetstream, now)
+        recover_damaged_replicas(self._logs, now)
+        self._logs.run_replica_maintenance()
         if self._storage_limits is not None:
-            self._storage_limits.look_after()
-        hand_over_sleeping(self._logs, jetstream, self._roster, now)
-        look_after_disk(self._logs, self._roster, now)
+            self._storage_limits.recheck_lagging_streams()
+        hand_over_disabled_streams(self._logs, jetstream, self._roster, now)
+        relieve_full_disk(self._logs, self._roster, now)
         if self._logs.groups[META].catch_up.is_current(now):
-            self._accounts.consumer_lists.forget_deleted()
+            self._accounts.consumer_lists.drop_deleted_streams()
         if self._is_retiring:
             self._transfer_leaderships()  # this server may have won elections since it began to shut down
         for group in self._logs.groups.values():
@@ -577,7 +577,7 @@ class Node:
         source = self.broker.source
         if server == self.cluster.me:
             return source.server_id
-        if not self._roster.online(ServerId(server), self._logs.now):
+        if not self._roster.is_online(ServerId(server), self._logs.now):
             return ""
         return next((route.server_id for route in source.process.routes() if route.name == server), server)
 
@@ -587,7 +587,7 @@ class Node:
 
     def _can_query_leaders(self, waiting: int) -> bool:
         """Return whether a client request may query the stream leaders while ``waiting`` queries are pending."""
-        return self.broker.jetstream is None or self.broker.jetstream.queue.admits_question(waiting)
+        return self.broker.jetstream is None or self.broker.jetstream.queue.try_admit_query(waiting)
 
     def _request_fsync(self, effects: list[NodeEffect]) -> None:
         """Request a single fsync on behalf of all Raft groups that have written data during this step."""
@@ -599,7 +599,7 @@ class Node:
     def _on_fsync_done(self, ticket: int) -> None:
         for group, wanted in self._tickets.pop(ticket, []):
             if not group.dropped:
-                self._logs.group_synced(group, wanted)
+                self._logs.on_group_synced(group, wanted)
 
     # -- queries ------------------------------------------------------------------------------------------------
 

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import Final, TypeAlias, final
 
 from refjs.account.account import Account
-from refjs.account.sharing_rules import service_name
+from refjs.account.sharing_rules import local_service_subject
 from refjs.broker.broker import Broker
 from refjs.cluster.messages import HandoverScope
 from refjs.engine.events import ConnectionClosed, LeafReceived, Received
@@ -177,7 +177,7 @@ class PausedInput:
             return False
         if any(self.covers(each.name, each.subject) for each in cross_account.accounts):
             return True
-        imports = [each for each in account.config.service_imports if matches(service_name(each), subject)]
+        imports = [each for each in account.config.service_imports if matches(local_service_subject(each), subject)]
         return any(self._may_reach_paused_group(each.account, each.subject.encode()) for each in imports)
 
     def covers(self, account: str, subject: Subject) -> bool:

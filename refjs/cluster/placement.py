@@ -152,7 +152,7 @@ def _filter_by_unique_tag(
         return fit
     apart: list[Candidate] = []
     for each in fit:
-        zone = zone_of(each, spread)
+        zone = unique_tag_of(each, spread)
         if each.server in keep or (zone and zone not in taken):
             taken.append(zone)
             apart.append(each)
@@ -161,7 +161,7 @@ def _filter_by_unique_tag(
     return apart
 
 
-def zone_of(each: Candidate, spread: Spread) -> str:
+def unique_tag_of(each: Candidate, spread: Spread) -> str:
     """Return the server's tag with the ``unique_tag`` prefix, or an empty string if it has no such tag."""
     tags = [] if each.status is None else each.status.tags
     return next((tag.lower() for tag in tags if tag.lower().startswith(spread.unique_tag)), "")

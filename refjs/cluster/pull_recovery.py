@@ -20,9 +20,9 @@ from refjs.broker.broker import Broker
 from refjs.cluster.roster import Roster
 from refjs.consumer.request_queue import PullRequest
 from refjs.engine.router import RouteTo
-from refjs.jetstream.consumers.pull_requests import NEXT, REPEATED, encode_remainder, make_request
+from refjs.jetstream.consumers.pull_requests import NEXT, REPEATED, encode_remaining_request, make_request
 from refjs.types.capability import Capability
-from refjs.types.digits import read_u64
+from refjs.types.digits import parse_u64
 from refjs.types.message import Message
 from refjs.types.units import MILLISECOND, SECOND, Nanos, ServerId, Subject
 from refjs.wire import headers
@@ -52,7 +52,7 @@ class _Inbox:
         self.stream = (account.name, subject[len(NEXT) :].partition(b".")[0])
         self.requests: deque[tuple[PullRequest, str]] = deque()
 
-    def deduct(self, messages: int, size: int) -> None:
+    def deduct_delivered(self, messages: int, size: int) -> None:
         """Count messages and bytes against the oldest requests.
 
         A delivery does not say which request it serves. Clients that share an inbox add up their requests too.
@@ -69,10 +69,10 @@ class _Inbox:
 
     def end_request(self, block: bytes) -> None:
         """Remove the request that the status in the header block ``block`` has ended."""
-        messages = read_u64(headers.get(block, b"Nats-Pending-Messages") or b"") or 0
-        size = read_u64(headers.get(block, b"Nats-Pending-Bytes") or b"") or 0
+        messages = parse_u64(headers.get(block, b"Nats-Pending-Messages") or b"") or 0
+        size = parse_u64(headers.get(block, b"Nats-Pending-Bytes") or b"") or 0
         if size or messages:
-            self.deduct(0 if size else messages, size)
+            self.deduct_delivered(0 if size else messages, size)
         elif block == _DEPOSED:
             self.requests.popleft()
         else:  # A leader refuses a request as soon as it arrives.
@@ -110,7 +110,7 @@ class PullRecovery:
 
     # -- following requests ---------------------------------------------------------------------------------------
 
-    def note_request(self, routed: RouteTo, now: Nanos) -> None:
+    def track_request(self, routed: RouteTo, now: Nanos) -> None:
         """Follow a pull request that this server routes, if it reaches one leader and its replies come back here."""
         message, account = routed.message, self._broker.accounts.get(routed.account)
         if account is None or not message.reply or _serving_servers(account, message.target) != [routed.peer]:
@@ -132,27 +132,27 @@ class PullRecovery:
         if len(inbox.requests) > _REQUESTS_MAX:
             inbox.requests.popleft()
 
-    def note_reply(self, routed: RouteTo) -> None:
+    def track_reply(self, routed: RouteTo) -> None:
         """Count a message from another server, if it is a delivery or a status for a followed request."""
         message = routed.message
         inbox = self.inboxes.get(message.target)
         if inbox is None or inbox.account.name != routed.account:
             return
         if message.reply:
-            inbox.deduct(1, len(message.subject) + len(message.reply) + len(message.body))
+            inbox.deduct_delivered(1, len(message.subject) + len(message.reply) + len(message.body))
         elif not message.body.startswith(_NOT_FINAL):
             inbox.end_request(message.headers())
         if not inbox.requests:
             self._forget_inbox(inbox)
 
-    def note_leader(self, account: str, stream: bytes, leader: str) -> None:
+    def record_new_leader(self, account: str, stream: bytes, leader: str) -> None:
         """Record that a handover has moved the waiting requests of a stream's consumers to ``leader``."""
         for inbox in list(self._by_stream.get((account, stream), {}).values()):
             inbox.requests = deque([(request, leader) for request, _ in inbox.requests])
             if leader == self._roster.me:
                 self._forget_inbox(inbox)
 
-    def look_after(self, now: Nanos) -> None:
+    def drop_stale_requests(self, now: Nanos) -> None:
         """Stop following the requests that have been abandoned, or that expired long ago."""
         for inbox in list(self.inboxes.values()):
             requests = inbox.requests
@@ -191,7 +191,7 @@ class PullRecovery:
         self.orphans.append(_Orphan(account, subject, request, now + ELECTION_WAIT))
         self.retry_at = self._orphaned_at = now
 
-    def send_orphans(self, now: Nanos, is_paused: Callable[[str, Subject], bool]) -> bool:
+    def resend_orphaned_pulls(self, now: Nanos, is_paused: Callable[[str, Subject], bool]) -> bool:
         """Repeat the queued requests that have a leader, and end those that have waited too long.
 
         Return whether any message was posted.
@@ -206,7 +206,7 @@ class PullRecovery:
                 self.orphans.append(orphan)
             elif len(leaders) == 1 and (not leaders[0] or self._roster.understands(leaders[0], Capability.SESSIONS)):
                 message = Message(
-                    orphan.subject, reply, len(REPEATED), REPEATED + encode_remainder(orphan.request, now)
+                    orphan.subject, reply, len(REPEATED), REPEATED + encode_remaining_request(orphan.request, now)
                 )
                 self._broker.engine.router.post_message(account, message)
             elif leaders or now >= orphan.until:
@@ -215,7 +215,7 @@ class PullRecovery:
                 self.orphans.append(orphan)
         return len(self.orphans) < len(waiting)
 
-    def end_orphans(self) -> None:
+    def end_orphaned_pulls(self) -> None:
         """Tell the clients of all queued requests to pull again, because this server is about to stop."""
         for orphan in self.orphans:
             self._send_leadership_change(orphan)
@@ -237,4 +237,4 @@ def _receives_here(account: Account, inbox: Subject) -> bool:
     if any(not each.peer and (each.link is None or not each.link.to_hub) for each in route.plain):
         return True
     others = route.cross_account
-    return others is not None and any(each.answers and each.is_open(inbox) for each in others.service_routes)
+    return others is not None and any(each.answers and each.has_receiver(inbox) for each in others.service_routes)

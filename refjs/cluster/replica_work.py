@@ -102,6 +102,6 @@ class ReplicaWork:
         """The other members' entries for each hole that all of them have answered for."""
         self.new_entries: list[Entry] = []
 
-    def forget_damage(self) -> None:
+    def clear_damage(self) -> None:
         """Record that the replica's data has been replaced."""
         self.damaged_segments, self.unreadable, self.remains = {}, {}, None

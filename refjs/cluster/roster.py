@@ -79,7 +79,7 @@ class Roster:
         announced = self._capabilities.get(server)
         return announced is not None and capability in announced
 
-    def lacks(self, server: str, capability: Capability) -> bool:
+    def lacks_capability(self, server: str, capability: Capability) -> bool:
         """Return whether ``server`` has connected to this server without announcing ``capability``."""
         return server in self._capabilities and not self.understands(server, capability)
 
@@ -87,26 +87,26 @@ class Roster:
         """Return the time of the last status message from ``server``, or 0 if none is recorded."""
         return self._heard.get(server, 0)
 
-    def is_led(self, now: Nanos) -> bool:
+    def is_meta_leader_reported(self, now: Nanos) -> bool:
         """Return whether any other online server reports a meta leader that is online, other than this server.
 
         A follower keeps naming a leader that has stepped down until its own election timeout ends.
         """
         leaders = [status.leader for status in self._online_statuses(now) if status.leader not in ("", self.me)]
-        return any(self.online(leader, now) for leader in leaders)
+        return any(self.is_online(leader, now) for leader in leaders)
 
-    def leaderless(self, now: Nanos) -> set[ServerId]:
+    def peers_without_meta_leader(self, now: Nanos) -> set[ServerId]:
         """Return the other online servers that report no meta leader."""
         return {status.sender for status in self._online_statuses(now) if not status.leader}
 
     def _online_statuses(self, now: Nanos) -> list[ServerStatus]:
-        return [status for server, status in self._statuses.items() if self.online(server, now)]
+        return [status for server, status in self._statuses.items() if self.is_online(server, now)]
 
-    def serves(self, server: ServerId, account: str, now: Nanos) -> bool:
+    def can_serve_account(self, server: ServerId, account: str, now: Nanos) -> bool:
         """Return whether ``server`` is online and has JetStream enabled for ``account``."""
         status = self._statuses.get(server)
-        return status is not None and account not in status.asleep and self.online(server, now)
+        return status is not None and account not in status.asleep and self.is_online(server, now)
 
-    def online(self, server: ServerId, now: Nanos) -> bool:
+    def is_online(self, server: ServerId, now: Nanos) -> bool:
         """Return whether ``server`` is this server or has sent a status message recently."""
         return server == self.me or (server in self._heard and now - self._heard[server] <= SILENCE_MAX)

@@ -14,7 +14,7 @@ from refjs.cluster.group import Group
 from refjs.cluster.logs import ClusterLogs
 from refjs.cluster.messages import ReplicaNote
 from refjs.cluster.recovery.damaged_logs import read_surviving_bodies
-from refjs.cluster.recovery.message_repair import read_body
+from refjs.cluster.recovery.message_repair import read_body_or_repair
 from refjs.cluster.replica_health import ReplicaHealth
 from refjs.cluster.replica_work import IN_PARTS, Download, Topic
 from refjs.jetstream.streams.stream_host import StreamHost
@@ -55,7 +55,7 @@ def _take_snapshot(logs: ClusterLogs, group: Group, host: StreamHost) -> None:
         group.bodies.segments.usage.pin()
 
 
-def send_part(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNote) -> None:
+def send_snapshot_part(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNote) -> None:
     """Answer a follower's request for the next part of a snapshot."""
     raft, work = group.raft, group.work
     term, index, held, seq, offset = Reader(note.body).u64s()
@@ -72,7 +72,7 @@ def send_part(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNo
     work.sources[index] = source, logs.now
     size, writer = config.snapshot_part * config.snapshot_window, Writer()
     writer.blob(note.body)
-    writer.encoded(source.read_part(Position(held, seq, offset), size, partial(read_body, logs, group, host)))
+    writer.encoded(source.read_part(Position(held, seq, offset), size, partial(read_body_or_repair, logs, group, host)))
     logs.send(note.sender, group, Topic.PART, writer.done())
 
 
@@ -97,7 +97,7 @@ def abandon_download(group: Group) -> None:
     """Discard the fetched parts, because the replica is about to change in another way."""
     download, group.work.download = group.work.download, None
     if download is not None:
-        group.bodies.return_to(download.checkpoint)
+        group.bodies.roll_back_to(download.checkpoint)
 
 
 def continue_download(logs: ClusterLogs, group: Group, host: StreamHost) -> None:
@@ -152,11 +152,11 @@ def _find_own_body(
     logs: ClusterLogs, group: Group, host: StreamHost, survivors: dict[Seq, bytes], seq: Seq
 ) -> bytes | None:
     """Return the follower's copy of a body that the leader cannot read."""
-    body = read_body(logs, group, host, seq)
+    body = read_body_or_repair(logs, group, host, seq)
     return survivors.get(seq) if body is None else body
 
 
-def take_part(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNote) -> None:
+def receive_snapshot_part(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNote) -> None:
     """Store a part from the leader, and install the snapshot after its last part."""
     offer, download, reader = group.work.offer, group.work.download, Reader(note.body)
     if offer is None or download is None or download.index != offer.snapshot.index:
@@ -166,13 +166,13 @@ def take_part(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNo
     builder, bodies = download.builder, group.bodies
     download.ask_at, download.patience = 0, _PATIENCE_MIN
     try:
-        builder.take_part(reader.rest(), partial(_find_own_body, logs, group, host, download.survivors))
-        bodies.limit_segment()
+        builder.apply_part(reader.rest(), partial(_find_own_body, logs, group, host, download.survivors))
+        bodies.rotate_segment_if_full()
         if not builder.is_complete:
             return
         state = bodies.save_download(builder.store, builder.finish(), group.raft.state.applied)
     except (CorruptData, LostBodyError) as error:
-        logs.log_about(group, Level.WARN, f"{error}; fetching all messages from the leader")
+        logs.log_for_group(group, Level.WARN, f"{error}; fetching all messages from the leader")
         abandon_download(group)
         _begin_download(group, host, reuses_messages=False)
         return
@@ -180,5 +180,5 @@ def take_part(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNo
     snapshot = Snapshot(head.index, head.term, head.members, state)
     group.raft.step(InstallSnapshot(offer.source, offer.target, offer.term, snapshot), logs.now)
     if not group.raft.halted:
-        bodies.compacted()
+        bodies.finish_save()
     group.touch()

@@ -117,7 +117,7 @@ class StorageLimits:
     def _has_room_for_part(self, backlog: _Backlog, size: int) -> bool:
         """Return whether to store a part. It may use the whole margin only if the rest of the stream is sure to fit."""
         return size < self._measure_disk_room() or (
-            backlog.fits_disk and 2 * min(size, backlog.size) < self.quota.disk.room
+            backlog.fits_disk and 2 * min(size, backlog.size) < self.quota.disk.available_bytes
         )
 
     def _admit_entries(
@@ -163,7 +163,7 @@ class StorageLimits:
         The snapshot is stored beside the old replica, and then copied into the space that the old replica has freed.
         """
         needed = size + size // 16 + max(growth, 0)
-        return needed <= self.quota.disk.room and (growth <= 0 or growth <= self._measure_disk_room())
+        return needed <= self.quota.disk.available_bytes and (growth <= 0 or growth <= self._measure_disk_room())
 
     def _refuse_for_lack_of_space(
         self, group: Group, storage: StorageKind, message: AppendEntries | InstallSnapshot
@@ -183,7 +183,7 @@ class StorageLimits:
 
     # -- the stream's size on the leader ----------------------------------------------------------------------------
 
-    def look_after(self) -> None:
+    def recheck_lagging_streams(self) -> None:
         """Ask again for the size of each stream that is behind, and forget the streams that have caught up."""
         for name, backlog in list(self.backlogs.items()):
             group = self._logs.groups.get(name)

@@ -24,7 +24,7 @@ def find_messages_to_move(store: MessageStore, segments: Segments) -> dict[Seq, 
     entries, found = dict[int, dict[Seq, int]](), dict[Seq, int]()
     for number, first, last in segments.usage.strays():
         begin = segments.usage.log_layout(number)[0]
-        for seq, location, size in store.pages.rows_in(number) if begin else ():
+        for seq, location, size in store.pages.rows_in_segment(number) if begin else ():
             if first <= offset_in_file(location, begin) <= last:
                 entries.setdefault(location - location % ENTRY_MAX, {})[seq] = size
     for location, sizes in entries.items():

@@ -30,12 +30,12 @@ class _Waiting:
         self.election_at = group.raft.state.election_at
         self.since = since
 
-    def may_found(self, now: Nanos) -> bool:
+    def can_bootstrap_group(self, now: Nanos) -> bool:
         """Return whether no other server can have the group's log."""
         move = self.assignment.move
         if move is not None and self.founders.issuperset(move.origin) and now >= self.since + _CONTACT:
             return True
-        return self.founders.issuperset(self.assignment.holders())
+        return self.founders.issuperset(self.assignment.replica_servers())
 
 
 @final
@@ -48,9 +48,9 @@ class WaitingFounders:
     def add(self, group: Group, assignment: AssignStream, now: Nanos) -> None:
         """Postpone the first election of a group until ``release``."""
         self.waiting[group.name] = _Waiting(group, assignment, now)
-        self.hold(group, now)
+        self.postpone_election(group, now)
 
-    def hold(self, group: Group, now: Nanos) -> None:
+    def postpone_election(self, group: Group, now: Nanos) -> None:
         """Postpone a waiting group's election again, because any Raft message can have reset its timer."""
         if group.name not in self.waiting:
             return
@@ -71,7 +71,7 @@ class WaitingFounders:
         for name, each in list(self.waiting.items()):
             if each.group.dropped:
                 del self.waiting[name]
-            elif each.may_found(now):
+            elif each.can_bootstrap_group(now):
                 del self.waiting[name]
                 each.group.raft.postpone_election(max(each.election_at, now))
                 each.group.touch()

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple, TypeAlias
 from urllib.parse import SplitResult, parse_qsl, quote, unquote, urlencode, urlsplit
 
 from refjs.account.claims import nkey
-from refjs.conform.redaction import JWT, SEED, public_url, read_key_file, split_urls
+from refjs.conform.redaction import JWT, SEED, read_key_file, redact_url, split_urls
 
 Address: TypeAlias = tuple[str, int]
 
@@ -62,14 +62,14 @@ def parse_url(url: str) -> Address:
     return access_of(url).addresses[0]
 
 
-def with_access(url: str, login: tuple[str, ...], options: Mapping[str, str]) -> str:
+def add_login_and_options(url: str, login: tuple[str, ...], options: Mapping[str, str]) -> str:
     """Return ``url`` with more query ``options`` and with ``login``, which is a token, or a user and a password."""
     parts, hosts = _split_target(url)
     userinfo = ":".join(quote(each, safe="") for each in login) or parts.netloc.rpartition("@")[0]
     return _join_url(parts.scheme, userinfo, ",".join(hosts), urlencode({**_parse_options(url, parts), **options}))
 
 
-def at_any_port(url: str) -> str:
+def url_with_any_port(url: str) -> str:
     """Return the URL for another started server that has the same login and TLS settings as the server at ``url``."""
     if not url:
         return ""
@@ -85,7 +85,7 @@ def _join_url(scheme: str, userinfo: str, hosts: str, query: str) -> str:
 
 
 def _invalid_url_error(url: str) -> TargetError:
-    problem = f"{public_url(url)} is not a valid address: expected nats://host:port or tls://host:port"
+    problem = f"{redact_url(url)} is not a valid address: expected nats://host:port or tls://host:port"
     if ANY_PORT in url:
         problem += f" ({ANY_PORT} works only with --start)"
     return TargetError(problem + (", with any special characters in the login percent-encoded." if "@" in url else "."))
@@ -121,9 +121,9 @@ def _address(url: str, text: str) -> Address:
 def _parse_options(url: str, parts: SplitResult) -> dict[str, str]:
     options = dict(parse_qsl(parts.query, keep_blank_values=True))
     if not options.keys() <= set(_OPTIONS):
-        raise TargetError(f"{public_url(url)} has an unknown option after `?`. Use only {', '.join(_OPTIONS)}.")
+        raise TargetError(f"{redact_url(url)} has an unknown option after `?`. Use only {', '.join(_OPTIONS)}.")
     if options.get("tls_first", "1") != "1":
-        raise TargetError(f"{public_url(url)}: write tls_first=1, or omit that option.")
+        raise TargetError(f"{redact_url(url)}: write tls_first=1, or omit that option.")
     return options
 
 
@@ -155,7 +155,7 @@ def _read_key_credentials(path: str, *, needs_jwt: bool) -> tuple[Mapping[str, s
     if needs_jwt and jwt is None:
         raise TargetError(f"{name}: the file has no user JWT. For a file with only a seed, use --nkey.")
     key = SigningKey(raw)
-    login = {"jwt": jwt[0]} if needs_jwt and jwt else {"nkey": nkey.encode_public(role, bytes(key.verify_key))}
+    login = {"jwt": jwt[0]} if needs_jwt and jwt else {"nkey": nkey.encode_public_key(role, bytes(key.verify_key))}
     return login, lambda nonce: base64.urlsafe_b64encode(key.sign(nonce).signature).decode().rstrip("=")
 
 

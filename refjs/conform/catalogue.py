@@ -17,7 +17,7 @@ from refjs.lazy_dataclass import dataclass
 ID: Final = re.compile(r"[A-Z]{2,4}(?:-[A-Z0-9]+)?-\d{3,5}")
 
 
-def installed(package: Path) -> Path:
+def catalogue_directory(package: Path) -> Path:
     """Return the directory of the rule catalogue, given the directory of the ``refjs.conform`` package.
 
     A built package contains the catalogue files. In a Git clone, ``spec`` is a symbolic link to ``docs/spec``, or a
@@ -26,7 +26,7 @@ def installed(package: Path) -> Path:
     return package / "spec" if (package / "spec").is_dir() else package.parents[1] / "docs" / "spec"
 
 
-INSTALLED: Final = installed(Path(__file__).parent)
+INSTALLED: Final = catalogue_directory(Path(__file__).parent)
 _ANCHOR: Final = r'(?:<a id="[^"]*"></a>)?'
 _ITEM: Final = re.compile(rf"- {_ANCHOR}\*\*({ID.pattern})\*\* +(.*)")
 _ROW: Final = re.compile(rf"\| {_ANCHOR}({ID.pattern}) \|(.*)\|")

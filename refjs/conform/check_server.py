@@ -14,10 +14,10 @@ from refjs.conform.levels import Level
 from refjs.conform.limits import MAX_JOBS
 from refjs.conform.link import Link, SocketLink, TargetError, parse_url
 from refjs.conform.owned.server_pool import ServerPool
-from refjs.conform.redaction import public_target, public_url
+from refjs.conform.redaction import redact_url, redacted_target_name
 from refjs.conform.releases import named
-from refjs.conform.run import LinkFactory, Report, run, strictly
-from refjs.conform.survey import Survey, survey
+from refjs.conform.run import LinkFactory, Report, as_strict_report, run
+from refjs.conform.survey import Survey, run_survey
 from refjs.conform.vector import VectorError
 from refjs.types.profile import DEFAULT
 from refjs.types.profile import profile as profile_of_release
@@ -69,7 +69,7 @@ def run_vectors(  # noqa: PLR0913 (many independent options)
     if not entries:
         raise VectorError(f"No vector matches {' '.join([*globs, *rules])}.")
     report = check_server(url, entries, jobs=jobs, baseline=baseline, start=start, release=release)
-    return strictly(report, baseline) if strict else report
+    return as_strict_report(report, baseline) if strict else report
 
 
 def check_server(  # noqa: PLR0913 (many independent options)
@@ -93,9 +93,9 @@ def check_server(  # noqa: PLR0913 (many independent options)
     """
     salt = secrets.token_hex(8)
     judge_by = None if release is None else _parse_release(release)
-    with reached(url, start) as (connect, pool):
+    with open_target_server(url, start) as (connect, pool):
         return run(
-            name or public_target(url, start),
+            name or redacted_target_name(url, start),
             connect,
             entries,
             salt=salt,
@@ -108,7 +108,7 @@ def check_server(  # noqa: PLR0913 (many independent options)
         )
 
 
-def survey_server(
+def detect_server_levels(
     url: str | None,
     start: str | None,
     release: str | None,
@@ -117,12 +117,12 @@ def survey_server(
 ) -> Survey:
     """Find out which levels the server has. ``wanted`` holds the levels that it must have."""
     judge_by = None if release is None else _parse_release(release)
-    with reached(url, start) as (connect, pool):
-        return survey(connect, pool=pool, release=judge_by, wanted=wanted, baseline=baseline)
+    with open_target_server(url, start) as (connect, pool):
+        return run_survey(connect, pool=pool, release=judge_by, wanted=wanted, baseline=baseline)
 
 
 @contextmanager
-def reached(url: str | None, start: str | None) -> Iterator[tuple[LinkFactory, ServerPool | None]]:
+def open_target_server(url: str | None, start: str | None) -> Iterator[tuple[LinkFactory, ServerPool | None]]:
     """Start the server if there is a start command. Yield a function that links to the server, and the server pool."""
     if start is None:
         assert url is not None, "a target has a URL or a start command"
@@ -150,7 +150,7 @@ def link_factory(url: str) -> LinkFactory:
         try:
             profile = profile_of_release(release or DEFAULT.release)
         except ValueError as error:
-            raise TargetError(f"{public_url(url)}: {error}.") from error
+            raise TargetError(f"{redact_url(url)}: {error}.") from error
         return in_process(profile.release)
     parse_url(url)
 

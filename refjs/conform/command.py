@@ -18,20 +18,20 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeAlias
 from rich.console import Console
 
 from refjs.conform import corpus, report
-from refjs.conform.check_server import IN_PROCESS, check_server, reached, survey_server
-from refjs.conform.flags import URL_HELP, add_shared_flags, target_of
+from refjs.conform.check_server import IN_PROCESS, check_server, detect_server_levels, open_target_server
+from refjs.conform.flags import URL_HELP, add_shared_flags, target_url_from_args
 from refjs.conform.hunting import command as hunting_command
 from refjs.conform.hunting import trace_command
 from refjs.conform.hunting.confirmation import confirmed
 from refjs.conform.internal_error import INTERNAL_ERROR, InternalError, recorded
 from refjs.conform.levels import level_of_vector
-from refjs.conform.limits import MAX_JOBS, whole_number
+from refjs.conform.limits import MAX_JOBS, bounded_int_parser
 from refjs.conform.link import TargetError
-from refjs.conform.redaction import Secrets, public_url, public_words
+from refjs.conform.redaction import Secrets, redact_arguments, redact_url
 from refjs.conform.releases import named
 from refjs.conform.report import counted
 from refjs.conform.reports import baseline, failures, generated
-from refjs.conform.reports.as_vector import id_of
+from refjs.conform.reports.as_vector import stable_vector_id
 from refjs.conform.reports.baseline import BaselineError
 from refjs.conform.reports.output import add_report_flags, write_reports
 from refjs.conform.reports.results import Results
@@ -41,7 +41,7 @@ from refjs.conform.survey import Survey
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.trace import TraceError
 from refjs.conform.vector import VectorError
-from refjs.terminal import Progress, make_console, printable
+from refjs.terminal import Progress, escape_control_chars, make_console
 from refjs.types.profile import DEFAULT, Profile
 from refjs.types.profile import profile as profile_of_release
 
@@ -109,11 +109,11 @@ class _Parser(argparse.ArgumentParser):
     """An argument parser that removes secrets and control characters from its error messages."""
 
     def error(self, message: str) -> NoReturn:
-        super().error(printable(" ".join(public_words(message.split(" ")))))
+        super().error(escape_control_chars(" ".join(redact_arguments(message.split(" ")))))
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> tuple[Any, list[str]]:  # noqa: ANN401 (overloaded)
         parsed, unknown = super().parse_known_args(args, namespace)
-        return parsed, [printable(word) for word in public_words(unknown)]
+        return parsed, [escape_control_chars(word) for word in redact_arguments(unknown)]
 
 
 def add_parser(subparsers: SubParsers) -> None:
@@ -163,7 +163,7 @@ def _add_selection_options(parser: argparse.ArgumentParser) -> None:
     add("--requirement", action="append", default=[], metavar="ID", help="select vectors by rule (repeatable)")
     add("--file", action="append", type=Path, help="run this vector file instead of the built-in ones (repeatable)")
     jobs = f"run N vectors at a time (default: %(default)s, at most {MAX_JOBS:,})"
-    add("--jobs", type=whole_number(1, MAX_JOBS), default=_JOBS, metavar="N", help=jobs)
+    add("--jobs", type=bounded_int_parser(1, MAX_JOBS), default=_JOBS, metavar="N", help=jobs)
 
 
 def run(args: argparse.Namespace) -> int:
@@ -210,7 +210,7 @@ def _check_writable(path: Path | None) -> None:
 
 
 def _print_error(text: str, code: int) -> int:
-    sys.stderr.write(f"refjs conform: {printable(text)}\n")
+    sys.stderr.write(f"refjs conform: {escape_control_chars(text)}\n")
     return code
 
 
@@ -218,7 +218,7 @@ def _run_vectors(args: argparse.Namespace, console: Console) -> int:
     if args.list:
         return _list_vectors(args, console)
     written = corpus.choose(corpus.read(args.file), args.vector, args.requirement)
-    args.url = target_of(args)
+    args.url = target_url_from_args(args)
     if args.url is None and args.start is None:
         raise UsageError("Pass the server's URL, such as nats://127.0.0.1:4222, or a command with --start.")
     excused = baseline.read(args.baseline)
@@ -237,7 +237,7 @@ def _run_vectors(args: argparse.Namespace, console: Console) -> int:
                 baseline=excused,
                 start=args.start,
                 release=profile.release,
-                more=survey.runnable(entries),
+                more=survey.runnable_vectors(entries),
                 on_done=progress.advance,
             )
         verdicts = survey.completed(verdicts, decided)
@@ -258,9 +258,9 @@ def _list_vectors(args: argparse.Namespace, console: Console) -> int:
         written = [each for each in written if not args.level or level_of_vector(each.vector) in args.level]
         cases = _cases(args, DEFAULT, Selection(wanted=frozenset(args.level)))
         lines = [f"{each.vector.id:18} {each.path:40} {each.vector.title}" for each in written]
-        lines += [f"{id_of(case):18} {case.name:40} {case.title}" for case in cases]
+        lines += [f"{stable_vector_id(case):18} {case.name:40} {case.title}" for case in cases]
     _check_selection(args, lines)
-    console.print("\n".join(map(printable, lines)), soft_wrap=True)
+    console.print("\n".join(map(escape_control_chars, lines)), soft_wrap=True)
     return MET
 
 
@@ -268,10 +268,10 @@ def _survey_server(args: argparse.Namespace, excused: Mapping[str, str]) -> Surv
     """Detect the server's release and levels. Vectors that the user has selected run regardless of the levels."""
     release = None if args.release is None else _parse_release(args.release).release
     if not (args.file or args.vector or args.requirement):
-        return survey_server(args.url, args.start, release, args.level, excused)
+        return detect_server_levels(args.url, args.start, release, args.level, excused)
     if release is not None:
         return Survey(corpus.Profile("", release, frozenset({"jetstream"})), frozenset(args.level))
-    with reached(args.url, args.start) as (connect, _):
+    with open_target_server(args.url, args.start) as (connect, _):
         return Survey(probe(connect, release), frozenset(args.level))
 
 
@@ -308,7 +308,7 @@ def _export_vectors(args: argparse.Namespace, console: Console) -> int:
     except (OSError, ValueError) as error:
         reason = error.strerror if isinstance(error, OSError) else error
         raise UsageError(f"{args.folder}: cannot be written: {reason}.") from error
-    console.print(printable(f"Wrote {counted(count, 'vector')} to {args.folder}."), soft_wrap=True)
+    console.print(escape_control_chars(f"Wrote {counted(count, 'vector')} to {args.folder}."), soft_wrap=True)
     return MET
 
 
@@ -324,9 +324,9 @@ def _compare(args: argparse.Namespace, console: Console) -> int:
         # Test all servers in parallel threads, because vectors spend most of their time waiting.
         reports = list(pool.map(run_on, targets))
     console.print(report.comparison_table(reports))
-    for outcome, verdicts in report.differing(reports):
+    for outcome, verdicts in report.differing_verdicts(reports):
         words, vector = ", ".join(verdict.value for verdict in verdicts), outcome.entry.vector
-        console.print(printable(f"{vector.id:18} {words:24} {vector.title}"), soft_wrap=True)
+        console.print(escape_control_chars(f"{vector.id:18} {words:24} {vector.title}"), soft_wrap=True)
     return _exit_code(reports)
 
 
@@ -356,7 +356,7 @@ def _split_name_and_url(argument: str) -> tuple[str, str]:
     name, equals, url = argument.partition("=")
     in_login = "://" not in url and "@" in url and (":" in name or url.lstrip("=").startswith("@"))
     if not equals or "://" in name or in_login:
-        return public_url(argument), argument
+        return redact_url(argument), argument
     return name, url
 
 

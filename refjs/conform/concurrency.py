@@ -11,7 +11,7 @@ T = TypeVar("T")
 R = TypeVar("R")
 
 
-def side_by_side(do: Callable[[T], R], groups: Sequence[tuple[Iterable[T], int]]) -> list[list[R]]:
+def map_groups_concurrently(do: Callable[[T], R], groups: Sequence[tuple[Iterable[T], int]]) -> list[list[R]]:
     """Call ``do`` on every item of every group and return the results, group by group.
 
     Each group is a pair of an iterable of items and the number of threads that process those items. Items are read

@@ -8,7 +8,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Final, TypeAlias, final
 
-from refjs.conform.releases import meant_by
+from refjs.conform.releases import reference_release_for
 from refjs.conform.vector import Vector, VectorError, load
 from refjs.lazy_dataclass import dataclass
 
@@ -89,14 +89,14 @@ def choose(entries: list[Entry], globs: list[str], requirements: list[str]) -> l
     ]
 
 
-def release_of(version: str) -> Release:
+def parse_release(version: str) -> Release:
     """Parse a version string. For example, ``2.12`` gives ``(2, 12, 0)`` and ``2.15.0-dev`` gives ``(2, 15, 0)``."""
     numbers = [int(digits) for digits in _DIGITS.findall(version.partition("-")[0])[:3]]
     major, minor, patch = [*numbers, 0, 0, 0][:3]
     return major, minor, patch
 
 
-def profile_of(info: dict[str, object], release: str | None = None, *, clustered: bool = False) -> Profile:
+def profile_from_info(info: dict[str, object], release: str | None = None, *, clustered: bool = False) -> Profile:
     """Build a server's profile from its INFO object.
 
     If ``release`` is given, the server is checked against that release instead of the version in INFO.
@@ -105,7 +105,7 @@ def profile_of(info: dict[str, object], release: str | None = None, *, clustered
     features = frozenset(name for name in ("headers", "jetstream", "auth_required") if info.get(name))
     members = info.get("connect_urls")
     clustered |= isinstance(members, list) and len(members) > 1 and "cluster" in info
-    return Profile(version, release or meant_by(version), features, clustered)
+    return Profile(version, release or reference_release_for(version), features, clustered)
 
 
 def reason_to_skip(vector: Vector, profile: Profile) -> str:
@@ -115,8 +115,8 @@ def reason_to_skip(vector: Vector, profile: Profile) -> str:
         return f"{NO_FEATURE}{' or '.join(missing)}"
     if vector.standalone and profile.clustered:
         return STANDALONE
-    if vector.since is not None and release_of(profile.checked_as) < release_of(vector.since):
+    if vector.since is not None and parse_release(profile.checked_as) < parse_release(vector.since):
         return f"{OTHER_RELEASE}{vector.since} and later"
-    if vector.until is not None and release_of(profile.checked_as) >= release_of(vector.until):
+    if vector.until is not None and parse_release(profile.checked_as) >= parse_release(vector.until):
         return f"{OTHER_RELEASE}releases before {vector.until}"
     return ""

@@ -7,10 +7,10 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple, TypeAlias
 
 from refjs.conform import imitation
-from refjs.conform.frames import text_of
+from refjs.conform.frames import decode_text
 from refjs.conform.imitation import Imitation
-from refjs.conform.matching import ABSENT, Absent, Json, Scope, assign, fill, is_matcher, match, show
-from refjs.conform.message import FACETS, Received, part_of
+from refjs.conform.matching import ABSENT, Absent, Json, Scope, fill, is_matcher, match, pair_patterns_to_values, show
+from refjs.conform.message import FACETS, Received, extract_message_part
 from refjs.conform.vector import Message
 
 Object: TypeAlias = Mapping[str, Json]
@@ -37,10 +37,10 @@ def differences(wanted: Message, received: Received, scope: Scope) -> list[Field
     """Return every difference between a message and its pattern, and save the captured values in ``scope``."""
     asked = {name: fill(pattern, scope) for name in FACETS if (pattern := getattr(wanted, name)) is not ABSENT}
     names = (*asked, "status", "description", "text", "reply", "headers")
-    return of_message(asked, {name: part_of(received, name, asked.get(name)) for name in names}, scope)
+    return diff_message(asked, {name: extract_message_part(received, name, asked.get(name)) for name in names}, scope)
 
 
-def of_message(asked: Object, parts: Object, scope: Scope) -> list[FieldDifference]:
+def diff_message(asked: Object, parts: Object, scope: Scope) -> list[FieldDifference]:
     """Return every difference between the ``parts`` of a message and the patterns for those parts.
 
     If the status differs, or only one of the two responses is an error, the other parts are not compared.
@@ -60,43 +60,45 @@ def of_message(asked: Object, parts: Object, scope: Scope) -> list[FieldDifferen
         elif name == "json" and isinstance(actual, dict):
             found += _compare_responses(pattern, actual, scope)
         else:
-            found += of_value(pattern, actual, name, scope)
+            found += diff_value(pattern, actual, name, scope)
     return found
 
 
 def _compare_payloads(pattern: Json, actual: Json, scope: Scope) -> Iterable[FieldDifference]:
     """Compare two payloads. If both are API responses, they are compared field by field."""
-    expected, came = imitation.api_response(pattern), imitation.api_response(actual)
+    expected, came = imitation.parse_api_response(pattern), imitation.parse_api_response(actual)
     if expected is None or came is None:
-        return of_value(pattern, actual, "text", scope)
-    fields = list(_compare_responses(exactly(expected), came, scope))
+        return diff_value(pattern, actual, "text", scope)
+    fields = list(_compare_responses(exact_pattern(expected), came, scope))
     return fields or [FieldDifference("text", pattern, actual, Imitation.JSON_LAYOUT)]
 
 
-def exactly(value: Json) -> Json:
+def exact_pattern(value: Json) -> Json:
     """Return the pattern that matches only ``value``."""
     if isinstance(value, dict):
-        return {"$exact": {name: exactly(each) for name, each in value.items()}}
-    return [exactly(each) for each in value] if isinstance(value, list) else value
+        return {"$exact": {name: exact_pattern(each) for name, each in value.items()}}
+    return [exact_pattern(each) for each in value] if isinstance(value, list) else value
 
 
 def _compare_responses(pattern: Json, actual: Object, scope: Scope) -> Iterator[FieldDifference]:
     """Compare two JSON responses. If their errors differ in more than wording, only the errors are reported."""
-    asked = members_of(pattern)
+    asked = required_fields(pattern)
     wanted, came = asked.get("error", ABSENT), actual.get("error", ABSENT)
     wanted = ABSENT if isinstance(wanted, dict) and "$absent" in wanted else wanted
-    fields = list(of_value(pattern, actual, "json", scope))
+    fields = list(diff_value(pattern, actual, "json", scope))
     if not fields:
         return
     if isinstance(wanted, Absent) != isinstance(came, Absent):
-        yield FieldDifference("json", {} if isinstance(wanted, Absent) else {"error": example(wanted)}, dict(actual))
+        yield FieldDifference(
+            "json", {} if isinstance(wanted, Absent) else {"error": example_for_pattern(wanted)}, dict(actual)
+        )
     elif any(each.location.startswith("json.error") and each.imitation is None for each in fields):
-        yield FieldDifference("json", {"error": example(wanted)}, {"error": came})
+        yield FieldDifference("json", {"error": example_for_pattern(wanted)}, {"error": came})
     else:
         yield from fields
 
 
-def of_value(pattern: Json, actual: object, location: str, scope: Scope) -> Iterator[FieldDifference]:
+def diff_value(pattern: Json, actual: object, location: str, scope: Scope) -> Iterator[FieldDifference]:
     """Yield every difference between a JSON value and a pattern whose variables are already substituted."""
     if match(pattern, actual, scope) is None:
         return
@@ -106,10 +108,10 @@ def of_value(pattern: Json, actual: object, location: str, scope: Scope) -> Iter
     elif isinstance(actual, list):
         found = list(_compare_lists(pattern, actual, location, scope))
     if not found:
-        expected, came = example(pattern), None if isinstance(actual, Absent) else actual
+        expected, came = example_for_pattern(pattern), None if isinstance(actual, Absent) else actual
         if isinstance(pattern, dict) and "$base64" in pattern:
-            expected, came = example(pattern["$base64"]), from_base64(came)
-        found = [FieldDifference(location, expected, came, imitation.of_value(location, expected, came))]
+            expected, came = example_for_pattern(pattern["$base64"]), try_decode_base64(came)
+        found = [FieldDifference(location, expected, came, imitation.classify_value(location, expected, came))]
     yield from found
 
 
@@ -118,18 +120,18 @@ def _compare_objects(pattern: Object, actual: Object, location: str, scope: Scop
         others = {name: each for name, each in pattern.items() if name not in _OBJECTS}
         if match(others, actual, scope) is not None:
             return
-    asked = members_of(pattern)
+    asked = required_fields(pattern)
     for name, each in asked.items():
         if name not in actual:
             if match(each, ABSENT, scope) is not None:
-                expected = example(each)
+                expected = example_for_pattern(each)
                 yield FieldDifference(
-                    location, {name: expected}, {}, imitation.of_missing_field(location, name, expected)
+                    location, {name: expected}, {}, imitation.classify_missing_field(location, name, expected)
                 )
         elif isinstance(each, dict) and "$absent" in each:
             yield _extra_field_difference(location, name, actual[name])
         else:
-            yield from of_value(each, actual[name], f"{location}.{name}", scope)
+            yield from diff_value(each, actual[name], f"{location}.{name}", scope)
     if "$exact" in pattern:
         yield from (
             _extra_field_difference(location, name, value) for name, value in actual.items() if name not in asked
@@ -137,7 +139,7 @@ def _compare_objects(pattern: Object, actual: Object, location: str, scope: Scop
 
 
 def _extra_field_difference(location: str, name: str, value: Json) -> FieldDifference:
-    return FieldDifference(location, {}, {name: value}, imitation.of_extra_field(location, name, value))
+    return FieldDifference(location, {}, {name: value}, imitation.classify_extra_field(location, name, value))
 
 
 def _compare_lists(pattern: Json, actual: list[Json], location: str, scope: Scope) -> Iterator[FieldDifference]:
@@ -148,22 +150,22 @@ def _compare_lists(pattern: Json, actual: list[Json], location: str, scope: Scop
         return
 
     def fits(first: int, second: int) -> bool:
-        return all(each.imitation for each in of_value(wanted[first], actual[second], location, dict(scope)))
+        return all(each.imitation for each in diff_value(wanted[first], actual[second], location, dict(scope)))
 
-    order = assign(len(wanted), len(actual), fits) if unordered else range(len(actual))
+    order = pair_patterns_to_values(len(wanted), len(actual), fits) if unordered else range(len(actual))
     for number, index in enumerate(order or ()):
-        yield from of_value(wanted[number], actual[index], f"{location}[{index}]", scope)
+        yield from diff_value(wanted[number], actual[index], f"{location}[{index}]", scope)
 
 
-def from_base64(value: Json) -> Json:
+def try_decode_base64(value: Json) -> Json:
     """Return the text that ``value`` encodes, or ``value`` itself if it is not valid base64."""
     try:
-        return text_of(base64.b64decode(str(value), validate=True))
+        return decode_text(base64.b64decode(str(value), validate=True))
     except ValueError:
         return value
 
 
-def members_of(pattern: Json) -> Object:
+def required_fields(pattern: Json) -> Object:
     """Return the fields that a pattern requires of an object, or an empty dict if it requires none."""
     if not isinstance(pattern, dict):
         return {}
@@ -173,19 +175,23 @@ def members_of(pattern: Json) -> Object:
     return inner if isinstance(inner, dict) else {}
 
 
-def example(pattern: Json) -> Json:
+def example_for_pattern(pattern: Json) -> Json:
     """Return a readable example of a value that matches the pattern."""
     if isinstance(pattern, list):
-        return [example(each) for each in pattern]
+        return [example_for_pattern(each) for each in pattern]
     if not isinstance(pattern, dict):
         return pattern
     if not is_matcher(pattern) or any(name in pattern for name in _OBJECTS):
-        present = members_of(pattern).items()
-        return {name: example(each) for name, each in present if not (isinstance(each, dict) and "$absent" in each)}
+        present = required_fields(pattern).items()
+        return {
+            name: example_for_pattern(each)
+            for name, each in present
+            if not (isinstance(each, dict) and "$absent" in each)
+        }
     tokens = pattern.get("$tokens")
     if isinstance(tokens, list):
-        return ".".join(str(example(token)) for token in tokens)
-    return example(pattern["$unordered"]) if "$unordered" in pattern else _describe_pattern(pattern)
+        return ".".join(str(example_for_pattern(token)) for token in tokens)
+    return example_for_pattern(pattern["$unordered"]) if "$unordered" in pattern else _describe_pattern(pattern)
 
 
 def _describe_pattern(pattern: Object) -> str:
@@ -199,13 +205,15 @@ def _describe_pattern(pattern: Object) -> str:
         case {"$approx": [value, tolerance]}:
             return f"within {tolerance} of {value}"
         case {"$one_of": choices}:
-            return f"one of {show(example(choices))}"
+            return f"one of {show(example_for_pattern(choices))}"
         case {"$contains": items}:
-            return f"a list that contains {show(example(items))}"
+            return f"a list that contains {show(example_for_pattern(items))}"
         case {"$absent": _}:
             return "absent"
         case _:
-            words = (text.format(example(pattern[name])) for name, text in _WORDS.items() if name in pattern)
+            words = (
+                text.format(example_for_pattern(pattern[name])) for name, text in _WORDS.items() if name in pattern
+            )
             return next(words, "any value")
 
 
@@ -218,4 +226,4 @@ def _summarize_pattern(asked: Object) -> Json:
     status, description = asked.get("status"), asked.get("description")
     if isinstance(status, int):
         return f"NATS/1.0 {status} {description if isinstance(description, str) else ''}".strip()
-    return example(asked.get("json", asked.get("text", "a message")))
+    return example_for_pattern(asked.get("json", asked.get("text", "a message")))

@@ -6,7 +6,7 @@ import argparse
 from pathlib import Path
 from typing import Final
 
-from refjs.conform.access import ANY_PORT, LOOPBACK, with_access
+from refjs.conform.access import ANY_PORT, LOOPBACK, add_login_and_options
 from refjs.conform.check_server import IN_PROCESS
 from refjs.conform.levels import Level
 from refjs.conform.link import TargetError
@@ -26,7 +26,7 @@ _FILES: Final = {
 
 
 def add_shared_flags(parser: argparse.ArgumentParser) -> None:
-    """Add the flags that ``target_of`` reads, ``--level``, and the flags for the scorecard's files."""
+    """Add the flags that ``target_url_from_args`` reads, ``--level``, and the flags for the scorecard's files."""
     add = parser.add_argument_group("levels and the scorecard").add_argument
     names = ", ".join(Level)
     level = f"test only these comma-separated levels, and fail if the server lacks one (repeatable): {names}"
@@ -57,7 +57,7 @@ def write_scorecard(args: argparse.Namespace, card: Scorecard) -> None:
         args.badge.write_text(card.as_badge(), encoding="utf-8")
 
 
-def target_of(args: argparse.Namespace) -> str | None:
+def target_url_from_args(args: argparse.Namespace) -> str | None:
     """Return the URL in ``args`` with the login and the TLS settings that the flags give.
 
     Raises ``TargetError`` if the flags contradict each other.
@@ -72,4 +72,4 @@ def target_of(args: argparse.Namespace) -> str | None:
         raise TargetError("Pass either --user with --password, or --token.")
     if url is not None and url.partition(":")[0] == IN_PROCESS:
         raise TargetError(f"The target {IN_PROCESS} has no logins and no TLS.")
-    return with_access(url or f"nats://{LOOPBACK}:{ANY_PORT}", login, options)
+    return add_login_and_options(url or f"nats://{LOOPBACK}:{ANY_PORT}", login, options)

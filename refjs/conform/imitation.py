@@ -87,7 +87,7 @@ class Imitation(StrEnum):
     SERVER_DETAIL = "server-detail"
 
 
-def of_extra_field(parent: str, name: str, value: Json) -> Imitation | None:
+def classify_extra_field(parent: str, name: str, value: Json) -> Imitation | None:
     """Classify a field that nats-server does not send. ``parent`` is the path of the object that has the field."""
     if not parent.startswith("json"):
         return None
@@ -99,7 +99,7 @@ def of_extra_field(parent: str, name: str, value: Json) -> Imitation | None:
     return Imitation.EXTRA_FIELD if name not in _READ_FIELDS or not value else None
 
 
-def of_missing_field(parent: str, name: str, expected: Json) -> Imitation | None:
+def classify_missing_field(parent: str, name: str, expected: Json) -> Imitation | None:
     """Classify a field that nats-server sends and the server omits."""
     if (parent == "info" and name in _BUILD_FIELDS) or _is_server_metadata(name, expected):
         return Imitation.SERVER_DETAIL
@@ -108,7 +108,7 @@ def of_missing_field(parent: str, name: str, expected: Json) -> Imitation | None
     return Imitation.OMITTED_DEFAULT if is_setting and not expected else None
 
 
-def of_value(location: str, expected: Json, actual: Json) -> Imitation | None:
+def classify_value(location: str, expected: Json, actual: Json) -> Imitation | None:
     """Classify a value that differs from the value that nats-server sends."""
     if not isinstance(actual, str):
         return None
@@ -123,7 +123,7 @@ def of_value(location: str, expected: Json, actual: Json) -> Imitation | None:
     return None
 
 
-def of_error_line(expected: str, actual: str) -> Imitation | None:
+def classify_error_line(expected: str, actual: str) -> Imitation | None:
     """Classify a protocol line that arrived in place of a ``-ERR`` line."""
     if not (expected.startswith(_ERR) and actual.startswith(_ERR)):
         return None
@@ -133,7 +133,7 @@ def of_error_line(expected: str, actual: str) -> Imitation | None:
     return Imitation.PROTOCOL_ERROR if same_subject else None
 
 
-def api_response(text: Json) -> dict[str, Json] | None:
+def parse_api_response(text: Json) -> dict[str, Json] | None:
     """Parse ``text`` if it is a JetStream API response or a publish ack. Return None for any other text."""
     try:
         value = json.loads(text) if isinstance(text, str) else None

@@ -16,14 +16,24 @@ from dataclasses import field, replace
 from itertools import count
 from typing import Final, assert_never, final
 
-from refjs.conform.differences import FieldDifference, differences, of_value
-from refjs.conform.frames import bytes_of, header_block_of, text_of
-from refjs.conform.imitation import Imitation, of_error_line
-from refjs.conform.limits import is_too_deep
+from refjs.conform.differences import FieldDifference, diff_value, differences
+from refjs.conform.frames import decode_text, encode_header_block, encode_text
+from refjs.conform.imitation import Imitation, classify_error_line
+from refjs.conform.limits import is_nested_too_deeply
 from refjs.conform.link import Link, TargetError
 from refjs.conform.login import AUTH_REQUIRED, with_credentials
-from refjs.conform.matching import ABSENT, Difference, PatternError, Scope, assign, fill, fill_text, match, show
-from refjs.conform.message import Received, brief, match_message
+from refjs.conform.matching import (
+    ABSENT,
+    Difference,
+    PatternError,
+    Scope,
+    fill,
+    match,
+    pair_patterns_to_values,
+    show,
+    substitute_in_text,
+)
+from refjs.conform.message import Received, match_message, summarize_message
 from refjs.conform.redaction import REDACTED, Secrets
 from refjs.conform.session import Session, Subscription
 from refjs.conform.vector import (
@@ -193,7 +203,7 @@ class VectorRun:
         self.failures = found
         return min(found, key=lambda each: each.is_imitation, default=None)
 
-    def ask_info(self) -> dict[str, object]:
+    def fetch_server_info(self) -> dict[str, object]:
         """Connect and return the INFO object. Raise ``TargetError`` if the target is not a NATS server."""
         try:
             session = self._open_session(Open(on="probe"), raw=True)
@@ -203,7 +213,7 @@ class VectorRun:
             ) from failed
         return dict(json.loads(session.info))
 
-    def ask_login(self) -> str:
+    def try_login(self) -> str:
         """Log in on a new connection. Return how the server refused the login, or an empty string if it did not."""
         try:
             self._connect(Connect(on="login", options={"verbose": False}))
@@ -284,7 +294,7 @@ class VectorRun:
             case Request():
                 self._run_request(step)
             case Pub():
-                self._send(step.on, self._encode_publish(step, fill_text(step.reply, self.scope)))
+                self._send(step.on, self._encode_publish(step, substitute_in_text(step.reply, self.scope)))
             case Expect():
                 self._expect_messages(step)
             case Silent():
@@ -319,7 +329,7 @@ class VectorRun:
     # ------------------------------------------------------------------------------------------- connections
 
     def _open_session(self, step: Open | Connect, *, raw: bool) -> Session:
-        server = fill_text(step.server, self.scope) or self._first
+        server = substitute_in_text(step.server, self.scope) or self._first
         if step.on in self._sessions:
             self._close_session(step.on)
         self.link.open(step.on, server)
@@ -347,7 +357,7 @@ class VectorRun:
 
     def _operate_server(self, step: Operation) -> None:
         """Start, stop, restart or reload a server. A stop or restart closes all connections to that server."""
-        server = fill_text(step.server, self.scope) or self._first
+        server = substitute_in_text(step.server, self.scope) or self._first
         self.transcript.append(f"({_summarize_step(step)})")
         operation = replace(step, server=server)
         if isinstance(operation, Restart | Reload) and operation.config is not None:
@@ -361,7 +371,7 @@ class VectorRun:
                 self._close_session(conn)
 
     def _fill_settings(self, config: Mapping[str, object]) -> dict[str, object]:
-        return {fill_text(name, self.scope): fill(value, self.scope) for name, value in config.items()}
+        return {substitute_in_text(name, self.scope): fill(value, self.scope) for name, value in config.items()}
 
     def _close_session(self, conn: str) -> None:
         self._get_session(conn)
@@ -383,7 +393,7 @@ class VectorRun:
 
     def _await_route(self, conn: str, peer: str) -> None:
         """Publish on ``peer`` until a new subscription on ``conn`` receives a message."""
-        inbox = bytes_of(f"_INBOX.{self.scope['u']}.{self._sids + 1}")
+        inbox = encode_text(f"_INBOX.{self.scope['u']}.{self._sids + 1}")
         subscription, deadline = self._new_subscription(conn, ""), self.link.now() + _ROUTING
         self._send(conn, client.sub(inbox, subscription.sid))
         self._send(peer, client.pub(inbox, b""))
@@ -401,12 +411,12 @@ class VectorRun:
             return
         wanted = self._raw_bytes(step.text, step.base64)
         if _ERROR_LINE.fullmatch(wanted):  # An error with different wording has a different length.
-            self._recv_line(session, text_of(wanted.removesuffix(b"\r\n")), step.within)
+            self._recv_line(session, decode_text(wanted.removesuffix(b"\r\n")), step.within)
             return
         self._wait_until(lambda: len(session.received) >= len(wanted) or session.closed, duration(step.within))
         got = session.received[: len(wanted)]
         if got != wanted:
-            raise _StepFailedError(Difference("", show(text_of(wanted)), _describe_received(session, got)))
+            raise _StepFailedError(Difference("", show(decode_text(wanted)), _describe_received(session, got)))
         session.received = session.received[len(wanted) :]
 
     def _recv_line(self, session: Session, pattern: object, within: str) -> None:
@@ -414,11 +424,11 @@ class VectorRun:
         line, found, rest = session.received.partition(b"\r\n")
         if not found:
             raise _StepFailedError(Difference("", show(pattern), _describe_received(session, line)))
-        difference = match(pattern, text_of(line), self.scope)
+        difference = match(pattern, decode_text(line), self.scope)
         if difference is not None:
             self._fail_unless_tolerated(
                 _StepFailedError(
-                    difference._replace(location=""), fields=_error_wording_difference(pattern, text_of(line))
+                    difference._replace(location=""), fields=_error_wording_difference(pattern, decode_text(line))
                 )
             )
         session.received = rest
@@ -427,7 +437,7 @@ class VectorRun:
         session = self._get_session(step.on)
         self._wait_until(lambda: session.closed, duration(step.within))
         if session.received:
-            raise _StepFailedError(Difference("", "no more data", show(text_of(session.received))))
+            raise _StepFailedError(Difference("", "no more data", show(decode_text(session.received))))
         if not session.closed:
             raise _StepFailedError(Difference("", "a closed connection", "an open connection"))
 
@@ -455,8 +465,8 @@ class VectorRun:
     def _encode_publish(self, step: Pub | Request, reply: str) -> bytes:
         subject, block, payload = self._fill_to_bytes(step.subject), self._header_block(step), self._payload_bytes(step)
         if block:
-            return client.hpub(subject, block, payload, bytes_of(reply))
-        return client.pub(subject, payload, bytes_of(reply))
+            return client.hpub(subject, block, payload, encode_text(reply))
+        return client.pub(subject, payload, encode_text(reply))
 
     def _run_request(self, step: Request) -> None:
         if step.eventually is None:
@@ -476,7 +486,7 @@ class VectorRun:
     def _request_once(self, step: Request) -> None:
         inbox = f"_INBOX.{self.scope['u']}.{self._sids + 1}"
         session, subscription = self._get_session(step.on), self._new_subscription(step.on, "")
-        question = client.sub(bytes_of(inbox), subscription.sid) + self._encode_publish(step, inbox)
+        question = client.sub(encode_text(inbox), subscription.sid) + self._encode_publish(step, inbox)
         self._send(step.on, question)
         self._wait_until(lambda: bool(subscription.waiting or session.errors), self.timeout)
         self._send(step.on, client.unsub(subscription.sid))
@@ -486,7 +496,9 @@ class VectorRun:
             raise _StepFailedError(Difference("", "a response", _describe_no_data(session)))
         self._check_message(step.expect, subscription.waiting.popleft()[1])
         if subscription.waiting:
-            raise _StepFailedError(Difference("", "one response", f"a second one: {brief(subscription.waiting[0][1])}"))
+            raise _StepFailedError(
+                Difference("", "one response", f"a second one: {summarize_message(subscription.waiting[0][1])}")
+            )
 
     def _expect_messages(self, step: Expect) -> None:
         subscriptions = self._get_subscriptions(step.sub)
@@ -500,7 +512,7 @@ class VectorRun:
         for number, (pattern, message) in enumerate(zip(step.messages, taken, strict=False)):
             self._check_message(pattern, message, f"messages[{number}].")
         if len(taken) < wanted:
-            got = ", ".join(brief(message) for message in taken)
+            got = ", ".join(summarize_message(message) for message in taken)
             raise _StepFailedError(Difference("", f"{wanted} messages", f"{len(taken)}: {got}" if got else "none"))
 
     def _expect_in_any_order(self, patterns: list[Message], taken: list[MsgReceived]) -> None:
@@ -511,9 +523,11 @@ class VectorRun:
             fields = differences(patterns[pattern], self._to_received(taken[message]), dict(self.scope))
             return fits(pattern, message) or (bool(fields) and all(each.imitation for each in fields))
 
-        chosen = assign(len(patterns), len(taken), fits) or assign(len(patterns), len(taken), nearly_fits)
+        chosen = pair_patterns_to_values(len(patterns), len(taken), fits) or pair_patterns_to_values(
+            len(patterns), len(taken), nearly_fits
+        )
         if chosen is None:
-            got = ", ".join(brief(message) for message in taken)
+            got = ", ".join(summarize_message(message) for message in taken)
             raise _StepFailedError(Difference("", f"{len(patterns)} messages in any order", got))
         for pattern, message in enumerate(chosen):
             self._check_message(patterns[pattern], taken[message])
@@ -529,7 +543,7 @@ class VectorRun:
             self._flush(conn)
         left = _take_messages(subscriptions, 1)
         if left:
-            raise _StepFailedError(Difference("", "no message", brief(left[0])))
+            raise _StepFailedError(Difference("", "no message", summarize_message(left[0])))
 
     def _expect_silent_connection(self, conn: str) -> None:
         session = self._get_session(conn)
@@ -547,7 +561,7 @@ class VectorRun:
     def _check_message(self, pattern: Message, message: MsgReceived, location: str = "") -> None:
         difference = self._find_difference(pattern, message, self.scope, location)
         if difference is not None:
-            described = difference._replace(actual=f"{difference.actual}, in {brief(message)}")
+            described = difference._replace(actual=f"{difference.actual}, in {summarize_message(message)}")
             fields = differences(pattern, self._to_received(message), self.scope)
             self._fail_unless_tolerated(_StepFailedError(described, pattern, message, fields))
 
@@ -563,7 +577,7 @@ class VectorRun:
         difference = match(pattern, info, self.scope)
         if difference is not None:
             self._fail_unless_tolerated(
-                _StepFailedError(difference, fields=list(of_value(pattern, info, "info", self.scope)))
+                _StepFailedError(difference, fields=list(diff_value(pattern, info, "info", self.scope)))
             )
 
     def _get_session(self, conn: str) -> Session:
@@ -585,7 +599,7 @@ class VectorRun:
         return next((name for name, each in self._subscriptions.items() if each.sid == sid), "")
 
     def _fill_to_bytes(self, text: str) -> bytes:
-        return bytes_of(fill_text(text, self.scope))
+        return encode_text(substitute_in_text(text, self.scope))
 
     def _payload_bytes(self, step: Send | Pub | Request) -> bytes:
         is_json = step.json is not ABSENT
@@ -604,8 +618,8 @@ class VectorRun:
             return self._fill_to_bytes(step.header_block)
         if not step.headers:
             return b""
-        filled = {fill_text(name, self.scope): fill(value, self.scope) for name, value in step.headers.items()}
-        return header_block_of({name: _to_string_list(value) for name, value in filled.items()})
+        filled = {substitute_in_text(name, self.scope): fill(value, self.scope) for name, value in step.headers.items()}
+        return encode_header_block({name: _to_string_list(value) for name, value in filled.items()})
 
     def _send(self, conn: str, data: bytes) -> None:
         self._get_session(conn)
@@ -655,7 +669,7 @@ class VectorRun:
     def _add_to_transcript(self, prefix: str, data: bytes) -> None:
         # Redact secrets before truncating the text, because truncation could cut a secret in half and hide it from
         # redaction.
-        text = self._secrets.redact(text_of(data[: 4 * _TRANSCRIPT_LINE]))
+        text = self._secrets.redact(decode_text(data[: 4 * _TRANSCRIPT_LINE]))
         shown = text[:_TRANSCRIPT_LINE].encode("unicode_escape").decode()
         self.transcript.append(prefix + shown + ("..." if len(text) > _TRANSCRIPT_LINE else ""))
 
@@ -663,9 +677,9 @@ class VectorRun:
 def _error_wording_difference(pattern: object, line: str) -> list[FieldDifference]:
     """Return the difference between two ``-ERR`` lines if no client acts on it, or else an empty list."""
     match pattern:
-        case str() if of_error_line(pattern, line):
+        case str() if classify_error_line(pattern, line):
             return [FieldDifference("line", pattern, line, Imitation.PROTOCOL_ERROR)]
-        case {"$regex": str(regex)} if regex.startswith("-ERR ") and of_error_line(regex, line):
+        case {"$regex": str(regex)} if regex.startswith("-ERR ") and classify_error_line(regex, line):
             return [FieldDifference("line", regex, line, Imitation.PROTOCOL_ERROR)]
         case _:
             return []
@@ -692,7 +706,7 @@ def _to_string_list(value: object) -> list[str]:
 
 def _is_json(text: str) -> bool:
     try:
-        return not is_too_deep(json.loads(text))
+        return not is_nested_too_deeply(json.loads(text))
     except (ValueError, RecursionError):
         return False
 
@@ -706,7 +720,7 @@ def _describe_no_data(session: Session) -> str:
 
 
 def _describe_received(session: Session, data: bytes) -> str:
-    return show(text_of(data)) if data else _describe_no_data(session)
+    return show(decode_text(data)) if data else _describe_no_data(session)
 
 
 def _summarize_step(step: Step) -> str:

@@ -7,7 +7,7 @@ import math
 from pathlib import Path
 from typing import Any, Final
 
-from refjs.conform.limits import MAX_FILE_BYTES, MAX_NESTING, is_too_deep
+from refjs.conform.limits import MAX_FILE_BYTES, MAX_NESTING, is_nested_too_deeply
 from refjs.conform.matching import Json, show
 from refjs.types.saved_text import as_utf8
 
@@ -19,7 +19,7 @@ class JsonFileError(ValueError):
     """A file is unreadable or contains invalid JSON. The caller prefixes the error message with the file name."""
 
 
-def read_bytes(path: Path) -> bytes:
+def read_file_as_utf8(path: Path) -> bytes:
     """Read a text file and return its content converted to UTF-8."""
     try:
         with path.open("rb") as file:
@@ -46,7 +46,7 @@ def decode(data: bytes, *, unique_keys: bool = True) -> Any:  # noqa: ANN401 (th
         raise JsonFileError(f"invalid JSON: {error.msg} in line {error.lineno}, column {error.colno}") from error
     except RecursionError as error:
         raise JsonFileError(too_deep) from error
-    if is_too_deep(value):
+    if is_nested_too_deeply(value):
         raise JsonFileError(too_deep)
     return value
 

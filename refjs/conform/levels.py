@@ -13,7 +13,7 @@ from typing import Final
 
 from refjs.conform import corpus
 from refjs.conform.deviation import Deviation
-from refjs.conform.families.needs import needed_level
+from refjs.conform.families.needs import required_api_level
 from refjs.conform.matching import ABSENT
 from refjs.conform.traces import trace
 from refjs.conform.traces.trace import Trace
@@ -64,7 +64,7 @@ _AUTHENTICATION_SETTINGS: Final = frozenset({"authorization", "accounts", "no_au
 _NAMESPACES: Final = (trace.MARK, "{{u}}")
 
 
-def needed_by_vector(vector: Vector) -> frozenset[Level]:
+def levels_needed_by_vector(vector: Vector) -> frozenset[Level]:
     """Return the levels that a server must have for ``vector`` to apply."""
     levels = {*_levels_of_requests(_list_requests(vector)), *_levels_by_prefix(_BY_RULE, vector.id)}
     levels |= {_BY_FEATURE[name] for name in vector.features}
@@ -77,7 +77,7 @@ def needed_by_vector(vector: Vector) -> frozenset[Level]:
     return frozenset(levels)
 
 
-def needed_by_trace(played: Trace) -> frozenset[Level]:
+def levels_needed_by_trace(played: Trace) -> frozenset[Level]:
     """Return the levels that a server must have for a trace to apply."""
     accounts = {Level.AUTHENTICATION for setup in trace.setups_of(played) if setup.accounts}
     return frozenset({Level.CORE, *accounts, *_levels_of_requests(_list_requests(played))})
@@ -85,33 +85,33 @@ def needed_by_trace(played: Trace) -> frozenset[Level]:
 
 def level_of_vector(vector: Vector) -> Level:
     """Return the level to which ``vector`` belongs."""
-    return highest(needed_by_vector(vector))
+    return highest_level(levels_needed_by_vector(vector))
 
 
-def level_of(deviation: Deviation) -> Level:
+def level_of_deviation(deviation: Deviation) -> Level:
     """Return the level to which a deviation belongs, which is the level of its shortest test."""
     if deviation.operations is not None:
         return Level.CLUSTERING
     if deviation.trace is not None:
-        return highest(needed_by_trace(deviation.trace))
+        return highest_level(levels_needed_by_trace(deviation.trace))
     if deviation.fatal and not deviation.vector:  # One of the traces of a hunt, which all use streams, was the cause.
         return Level.STREAMS
     entry = _built_in_vectors().get(deviation.vector)
     if entry is not None:
         return level_of_vector(entry.vector)
     by_rule = [level for rule in deviation.rules[:1] for level in _levels_by_prefix(_BY_RULE, rule)]
-    return highest(
+    return highest_level(
         [*by_rule, *_levels_of_requests([each for each in deviation.earlier if isinstance(each, trace.Request)])]
     )
 
 
-def rank(deviation: Deviation) -> tuple[int, bool]:
+def deviation_sort_key(deviation: Deviation) -> tuple[int, bool]:
     """Return a sort key that orders deviations by level, and puts those that block other vectors first in a level."""
     entry = _built_in_vectors().get(deviation.vector)
-    return _ORDER[level_of(deviation)], entry is None or entry.area != BASICS
+    return _ORDER[level_of_deviation(deviation)], entry is None or entry.area != BASICS
 
 
-def highest(levels: Iterable[Level]) -> Level:
+def highest_level(levels: Iterable[Level]) -> Level:
     """Return the highest of ``levels``, or the core level if there are none."""
     return max(levels, key=_ORDER.__getitem__, default=Level.CORE)
 
@@ -122,7 +122,7 @@ def configures_authentication(vector: Vector) -> bool:
     return any(not _AUTHENTICATION_SETTINGS.isdisjoint(config) for config in configs)
 
 
-def is_exclusive(test: Vector | Trace) -> bool:
+def needs_global_subjects(test: Vector | Trace) -> bool:
     """Return whether a test asks for a stream on subjects outside its own namespace, such as ``>``.
 
     A faulty server may accept that stream, which then captures the messages of all other tests.
@@ -161,7 +161,7 @@ def _list_requests(test: Vector | Trace) -> list[trace.Request]:
 
 
 def _levels_of_requests(requests: Sequence[trace.Request]) -> Iterator[Level]:
-    if needed_level(Trace(steps=requests, end=0)):
+    if required_api_level(Trace(steps=requests, end=0)):
         yield Level.EXTENSIONS
     for request in requests:
         yield from _levels_by_prefix(_BY_SUBJECT, request.subject)

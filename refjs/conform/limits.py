@@ -30,7 +30,7 @@ MAX_NESTING: Final = 100
 """The maximum JSON nesting depth in a vector file or in a server's response."""
 
 
-def whole_number(lowest: int, highest: int) -> Callable[[str], int]:
+def bounded_int_parser(lowest: int, highest: int) -> Callable[[str], int]:
     """Return an argparse ``type`` that accepts the integers from ``lowest`` to ``highest``."""
 
     def parse(text: str) -> int:
@@ -44,7 +44,7 @@ def whole_number(lowest: int, highest: int) -> Callable[[str], int]:
     return parse
 
 
-def is_too_deep(value: object) -> bool:
+def is_nested_too_deeply(value: object) -> bool:
     """Return whether a JSON value is nested more than ``MAX_NESTING`` levels deep."""
     level = [value]
     for _ in range(MAX_NESTING):

@@ -28,7 +28,7 @@ class Liveness:
 
     def note(self, failure: Failure | None) -> None:
         """Record a vector's result, and probe the server if several vectors in a row have failed to connect."""
-        self._unmet = self._unmet + 1 if is_unmet(failure) else 0
+        self._unmet = self._unmet + 1 if is_first_connect_failure(failure) else 0
         if self._unmet < _ENOUGH or self.lost:
             return
         self._unmet = 0
@@ -38,7 +38,7 @@ class Liveness:
             self.lost = str(error)
 
 
-def is_unmet(failure: Failure | None) -> bool:
+def is_first_connect_failure(failure: Failure | None) -> bool:
     """Return whether a vector failed while opening its first connection."""
     if failure is None or failure.differences:  # The server sent an INFO, although a wrong one.
         return False

@@ -72,18 +72,18 @@ def fill(value: Json, scope: Mapping[str, Json]) -> Json:
     if isinstance(value, list):
         return [fill(item, scope) for item in value]
     if isinstance(value, dict):
-        return {fill_text(key, scope): fill(item, scope) for key, item in value.items()}
+        return {substitute_in_text(key, scope): fill(item, scope) for key, item in value.items()}
     return value
 
 
-def fill_text(text: str, scope: Mapping[str, Json]) -> str:
+def substitute_in_text(text: str, scope: Mapping[str, Json]) -> str:
     """Substitute every ``{{name}}`` in ``text``. Raise ``PatternError`` if a variable is not set."""
     return _VARIABLE.sub(lambda found: str(_look_up_variable(found[1], scope)), text)
 
 
 def _fill_string(text: str, scope: Mapping[str, Json]) -> Json:
     whole = _VARIABLE.fullmatch(text)
-    return fill_text(text, scope) if whole is None else _look_up_variable(whole[1], scope)
+    return substitute_in_text(text, scope) if whole is None else _look_up_variable(whole[1], scope)
 
 
 def _look_up_variable(name: str, scope: Mapping[str, Json]) -> Json:
@@ -242,7 +242,9 @@ def _match_unordered(argument: Json, actual: object, scope: Scope, location: str
     assert isinstance(argument, list)
     if not isinstance(actual, list) or len(actual) != len(argument):
         return Difference(location, f"an array of {len(argument)} elements", show(actual))
-    assigned = assign(len(argument), len(actual), lambda i, j: match(argument[i], actual[j], dict(scope)) is None)
+    assigned = pair_patterns_to_values(
+        len(argument), len(actual), lambda i, j: match(argument[i], actual[j], dict(scope)) is None
+    )
     if assigned is None:
         return Difference(location, f"{show(argument)} in any order", show(actual))
     for number, index in enumerate(assigned):
@@ -310,7 +312,7 @@ OPERATORS: Final[Mapping[str, Operator]] = {
 }
 
 
-def assign(patterns: int, values: int, fits: Callable[[int, int], bool]) -> list[int] | None:
+def pair_patterns_to_values(patterns: int, values: int, fits: Callable[[int, int], bool]) -> list[int] | None:
     """Pair each pattern with a different value that matches it.
 
     Returns the index of the value that was chosen for each pattern, or None if no complete pairing exists.

@@ -7,8 +7,8 @@ import json
 from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
 
-from refjs.conform.frames import headers_of, status_of, text_of
-from refjs.conform.limits import is_too_deep
+from refjs.conform.frames import decode_text, parse_headers, parse_status
+from refjs.conform.limits import is_nested_too_deeply
 from refjs.conform.matching import ABSENT, Difference, Json, Scope, fill, match, show
 from refjs.conform.vector import Message
 from refjs.wire.client import MsgReceived
@@ -27,30 +27,30 @@ def match_message(pattern: Message, received: Received, scope: Scope, location: 
         wanted: Json = getattr(pattern, name)
         if wanted is not ABSENT:
             filled = fill(wanted, scope)
-            difference = match(filled, part_of(received, name, filled), scope, f"{location}{name}")
+            difference = match(filled, extract_message_part(received, name, filled), scope, f"{location}{name}")
             if difference is not None:
                 return difference
     return None
 
 
-def part_of(received: Received, name: str, pattern: Json) -> Json:
+def extract_message_part(received: Received, name: str, pattern: Json) -> Json:
     """Return the part of a message that the pattern field ``name`` checks, in the form that ``pattern`` expects."""
     return _read_headers(received, pattern) if name == "headers" else FACETS[name](received)
 
 
-def brief(message: MsgReceived) -> str:
+def summarize_message(message: MsgReceived) -> str:
     """Return a one-line summary of a message."""
-    block = f" {show(text_of(message.headers))}" if message.headers else ""
-    return f"{text_of(message.subject)}{block} {show(text_of(message.payload))}"
+    block = f" {show(decode_text(message.headers))}" if message.headers else ""
+    return f"{decode_text(message.subject)}{block} {show(decode_text(message.payload))}"
 
 
 def _status_code(received: Received) -> Json:
-    status = status_of(received.message.headers)
+    status = parse_status(received.message.headers)
     return None if status is None else status[0]
 
 
 def _status_description(received: Received) -> Json:
-    status = status_of(received.message.headers)
+    status = parse_status(received.message.headers)
     return ABSENT if status is None else status[1]
 
 
@@ -63,7 +63,7 @@ def _read_headers(received: Received, pattern: Json) -> Json:
     if not received.message.headers:
         return None
     wanted = pattern if isinstance(pattern, dict) else {}
-    headers = headers_of(received.message.headers)
+    headers = parse_headers(received.message.headers)
     return {name: values if isinstance(wanted.get(name), list) else values[0] for name, values in headers.items()}
 
 
@@ -71,20 +71,20 @@ def _parse_payload(received: Received) -> Json:
     try:
         value = json.loads(received.message.payload)
     except (ValueError, RecursionError):
-        return text_of(received.message.payload)
-    return text_of(received.message.payload) if is_too_deep(value) else value
+        return decode_text(received.message.payload)
+    return decode_text(received.message.payload) if is_nested_too_deeply(value) else value
 
 
 FACETS: Final[Mapping[str, Callable[[Received], Json]]] = {
     "sub": lambda received: received.sub,
     "status": _status_code,
     "description": _status_description,
-    "subject": lambda received: text_of(received.message.subject),
-    "reply": lambda received: text_of(received.message.reply) or None,
+    "subject": lambda received: decode_text(received.message.subject),
+    "reply": lambda received: decode_text(received.message.reply) or None,
     "headers": lambda received: _read_headers(received, {}),
-    "header_block": lambda received: text_of(received.message.headers),
+    "header_block": lambda received: decode_text(received.message.headers),
     "size": lambda received: len(received.message.payload),
-    "text": lambda received: text_of(received.message.payload),
+    "text": lambda received: decode_text(received.message.payload),
     "base64": lambda received: base64.b64encode(received.message.payload).decode(),
     "json": _parse_payload,
 }

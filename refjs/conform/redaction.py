@@ -44,7 +44,7 @@ _DISTINCTIVE: Final = 12
 """Secrets of at least this length are redacted everywhere. Shorter secrets are redacted only as whole words."""
 
 
-def public_url(url: str) -> str:
+def redact_url(url: str) -> str:
     """Return ``url`` without its user, password, token and query; the URL may be malformed."""
     return _split_url(url)[0]
 
@@ -61,19 +61,19 @@ def read_key_file(path: str) -> str:
         return file.read(_LONGEST_KEY_FILE)
 
 
-def public_command(command: str) -> str:
+def redact_command(command: str) -> str:
     """Return ``command`` without the credentials in its URLs and the values of options such as ``--pass``."""
     return _redact_command(command, [])
 
 
-def public_words(words: Sequence[str]) -> list[str]:
+def redact_arguments(words: Sequence[str]) -> list[str]:
     """Return the words of a command line, with credentials and the values of secret options removed."""
     return _redact_words(words, [])
 
 
-def public_target(url: str | None, command: str | None) -> str:
+def redacted_target_name(url: str | None, command: str | None) -> str:
     """Return the name of a server for reports, which is its redacted URL or else its redacted start command."""
-    return public_url(url) if url and "{port}" not in url else public_command(command or "")
+    return redact_url(url) if url and "{port}" not in url else redact_command(command or "")
 
 
 @final

@@ -33,7 +33,7 @@ def named(text: str) -> str:
     return found
 
 
-def meant_by(version: str) -> str:
+def reference_release_for(version: str) -> str:
     """Return the release whose intended behaviour is expected of a server that reports ``version``.
 
     A known nats-server release is checked against its own intended behaviour. A patch release that is newer than all
@@ -54,7 +54,7 @@ def known(vector: str) -> tuple[str, ...]:
     return _record().get(vector, ())
 
 
-def last_failing(vector: str, release: str) -> tuple[str, ...]:
+def last_failing_releases(vector: str, release: str) -> tuple[str, ...]:
     """Return the last release of each failing range from ``release`` on, or nothing if ``release`` passes the vector.
 
     Two vectors that fail because of one bug have the same result, because the same releases fixed them.
@@ -67,11 +67,15 @@ def last_failing(vector: str, release: str) -> tuple[str, ...]:
     return tuple(ends[-1] for ends in left) if left and RELEASES.index(left[0][0]) <= position else ()
 
 
-def defects_of(release: str) -> dict[str, str]:
+def known_failure_baseline(release: str) -> dict[str, str]:
     """Return a baseline of accepted failures that lists the vectors that a nats-server release is known to fail."""
     if release not in RELEASES:
         raise ValueError(f"Unknown release {release}")
-    return {vector: f"a known bug in nats-server {release}" for vector in _record() if last_failing(vector, release)}
+    return {
+        vector: f"a known bug in nats-server {release}"
+        for vector in _record()
+        if last_failing_releases(vector, release)
+    }
 
 
 @lru_cache(1)

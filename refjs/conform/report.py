@@ -28,7 +28,7 @@ from refjs.conform.run import (
     Verdict,
 )
 from refjs.conform.scorecard import Scorecard
-from refjs.terminal import printable
+from refjs.terminal import escape_control_chars
 from refjs.types.units import SECOND
 
 _RULE_SHOWN: Final = 240
@@ -72,26 +72,28 @@ def print_report(console: Console, report: Report, card: Scorecard, *, verbose: 
 
     With ``verbose``, also print the verdicts by area, and the reason for each skipped or excused vector.
     """
-    console.print(printable(card.server), style="bold", soft_wrap=True)
+    console.print(escape_control_chars(card.server), style="bold", soft_wrap=True)
     console.print(card.as_table())
     console.print(card.summary, style="bold", soft_wrap=True)
     if card.missing:
         advice = "If that is intended, pass --level with only the levels that it has."
         console.print(f"The server lacks {', '.join(card.missing)}. {advice}", soft_wrap=True)
     for note in card.notes:
-        console.print(printable(note), soft_wrap=True)
+        console.print(escape_control_chars(note), soft_wrap=True)
     if report.profile.clustered and "jetstream" in report.profile.features:
         console.print("Generated cases and random traces need a standalone server, so none ran.", soft_wrap=True)
     if report.leftovers:
         names = ", ".join(report.leftovers[:_LEFTOVERS_SHOWN]) + (", ..." * (len(report.leftovers) > _LEFTOVERS_SHOWN))
         left = f"The server did not delete {counted(len(report.leftovers), 'stream')} of this run: {names}."
-        console.print(printable(f"{left} Reset the server before the next run."), style="yellow", soft_wrap=True)
+        console.print(
+            escape_control_chars(f"{left} Reset the server before the next run."), style="yellow", soft_wrap=True
+        )
     if verbose:
         console.print(area_table(report))
         for each in report.outcomes:
             if each.reason and each.reason != IMITATION:
                 line = f"{each.verdict.value:9} {each.entry.vector.id:18} {each.entry.path}: {each.reason}"
-                console.print(printable(line), style="dim", soft_wrap=True)
+                console.print(escape_control_chars(line), style="dim", soft_wrap=True)
     skipped = skipped_by_reason(report)
     if skipped:
         reasons = ", ".join(f"{count:,} {label}" for label, count in skipped.most_common())
@@ -116,7 +118,7 @@ def area_table(report: Report) -> Table:
         table.add_column(verdict.value, justify="right", style=_STYLES[verdict])
     rows = {area: [each for each in report.outcomes if each.entry.area == area] for area in areas_of(report)}
     for area, outcomes in rows.items():
-        table.add_row(printable(area), *_format_verdict_counts(outcomes))
+        table.add_row(escape_control_chars(area), *_format_verdict_counts(outcomes))
     table.add_section()
     table.add_row("all", *_format_verdict_counts(report.outcomes))
     return table
@@ -127,7 +129,7 @@ def _format_verdict_counts(outcomes: list[Outcome]) -> list[str]:
     return [str(number) if number else "." for number in numbers]
 
 
-def shorten(text: str) -> str:
+def truncate_rule_text(text: str) -> str:
     """Truncate a rule's text for display in a terminal."""
     return text if len(text) <= _RULE_SHOWN else f"{text[:_RULE_SHOWN]}..."
 
@@ -138,11 +140,13 @@ def comparison_table(reports: list[Report]) -> Table:
     table.add_column("area")
     for report in reports:
         table.add_column(
-            f"{printable(report.target)}\nversion {printable(report.profile.version)}", justify="right", overflow="fold"
+            f"{escape_control_chars(report.target)}\nversion {escape_control_chars(report.profile.version)}",
+            justify="right",
+            overflow="fold",
         )
     areas = dict.fromkeys(area for report in reports for area in areas_of(report))
     for area in areas:
-        table.add_row(printable(area), *(_format_pass_count(report, area) for report in reports))
+        table.add_row(escape_control_chars(area), *(_format_pass_count(report, area) for report in reports))
     table.add_section()
     table.add_row("all", *(_format_pass_count(report, None) for report in reports))
     return table
@@ -156,13 +160,13 @@ def _format_pass_count(report: Report, area: str | None) -> Text:
     return Text.assemble((str(passed), colour), f" of {applicable}")
 
 
-def differing(reports: list[Report]) -> list[tuple[Outcome, list[Verdict]]]:
+def differing_verdicts(reports: list[Report]) -> list[tuple[Outcome, list[Verdict]]]:
     """Return the vectors whose verdict differs between servers, together with each server's verdict."""
     rows = zip(*(report.outcomes for report in reports), strict=True)
     return [(row[0], [each.verdict for each in row]) for row in rows if len({each.verdict for each in row}) > 1]
 
 
-def as_json(report: Report) -> dict[str, object]:
+def report_to_json(report: Report) -> dict[str, object]:
     """Return the report as JSON. Each failed vector includes its protocol transcript."""
     return {
         "target": report.target,
@@ -198,19 +202,19 @@ def _outcome_json(outcome: Outcome) -> dict[str, object]:
     return described
 
 
-def as_junit(target: str, report: Report | None, further: ET.Element | None = None) -> str:
+def report_to_junit(target: str, report: Report | None, further: ET.Element | None = None) -> str:
     """Return JUnit XML with one test suite per test area and one test case per vector.
 
     ``further`` is an additional test suite to append to the XML.
     """
-    root = ET.Element("testsuites", name=xml_text(f"refjs conform {target}"))
+    root = ET.Element("testsuites", name=escape_non_printable(f"refjs conform {target}"))
     for area in [] if report is None else areas_of(report):
         assert report is not None, "areas exist only if there is a report"
         outcomes = [each for each in report.outcomes if each.entry.area == area]
         failures = sum(each.verdict is Verdict.FAILED for each in outcomes)
         skipped = sum(each.verdict not in {Verdict.FAILED, Verdict.PASSED} for each in outcomes)
         counts = {"tests": str(len(outcomes)), "failures": str(failures), "skipped": str(skipped)}
-        suite = ET.SubElement(root, "testsuite", {"name": xml_text(area), **counts})
+        suite = ET.SubElement(root, "testsuite", {"name": escape_non_printable(area), **counts})
         for outcome in outcomes:
             _junit_case(suite, outcome)
     if further is not None and len(further):
@@ -219,7 +223,7 @@ def as_junit(target: str, report: Report | None, further: ET.Element | None = No
     return str(ET.tostring(root, encoding="unicode", xml_declaration=True))
 
 
-def xml_text(text: str) -> str:
+def escape_non_printable(text: str) -> str:
     """Escape the non-printable characters in ``text``, which XML may not allow."""
     return "".join(each if each.isprintable() else each.encode("unicode_escape").decode() for each in text)
 
@@ -229,12 +233,14 @@ def _junit_case(suite: ET.Element, outcome: Outcome) -> None:
     seconds = f"{outcome.elapsed // SECOND}.{outcome.elapsed % SECOND // 1_000_000:03d}"
     name = f"{vector.id} {vector.title}"
     case = ET.SubElement(
-        suite, "testcase", {"classname": xml_text(outcome.entry.path), "name": xml_text(name), "time": seconds}
+        suite,
+        "testcase",
+        {"classname": escape_non_printable(outcome.entry.path), "name": escape_non_printable(name), "time": seconds},
     )
     if outcome.verdict is Verdict.FAILED and failure is not None:
         message = f"{failure.location} ({failure.step}): expected {failure.expected}, got {failure.actual}"
-        ET.SubElement(case, "failure", {"message": xml_text(message)}).text = "\n".join(
-            map(xml_text, outcome.transcript)
+        ET.SubElement(case, "failure", {"message": escape_non_printable(message)}).text = "\n".join(
+            map(escape_non_printable, outcome.transcript)
         )
     elif outcome.verdict is not Verdict.PASSED:
-        ET.SubElement(case, "skipped", {"message": xml_text(outcome.reason or outcome.verdict.value)})
+        ET.SubElement(case, "skipped", {"message": escape_non_printable(outcome.reason or outcome.verdict.value)})

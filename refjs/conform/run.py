@@ -11,16 +11,16 @@ from functools import partial
 from itertools import chain
 from typing import Final, TypeAlias, final
 
-from refjs.conform.concurrency import side_by_side
-from refjs.conform.corpus import Entry, Profile, profile_of, reason_to_skip
+from refjs.conform.concurrency import map_groups_concurrently
+from refjs.conform.corpus import Entry, Profile, profile_from_info, reason_to_skip
 from refjs.conform.internal_error import InternalError, recorded
 from refjs.conform.interpreter import CLOSED, Failure, VectorRun
 from refjs.conform.leftovers import sweep
-from refjs.conform.levels import configures_authentication, is_exclusive
+from refjs.conform.levels import configures_authentication, needs_global_subjects
 from refjs.conform.link import Link, TargetError
-from refjs.conform.liveness import Liveness, is_unmet
+from refjs.conform.liveness import Liveness, is_first_connect_failure
 from refjs.conform.login import AUTH_REQUIRED, omits_connect
-from refjs.conform.matching import PatternError, Scope, fill_text
+from refjs.conform.matching import PatternError, Scope, substitute_in_text
 from refjs.conform.owned.server_pool import ServerPool
 from refjs.conform.timeouts import TimeoutTracker, without
 from refjs.conform.vector import Need, Request, Vector, VectorError
@@ -98,7 +98,7 @@ class Report:
         return sum(outcome.verdict in verdicts for outcome in self.outcomes)
 
 
-def strictly(report: Report, baseline: Mapping[str, str] | None = None) -> Report:
+def as_strict_report(report: Report, baseline: Mapping[str, str] | None = None) -> Report:
     """Return a copy of ``report`` in which every difference from nats-server fails a MUST vector."""
     outcomes = list(report.outcomes)
     for index, each in enumerate(outcomes):
@@ -109,7 +109,7 @@ def strictly(report: Report, baseline: Mapping[str, str] | None = None) -> Repor
     return replace(report, outcomes=outcomes)
 
 
-def token_of(text: str) -> str:
+def name_prefix_for(text: str) -> str:
     """Derive from ``text`` the eight-character name prefix that replaces ``{{u}}`` in a vector."""
     digest = hashlib.sha256(text.encode()).digest()
     return "".join(_ALPHABET[byte % len(_ALPHABET)] for byte in digest[:TOKEN_LENGTH])
@@ -124,17 +124,17 @@ def probe(connect: LinkFactory, release: str | None = None) -> Profile:
     link = connect()
     try:
         asking = VectorRun(link, {})
-        info = asking.ask_info()
+        info = asking.fetch_server_info()
         if info.get("tls_required") and not link.encrypted:
             raise TargetError("The server requires TLS. Use a tls:// URL, and --tlsca for a private authority.")
-        refusal = asking.ask_login() if link.login or link.encrypted or info.get(AUTH_REQUIRED) else ""
+        refusal = asking.try_login() if link.login or link.encrypted or info.get(AUTH_REQUIRED) else ""
         if refusal and link.login and not (refusal == CLOSED and info.get("tls_verify")):
             raise TargetError(f"The server refused the login ({refusal}). Check the credentials.")
         if refusal and info.get("tls_verify"):
             raise TargetError(f"The server refused the client ({refusal}). Check --tlscert and --tlskey.")
         if refusal and info.get(AUTH_REQUIRED):
             raise TargetError("The server requires a login. Pass --user and --password, --token, --nkey or --creds.")
-        return profile_of(info, release, clustered=link.clustered)
+        return profile_from_info(info, release, clustered=link.clustered)
     finally:
         _close_link(link)
 
@@ -218,7 +218,7 @@ class _Runner:
         if shared:
             self._liveness.note(outcome.failure)
             if "jetstream" in vector.features and outcome.verdict is not Verdict.SKIPPED:
-                self._tokens.add(token_of(salt))
+                self._tokens.add(name_prefix_for(salt))
         if not time:
             self.on_done()
         return outcome
@@ -233,7 +233,7 @@ class _Runner:
             return outcomes
         light = [each for each in failed if each.vector.need is None and "jetstream" not in each.vector.features]
         rerun = partial(self.check, time=" again")
-        [together] = side_by_side(rerun, [(light, len(light))])
+        [together] = map_groups_concurrently(rerun, [(light, len(light))])
         again = {id(each.entry): each for each in [*together, *(rerun(each) for each in failed if each not in light)]}
         return [again.get(id(each.entry), each) for each in outcomes]
 
@@ -243,7 +243,11 @@ class _Runner:
             self.on_done()
             return Outcome(entry, Verdict.SKIPPED, f"{BLOCKED}{self._captured_by.entry.vector.id}")
         outcome = self.check(entry)
-        if outcome.failure is not None and not outcome.failure.is_imitation and not is_unmet(outcome.failure):
+        if (
+            outcome.failure is not None
+            and not outcome.failure.is_imitation
+            and not is_first_connect_failure(outcome.failure)
+        ):
             self._captured_by = None if sweep(self.connect, {str(outcome.names["u"])}) == [] else outcome
         return outcome
 
@@ -251,7 +255,8 @@ class _Runner:
         """Build the report. If the server became unreachable, vectors that could not connect count as skipped."""
         if self._liveness.lost:
             outcomes = [
-                Outcome(each.entry, Verdict.SKIPPED, LOST) if is_unmet(each.failure) else each for each in outcomes
+                Outcome(each.entry, Verdict.SKIPPED, LOST) if is_first_connect_failure(each.failure) else each
+                for each in outcomes
             ]
             return Report(target, self.profile, outcomes, self._liveness.lost, self.errors)
         leftovers = sweep(self.connect, self._tokens) if self._tokens else []
@@ -263,13 +268,15 @@ class _Runner:
 def _cleanup_stream_names(outcome: Outcome) -> list[str]:
     """Return the names of the streams that a vector deletes in its cleanup steps."""
     subjects = (step.subject for step in outcome.entry.vector.cleanup if isinstance(step, Request))
-    return [fill_text(each.rpartition(".")[2], outcome.names) for each in subjects if ".STREAM.DELETE." in each]
+    return [
+        substitute_in_text(each.rpartition(".")[2], outcome.names) for each in subjects if ".STREAM.DELETE." in each
+    ]
 
 
 def _split_off_exclusive(entries: Iterable[Entry], exclusive: list[Entry]) -> Iterator[Entry]:
     """Yield the vectors that can share a server with other vectors, and append the rest to ``exclusive``."""
     for entry in entries:
-        if entry.vector.need is None and is_exclusive(entry.vector):
+        if entry.vector.need is None and needs_global_subjects(entry.vector):
             exclusive.append(entry)
         else:
             yield entry
@@ -284,7 +291,7 @@ def _run_concurrently(
     run_one: Callable[[Entry], Outcome], entries: list[Entry], more: Iterable[Entry], jobs: int, pool: ServerPool | None
 ) -> list[Outcome]:
     if pool is None:
-        return side_by_side(run_one, [(chain(entries, more), jobs)])[0]
+        return map_groups_concurrently(run_one, [(chain(entries, more), jobs)])[0]
     late: list[Entry] = []
 
     def coming() -> Iterator[Entry]:
@@ -297,10 +304,14 @@ def _run_concurrently(
     plain = [entry for entry in entries if entry.vector.need is None]
     clustered = [entry for entry in entries if entry.vector.need is Need.CLUSTER]
     alone = [entry for entry in entries if entry.vector.need not in {None, Need.CLUSTER}]
-    groups = [(chain(plain, coming()), jobs), (alone, pool.at_a_time), (clustered, pool.at_a_time)]
+    groups = [
+        (chain(plain, coming()), jobs),
+        (alone, pool.max_concurrent_vectors),
+        (clustered, pool.max_concurrent_vectors),
+    ]
     stages = [groups] if pool.apart else [[group] for group in groups]
-    stages.append([(late, pool.at_a_time)])
-    outcomes = [outcome for stage in stages for done in side_by_side(run_one, stage) for outcome in done]
+    stages.append([(late, pool.max_concurrent_vectors)])
+    outcomes = [outcome for stage in stages for done in map_groups_concurrently(run_one, stage) for outcome in done]
     with suppress(TargetError):  # The vector that left the server unable to start has already failed.
         pool.restore()
     return outcomes
@@ -330,7 +341,7 @@ def _check_server(
     if reason:
         _close_link(link)
         return Outcome(entry, Verdict.SKIPPED, reason)
-    vector_run = VectorRun(link, {"u": token_of(salt)}, timeouts.timeout)
+    vector_run = VectorRun(link, {"u": name_prefix_for(salt)}, timeouts.timeout)
     start = link.now()
     try:
         failure = vector_run.run(tried)

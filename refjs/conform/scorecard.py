@@ -13,10 +13,10 @@ from rich import box
 from rich.table import Table
 
 from refjs.conform.deviation import Deviation
-from refjs.conform.levels import BASICS, Level, level_of, level_of_vector
+from refjs.conform.levels import BASICS, Level, level_of_deviation, level_of_vector
 from refjs.conform.matching import Json
 from refjs.conform.run import BLOCKED, NO_LEVEL, Outcome, Report, Verdict
-from refjs.terminal import printable
+from refjs.terminal import escape_control_chars
 
 
 @unique
@@ -147,7 +147,7 @@ class Scorecard(NamedTuple):
 
 def scorecard_of(report: Report, findings: Iterable[Deviation], wanted: Collection[Level] = ()) -> Scorecard:
     """Return the scorecard of a run. ``findings`` are the deviations that fail the run."""
-    found = Counter(map(level_of, findings))
+    found = Counter(map(level_of_deviation, findings))
     outcomes: dict[Level, list[Outcome]] = {level: [] for level in Level}
     for outcome in report.outcomes:
         outcomes[level_of_vector(outcome.entry.vector)].append(outcome)
@@ -175,7 +175,7 @@ def _cluster_notes(report: Report) -> Iterator[str]:
 
 
 def _escape_markdown(text: str) -> str:
-    return _MARKUP.sub(r"\\\g<0>", printable(text))
+    return _MARKUP.sub(r"\\\g<0>", escape_control_chars(text))
 
 
 def _build_row(level: Level, outcomes: Sequence[Outcome], findings: int, *, is_wanted: bool) -> Row:

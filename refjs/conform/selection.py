@@ -9,9 +9,9 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from refjs.conform.frames import bytes_of
+from refjs.conform.frames import encode_text
 from refjs.conform.generator.draft import Option
-from refjs.conform.levels import Level, highest, is_exclusive, needed_by_trace
+from refjs.conform.levels import Level, highest_level, levels_needed_by_trace, needs_global_subjects
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.trace import Request, Step, Subscribe, Trace
@@ -54,7 +54,7 @@ class Selection(NamedTuple):
         """Whether no generated case and no random trace is selected."""
         return not self.has_streams and not self._has_core
 
-    def lacking_options(self) -> Mapping[str, bool]:
+    def fixed_trace_options(self) -> Mapping[str, bool]:
         """Return the options that random traces must or must not have on this server."""
         fixed: dict[str, bool] = {} if self._has_core else {Option.JETSTREAM: True, Option.CORE: False}
         fixed |= {} if self.has_streams else {Option.JETSTREAM: False}
@@ -64,15 +64,15 @@ class Selection(NamedTuple):
         """Return whether ``trace`` is selected."""
         if self == Selection():
             return True
-        needed = needed_by_trace(trace)
-        is_wanted = not self.wanted or highest(needed) in self.wanted
+        needed = levels_needed_by_trace(trace)
+        is_wanted = not self.wanted or highest_level(needed) in self.wanted
         return is_wanted and needed.isdisjoint(self.unusable) and not self._is_avoided(trace)
 
-    def of_generated(self, cases: Iterable[Case]) -> Iterator[Case]:
+    def select_generated_cases(self, cases: Iterable[Case]) -> Iterator[Case]:
         """Yield the selected cases that can run while other traces use the same server."""
-        return (case for case in cases if self.includes(case.trace) and not is_exclusive(case.trace))
+        return (case for case in cases if self.includes(case.trace) and not needs_global_subjects(case.trace))
 
-    def of_random(self, cases: Iterable[Case]) -> Iterator[Case]:
+    def restrict_random_cases(self, cases: Iterable[Case]) -> Iterator[Case]:
         """Yield random traces without the steps, fields and headers that belong to levels that are not selected.
 
         Almost every random trace uses several levels, so omitting whole traces would leave none.
@@ -112,7 +112,7 @@ def _strip_banned_features(step: Step, banned: frozenset[Level]) -> Step | None:
 
 
 def _is_allowed(step: Request, banned: frozenset[Level]) -> bool:
-    return banned.isdisjoint(needed_by_trace(Trace(steps=[step], end=0)))
+    return banned.isdisjoint(levels_needed_by_trace(Trace(steps=[step], end=0)))
 
 
 def _subscribes_to_itself(test: Vector | Trace) -> bool:
@@ -121,7 +121,7 @@ def _subscribes_to_itself(test: Vector | Trace) -> bool:
     for conn, is_subscription, subject in _list_subs_and_pubs(test):
         if is_subscription:
             subscribed[conn].append(subject)
-        elif any(matches(bytes_of(each), bytes_of(subject)) for each in subscribed[conn]):
+        elif any(matches(encode_text(each), encode_text(subject)) for each in subscribed[conn]):
             return True
     return False
 
@@ -132,7 +132,7 @@ def _joins_a_queue(test: Vector | Trace) -> bool:
 
 def _subscribes_to_wildcards(test: Vector | Trace) -> bool:
     return any(
-        is_subscription and has_wildcards(bytes_of(subject))
+        is_subscription and has_wildcards(encode_text(subject))
         for _, is_subscription, subject in _list_subs_and_pubs(test)
     )
 

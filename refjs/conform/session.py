@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import field
 from typing import final
 
-from refjs.conform.frames import text_of
+from refjs.conform.frames import decode_text
 from refjs.lazy_dataclass import dataclass
 from refjs.wire.client import PONG, ClientParser, ErrReceived, InfoReceived, MsgReceived, PingReceived, PongReceived
 
@@ -55,7 +55,7 @@ class Session:
         self.received += data
         line, found, rest = self.received.partition(b"\r\n")
         if found:
-            self.greeting = text_of(line)
+            self.greeting = decode_text(line)
             self.info = self.greeting.removeprefix("INFO ")
             self.received = b""
             return self.feed(rest, order)
@@ -83,7 +83,7 @@ class Session:
                 case ErrReceived():
                     self.errors.append(event.text)
                 case InfoReceived():
-                    self.info = text_of(event.json)
+                    self.info = decode_text(event.json)
                 case _:
                     pass  # Ignore +OK, which only tests on raw connections check.
         return answer

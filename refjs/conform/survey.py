@@ -16,7 +16,7 @@ from refjs.conform import corpus
 from refjs.conform.corpus import NO_FEATURE, OTHER_RELEASE, Entry, Profile
 from refjs.conform.internal_error import InternalError
 from refjs.conform.interpreter import CLOSED
-from refjs.conform.levels import BASICS, Level, highest, level_of_vector, needed_by_vector
+from refjs.conform.levels import BASICS, Level, highest_level, level_of_vector, levels_needed_by_vector
 from refjs.conform.owned.server_pool import NO_SETTING, ServerPool
 from refjs.conform.run import BLOCKED, NO_LEVEL, LinkFactory, Outcome, Report, Verdict, probe, run
 from refjs.conform.selection import SUBSCRIPTIONS, Selection
@@ -111,19 +111,19 @@ class Survey:
                 decided.append(outcome)
         return left, decided
 
-    def runnable(self, entries: Iterable[Entry]) -> Iterator[Entry]:
+    def runnable_vectors(self, entries: Iterable[Entry]) -> Iterator[Entry]:
         """Yield the generated vectors that rely on no broken operation."""
         return (entry for entry in entries if not self.broken or self._skip_outcome(entry) is None)
 
-    def may_need(self, basic: Entry) -> bool:
+    def should_run_basic(self, basic: Entry) -> bool:
         """Return whether a basic vector can run, and whether its result can matter for the wanted levels."""
         is_relevant = not (self.wanted and basic.vector.need) or level_of_vector(basic.vector) in self.wanted
         return is_relevant and self._skip_outcome(basic) is None
 
     def _skip_outcome(self, entry: Entry) -> Outcome | None:
-        needed = needed_by_vector(entry.vector)
+        needed = levels_needed_by_vector(entry.vector)
         if lacking := needed & self.absent:
-            return Outcome(entry, Verdict.SKIPPED, f"{NO_LEVEL}{highest(lacking)}")
+            return Outcome(entry, Verdict.SKIPPED, f"{NO_LEVEL}{highest_level(lacking)}")
         for basic in self.broken:
             is_used_by = _BY_NAME[basic.name].is_used_by
             if level_of_vector(basic.vector) in needed if is_used_by is None else is_used_by(entry.vector):
@@ -171,7 +171,7 @@ def _has_failed(outcome: Outcome) -> bool:
     return outcome.verdict in {Verdict.FAILED, Verdict.EXPECTED}
 
 
-def survey(
+def run_survey(
     connect: LinkFactory,
     *,
     pool: ServerPool | None = None,
@@ -199,7 +199,7 @@ def survey(
         return report.outcomes
 
     for stage in _STAGES:
-        entries = [basics[name] for name in stage if found.may_need(basics[name])]
+        entries = [basics[name] for name in stage if found.should_run_basic(basics[name])]
         outcomes = check(entries)
         # A wrong verdict here would hide a whole level, so each failure is confirmed. Cluster vectors already retry.
         again = check([each.entry for each in outcomes if _has_failed(each) and not each.entry.vector.servers])

@@ -23,7 +23,7 @@ import jsonschema
 from jsonschema.exceptions import ValidationError, best_match
 
 from refjs.conform import json_file, limits
-from refjs.conform.frames import bytes_of
+from refjs.conform.frames import encode_text
 from refjs.conform.json_file import JsonFileError
 from refjs.conform.matching import ABSENT, Json, PatternError, check_pattern, show
 from refjs.lazy_dataclass import dataclass
@@ -398,7 +398,7 @@ def load(path: Path, *, trusted: bool = False) -> Vector:
     loaded without schema validation, because the test suite already validates them.
     """
     try:
-        data = json_file.read_bytes(path)
+        data = json_file.read_file_as_utf8(path)
         return build(json.loads(data)) if trusted else parse(data)
     except (JsonFileError, PatternError) as error:
         raise VectorError(f"{path}: {error}.") from error
@@ -413,7 +413,7 @@ def parse(data: bytes) -> Vector:
     if misfit is not None:
         raise PatternError(_describe_schema_error(misfit))
     try:
-        bytes_of(json.dumps(value, ensure_ascii=False))
+        encode_text(json.dumps(value, ensure_ascii=False))
     except UnicodeEncodeError as error:
         raise PatternError(f"a string contains the unpaired surrogate {error.object[error.start]!a}") from error
     vector = build(value)
@@ -441,7 +441,7 @@ def _cost_of_step(step: Step) -> _Cost:
         raise PatternError(f"`eventually` is {step.eventually}, but the limit is {limits.MAX_RETRY_TIME // HOUR}h")
     size = 0
     if isinstance(step, Body):
-        size = len(b64decode(step.base64 or "") or bytes_of(step.text or ""))
+        size = len(b64decode(step.base64 or "") or encode_text(step.text or ""))
         size = size if step.json is ABSENT else len(json.dumps(step.json, ensure_ascii=False, separators=(",", ":")))
         check_step_size(size := size * step.repeat)
     times = [getattr(step, name, None) or "0s" for name in ("time", "wait", "within", "eventually")]

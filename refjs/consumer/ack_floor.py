@@ -24,7 +24,9 @@ def move_on(floor: SequenceInfo, acked: Seq, delivered: SequenceInfo, pending: P
         floor.consumer_seq, floor.stream_seq = lowest.consumer_seq - 1, lowest.seq - 1
 
 
-def move_through(floor: SequenceInfo, acked: SequenceInfo, delivered: SequenceInfo, pending: PendingSet) -> None:
+def advance_after_ack_all(
+    floor: SequenceInfo, acked: SequenceInfo, delivered: SequenceInfo, pending: PendingSet
+) -> None:
     """Update the ack floor after an ack that also covers all earlier messages (CON-ACK-004).
 
     The ack floor moves to the position at which the acknowledged message was first delivered. If no unacknowledged
@@ -34,7 +36,7 @@ def move_through(floor: SequenceInfo, acked: SequenceInfo, delivered: SequenceIn
     floor.consumer_seq, floor.stream_seq = reached.consumer_seq, reached.stream_seq
 
 
-def move_past_purged(floor: SequenceInfo, first_seq: Seq, delivered: SequenceInfo, pending: PendingSet) -> None:
+def advance_after_purge(floor: SequenceInfo, first_seq: Seq, delivered: SequenceInfo, pending: PendingSet) -> None:
     """Raise the ack floor after a purge of the messages below ``first_seq``.
 
     A filtered purge can leave unacknowledged messages below ``first_seq``. The ack floor never moves past an

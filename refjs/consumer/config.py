@@ -13,16 +13,16 @@ from typing import Final
 from refjs.consumer.config_rules import (
     FLOW_HEARTBEAT_NS,
     check_ack_and_backoff,
-    check_delivery,
     check_direct,
     check_filters,
     check_flow_control,
-    check_priority,
+    check_priority_groups,
+    check_push_pull_settings,
     check_sampling,
-    check_start,
-    fill_priority,
+    check_start_position,
+    fill_priority_defaults,
 )
-from refjs.consumer.sourcing import is_for_servers
+from refjs.consumer.sourcing import is_sourcing_consumer
 from refjs.errors.table import (
     CONSUMER_CREATE,
     CONSUMER_DESCRIPTION_TOO_LONG,
@@ -89,7 +89,7 @@ def with_defaults(
     is_durable = _is_durable(config, None if profile.threshold_from_request else known)
     _fill_inactive_threshold(filled, stream, is_durable=is_durable)
     _fill_ack_defaults(filled, stream)
-    fill_priority(filled)
+    fill_priority_defaults(filled)
     if filled.ack_policy is AckPolicy.FLOW_CONTROL and not pedantic:
         filled.flow_control = True
         if not (filled.idle_heartbeat and profile.chooses_flow_heartbeat):
@@ -97,7 +97,7 @@ def with_defaults(
     return filled
 
 
-def replicas_of(config: ConsumerConfig, stream: StreamConfig) -> int:
+def replica_count(config: ConsumerConfig, stream: StreamConfig) -> int:
     """Return the number of replicas that a consumer requests (CLU-PLC-005).
 
     An ephemeral consumer on a stream with limits retention has one replica by default. Durable consumers, and all
@@ -118,15 +118,15 @@ def check(config: ConsumerConfig, stream: StreamConfig, profile: Profile = DEFAU
         or _check_replicas(config, stream)
         or check_ack_and_backoff(config, profile)
         or _check_description(config)
-        or check_delivery(config, stream)
+        or check_push_pull_settings(config, stream)
         or _check_stream_limits(config, stream)
         or check_direct(config)
         or check_filters(config)
-        or check_start(config)
+        or check_start_position(config)
         or check_sampling(config)
         or check_flow_control(config)
         or _check_metadata(config)
-        or check_priority(config)
+        or check_priority_groups(config)
     )
 
 
@@ -135,7 +135,7 @@ def check_new(config: ConsumerConfig, stream: StreamConfig, others: list[list[st
 
     ``others`` holds the filters of each existing consumer.
     """
-    if stream.retention is not Retention.WORK_QUEUE or is_for_servers(config):
+    if stream.retention is not Retention.WORK_QUEUE or is_sourcing_consumer(config):
         return None
     if config.ack_policy not in (AckPolicy.EXPLICIT, AckPolicy.FLOW_CONTROL):
         return CONSUMER_WQ_REQUIRES_EXPLICIT_ACK
@@ -151,7 +151,7 @@ def check_unique(
 
     An overlap is reported before changes to immutable fields.
     """
-    if stream.retention is not Retention.WORK_QUEUE or is_for_servers(config):
+    if stream.retention is not Retention.WORK_QUEUE or is_sourcing_consumer(config):
         return None
     return _check_overlap(config, others, needs_filter=profile.keeps_work_queue_filter)
 
@@ -165,7 +165,7 @@ def _check_overlap(config: ConsumerConfig, others: list[list[str]], *, needs_fil
     return CONSUMER_WQ_CONSUMER_NOT_UNIQUE if collide else None
 
 
-def is_same(one: ConsumerConfig, other: ConsumerConfig) -> bool:
+def is_same_config(one: ConsumerConfig, other: ConsumerConfig) -> bool:
     """Return whether two configurations are equal, ignoring the metadata that the server adds (CON-API-009)."""
     return replace(one, metadata=_client_metadata(one)) == replace(other, metadata=_client_metadata(other))
 
@@ -200,7 +200,7 @@ def check_update(old: ConsumerConfig, new: ConsumerConfig) -> ApiError | None:
     return CONSUMER_CREATE.filled("max waiting can not be updated") if old.max_waiting != new.max_waiting else None
 
 
-def exceeds(config: ConsumerConfig, limits: ConsumerLimits) -> bool:
+def exceeds_consumer_limits(config: ConsumerConfig, limits: ConsumerLimits) -> bool:
     """Return whether a consumer's configuration exceeds the stream's ``consumer_limits`` (STR-CFG-028)."""
     return (
         0 < limits.max_ack_pending < config.max_ack_pending or 0 < limits.inactive_threshold < config.inactive_threshold
@@ -311,7 +311,7 @@ def _check_names(config: ConsumerConfig) -> ApiError | None:
     return CONSUMER_NAME_TOO_LONG.filled(DURABLE_SIZE_MAX) if too_long else None
 
 
-def may_have_replicas(config: ConsumerConfig, stream: StreamConfig) -> bool:
+def has_valid_replica_count(config: ConsumerConfig, stream: StreamConfig) -> bool:
     """Return whether the consumer's ``num_replicas`` is valid for ``stream``."""
     return _check_replicas(config, stream) is None
 

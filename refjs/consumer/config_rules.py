@@ -52,7 +52,7 @@ from refjs.subject.grammar import (
 )
 from refjs.subject.interest import Interest
 from refjs.types.config import AckPolicy, ConsumerConfig, DeliverPolicy, PriorityPolicy, Retention, StreamConfig
-from refjs.types.digits import read_u64
+from refjs.types.digits import parse_u64
 from refjs.types.profile import Profile
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 
@@ -107,7 +107,7 @@ def check_direct(config: ConsumerConfig) -> ApiError | None:
     return CONSUMER_DIRECT_REQUIRES_EPHEMERAL if config.durable_name else None
 
 
-def check_delivery(config: ConsumerConfig, stream: StreamConfig) -> ApiError | None:
+def check_push_pull_settings(config: ConsumerConfig, stream: StreamConfig) -> ApiError | None:
     """Validate the settings that apply only to push or only to pull consumers (CON-CFG-015 to CON-CFG-020)."""
     return _check_push(config, stream) if config.deliver_subject else _check_pull(config, stream)
 
@@ -134,7 +134,7 @@ def check_filters(config: ConsumerConfig) -> ApiError | None:
     return None
 
 
-def check_start(config: ConsumerConfig) -> ApiError | None:
+def check_start_position(config: ConsumerConfig) -> ApiError | None:
     """Check that the start sequence and the start time are consistent with the deliver policy (CON-CFG-005)."""
     reason = _find_start_conflict(config)
     return CONSUMER_INVALID_POLICY.filled(f"consumer delivery policy is deliver {reason}") if reason else None
@@ -148,7 +148,7 @@ def check_sampling(config: ConsumerConfig) -> ApiError | None:
     digits = number[1:] if number[:1] in ("+", "-") else number
     if not (digits.isascii() and digits.isdigit()):
         return CONSUMER_INVALID_SAMPLING.filled(f'strconv.Atoi: parsing "{number}": invalid syntax')
-    value, limit = read_u64(digits.encode()), _I64_LIMIT + number.startswith("-")
+    value, limit = parse_u64(digits.encode()), _I64_LIMIT + number.startswith("-")
     if value is None or value >= limit:
         return CONSUMER_INVALID_SAMPLING.filled(f'strconv.Atoi: parsing "{number}": value out of range')
     return CONSUMER_INVALID_SAMPLING.filled("<nil>") if number.startswith("-") and value else None
@@ -211,14 +211,14 @@ def _find_start_conflict(config: ConsumerConfig) -> str:
     return f"{name}, but optional start time is also set" if by_time else missing
 
 
-def fill_priority(config: ConsumerConfig) -> None:
+def fill_priority_defaults(config: ConsumerConfig) -> None:
     """Fill in the default of ``priority_timeout``, after which an inactive client is unpinned."""
     config.priority_timeout = max(config.priority_timeout, 0)
     if config.priority_policy is PriorityPolicy.PINNED_CLIENT and not config.priority_timeout:
         config.priority_timeout = PINNED_DEFAULT_NS
 
 
-def check_priority(config: ConsumerConfig) -> ApiError | None:
+def check_priority_groups(config: ConsumerConfig) -> ApiError | None:
     """Return the first error in the priority group settings, or None."""
     if config.priority_policy is PriorityPolicy.NONE:
         if config.priority_groups:
@@ -231,11 +231,11 @@ def check_priority(config: ConsumerConfig) -> ApiError | None:
     for group in config.priority_groups:
         if not group:
             return CONSUMER_EMPTY_GROUP_NAME
-        if not is_group_name(group):
+        if not is_valid_group_name(group):
             return CONSUMER_INVALID_GROUP_NAME
     return None
 
 
-def is_group_name(name: str) -> bool:
+def is_valid_group_name(name: str) -> bool:
     """Return whether ``name`` is a valid name for a priority group (CON-CFG-028)."""
     return 0 < len(name) <= GROUP_SIZE_MAX and all(letter in _IN_GROUP for letter in name)

@@ -150,7 +150,7 @@ class Consumer:
             self.num_pending -= 1
         return None
 
-    def emptied(self) -> None:
+    def clear_backlog(self) -> None:
         """Clear the backlog of undelivered messages because the stream is empty."""
         self.first.clear()
         self.num_pending = 0
@@ -159,13 +159,13 @@ class Consumer:
         """Move the consumer forward after a purge of the messages below ``first_seq`` (CON-PRG-001, CON-PRG-002)."""
         self.next_seq = max(self.next_seq, first_seq)
         self.delivered.stream_seq = max(self.delivered.stream_seq, first_seq - 1)
-        ack_floor.move_past_purged(self.ack_floor, first_seq, self.delivered, self.pending)
+        ack_floor.advance_after_purge(self.ack_floor, first_seq, self.delivered, self.pending)
 
-    def outstanding(self) -> list[Seq]:
+    def unacked_seqs(self) -> list[Seq]:
         """Return the sequences of all unacknowledged messages, including those that reached ``max_deliver``."""
         return [*(seq for seq, _ in self.pending.items()), *self.exhausted]
 
-    def owes(self, message: StoredMessage) -> bool:
+    def needs_message(self, message: StoredMessage) -> bool:
         """Return whether interest retention must keep ``message`` for this consumer (STR-RET-005)."""
         return self.wants(message.subject) and self.awaits(message.seq)
 
@@ -265,7 +265,7 @@ class Consumer:
             # Move the ack floor only to the first delivery of the acknowledged message. Messages with higher stream
             # sequences may have been delivered before the redelivery, and may still be unacknowledged.
             first = consumer_seq if acknowledged is None else acknowledged.consumer_seq
-            ack_floor.move_through(self.ack_floor, SequenceInfo(first, seq), self.delivered, self.pending)
+            ack_floor.advance_after_ack_all(self.ack_floor, SequenceInfo(first, seq), self.delivered, self.pending)
             self.ack_floor.last_active = timestamp
         elif seq > self.delivered.stream_seq and self.config.ack_policy is AckPolicy.FLOW_CONTROL:
             # An ack for a delivery from before a consumer reset still updates ``last_active`` (CON-ACK-003).

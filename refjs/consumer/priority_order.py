@@ -211,7 +211,7 @@ class Prioritized(_Lines):
         self._lines = [Line() for _ in range(LAST_PRIORITY + 1)]
         self._next = self._lines[0]
 
-    def take_over(self, requests: list[PullRequest]) -> None:
+    def adopt_requests(self, requests: list[PullRequest]) -> None:
         """Add the pull requests that were already waiting when the priority policy changed.
 
         Requests that arrived under the ``prioritized`` policy are sorted by priority. Pull requests that arrived under

@@ -108,7 +108,7 @@ class RequestOrder(ABC):
     def add(self, request: PullRequest) -> None:
         """Add ``request`` at the back of the queue."""
 
-    def take_over(self, requests: list[PullRequest]) -> None:
+    def adopt_requests(self, requests: list[PullRequest]) -> None:
         """Add the requests that were waiting under the previous policy, and keep their order."""
         for request in requests:
             self.add(request)
@@ -208,7 +208,7 @@ class WaitQueue:
     def order(self, turns: RequestOrder) -> None:
         """Move all waiting pull requests to a new serving order, ``turns``, which must not contain requests yet."""
         requests = self.all()
-        turns.take_over(requests)
+        turns.adopt_requests(requests)
         for request in requests:
             request.ranked = False
         self._turns = turns

@@ -11,7 +11,7 @@ from __future__ import annotations
 from refjs.types.config import AckPolicy, ConsumerConfig, Retention, StreamConfig
 
 
-def is_for_servers(config: ConsumerConfig) -> bool:
+def is_sourcing_consumer(config: ConsumerConfig) -> bool:
     """Return whether the consumer feeds a mirror or a source (CON-SRC-004).
 
     A consumer that feeds a mirror or a source is exempt from the restrictions on work queue consumers.
@@ -19,7 +19,7 @@ def is_for_servers(config: ConsumerConfig) -> bool:
     return config.direct or config.sourcing
 
 
-def adapt(config: ConsumerConfig, stream: StreamConfig, suffix: str) -> None:
+def adapt_to_retention(config: ConsumerConfig, stream: StreamConfig, suffix: str) -> None:
     """Adjust the configuration of a sourcing consumer to the stream's retention policy (CON-SRC-001, CON-SRC-002).
 
     On a stream with limits retention, ``suffix`` is appended to the requested consumer name.
@@ -37,7 +37,7 @@ def adapt(config: ConsumerConfig, stream: StreamConfig, suffix: str) -> None:
     config.inactive_threshold = 0
 
 
-def keep_start(config: ConsumerConfig, known: ConsumerConfig) -> None:
+def copy_start_position(config: ConsumerConfig, known: ConsumerConfig) -> None:
     """Copy the start position of an existing mirror or source consumer into ``config`` (CON-SRC-005).
 
     Keeping the start position lets a repeated create request resume the existing consumer.

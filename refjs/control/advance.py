@@ -52,7 +52,7 @@ class _Advance:
     async def step(self, end: Nanos, *, to_end: bool) -> bool:
         """Let clients react, and move to the next timer. Return False if there is none until ``end``."""
         sandbox = self._sandbox
-        await self.settle(end)
+        await self.wait_for_clients(end)
         timers = [each for each in sandbox.timers() if sandbox.now < each.at <= end]
         if not timers and (not to_end or sandbox.now >= end):
             return False
@@ -68,13 +68,15 @@ class _Advance:
                 self.fired[timer._replace(at=0)] = first, count + 1
         return True
 
-    async def settle(self, end: Nanos) -> None:
+    async def wait_for_clients(self, end: Nanos) -> None:
         """Wait for the clients, unless no message has passed since they were last quiet."""
         sandbox = self._sandbox
         await asyncio.sleep(0)  # Other test servers share the event loop.
         sandbox.check_alive()
         if self._settled != sandbox.reactions.messages or sandbox.is_busy:
-            self._busy_steps += not await sandbox.reactions.settle(self._wait, end, self._silent, self._give_up)
+            self._busy_steps += not await sandbox.reactions.wait_until_quiet(
+                self._wait, end, self._silent, self._give_up
+            )
             self._settled = sandbox.reactions.messages
 
     def _state_changed_by(self, timer: DataTimer) -> object:
@@ -130,7 +132,7 @@ async def advance(sandbox: Sandbox, *, duration: Nanos | None, to: Moment | None
     if (duration is None) == (to is None):
         raise ControlError('advance needs either a duration, such as "30s", or a time in the field "to"')
     async with sandbox.lock:
-        with sandbox.clock.held():
+        with sandbox.clock.paused():
             run = _Advance(sandbox, wait, timeout)
             end = run.start + (duration or 0) if to is None else to.resolve(run.start)
             if end < run.start:
@@ -146,12 +148,12 @@ async def advance(sandbox: Sandbox, *, duration: Nanos | None, to: Moment | None
 async def advance_to_next(sandbox: Sandbox, *, within: Nanos, wait: Nanos, timeout: Nanos) -> Json:  # noqa: ASYNC109 - a request field
     """Handle the operation ``next``."""
     async with sandbox.lock:
-        with sandbox.clock.held():
+        with sandbox.clock.paused():
             run = _Advance(sandbox, wait, timeout)
             end = min(run.start + within, LATEST)
             while not run.fired and await run.step(end, to_end=False):
                 pass
-            await run.settle(sandbox.now)
+            await run.wait_for_clients(sandbox.now)
             reply = run.reply()
             if not run.fired:
                 reply["text"].append(f"No event is due within {format_duration(within)}.")

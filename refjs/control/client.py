@@ -46,7 +46,7 @@ def _is_in_event_loop() -> bool:
     return True
 
 
-def read_file(path: str | os.PathLike[str]) -> bytes:
+def read_snapshot_file(path: str | os.PathLike[str]) -> bytes:
     """Return the content of a snapshot file. Raise ``ControlError`` if the file cannot be read."""
     try:
         return Path(path).read_bytes()
@@ -54,7 +54,7 @@ def read_file(path: str | os.PathLike[str]) -> bytes:
         raise ControlError(f"cannot read {os.fspath(path)}: {error.strerror}") from None
 
 
-def write_file(path: str | os.PathLike[str], reply: Json) -> Json:
+def write_snapshot_file(path: str | os.PathLike[str], reply: Json) -> Json:
     """Write the snapshot in a reply to ``save``, and return the rest of the reply."""
     try:
         Path(path).write_bytes(base64.b64decode(reply.pop("data")))
@@ -124,11 +124,11 @@ class Control(_Client):
 
     def save(self, name: str, path: str | os.PathLike[str]) -> Json:
         """Write the snapshot ``name`` to a file."""
-        return write_file(path, self.call("save", name=name))
+        return write_snapshot_file(path, self.call("save", name=name))
 
     def load(self, name: str, path: str | os.PathLike[str]) -> Json:
         """Read a file as the snapshot ``name``."""
-        return self.call("load", name=name, data=read_file(path))
+        return self.call("load", name=name, data=read_snapshot_file(path))
 
 
 @final
@@ -160,11 +160,11 @@ class AsyncControl(_Client):
 
     async def save(self, name: str, path: str | os.PathLike[str]) -> Json:
         """Write the snapshot ``name`` to a file."""
-        return write_file(path, await self.call("save", name=name))
+        return write_snapshot_file(path, await self.call("save", name=name))
 
     async def load(self, name: str, path: str | os.PathLike[str]) -> Json:
         """Read a file as the snapshot ``name``."""
-        return await self.call("load", name=name, data=read_file(path))
+        return await self.call("load", name=name, data=read_snapshot_file(path))
 
 
 def connect(url: str, token: str | None = None) -> Control:

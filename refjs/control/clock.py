@@ -61,7 +61,7 @@ class TestClock:
         self._frozen = frozen
 
     @contextmanager
-    def held(self) -> Iterator[None]:
+    def paused(self) -> Iterator[None]:
         """Stop the clock temporarily, so that the time spent waiting for clients does not count."""
         self._rebase()
         self._is_held = True

@@ -10,7 +10,7 @@ import re
 import sys
 from typing import Any, Final
 
-from refjs.control.client import read_file, write_file
+from refjs.control.client import read_snapshot_file, write_snapshot_file
 from refjs.control.fields import BYTES, FLAG, TEXTS, ControlError, Field, Json
 from refjs.control.operations import OPERATIONS, SERVER, TOKEN_VARIABLE
 from refjs.control.remote import Remote
@@ -71,7 +71,7 @@ def _add_field(parser: argparse.ArgumentParser, field: Field) -> None:
 def _parse_argument(field: Field, word: Any) -> object:  # noqa: ANN401 - argparse returns a string, a list or a flag
     """Convert an argument to its JSON value. An invalid number is left for the server to explain."""
     if field.kind is BYTES:
-        return base64.b64encode(read_file(word)).decode()
+        return base64.b64encode(read_snapshot_file(word)).decode()
     convert = {"integer": int, "number": float}.get(str(field.kind.schema["type"]))
     try:
         return word if convert is None else convert(word)
@@ -88,7 +88,7 @@ def _run_operation(arguments: argparse.Namespace) -> Json:
         status = remote.request("status", {})
         remote = remote if "error" in status else remote.over_http(status)
     reply = remote.request(operation.name, request)
-    return write_file(arguments.file, reply) if "data" in reply and "data" in operation.reply else reply
+    return write_snapshot_file(arguments.file, reply) if "data" in reply and "data" in operation.reply else reply
 
 
 def run(arguments: argparse.Namespace) -> int:

@@ -19,7 +19,7 @@ from refjs.control.api import Api
 from refjs.control.fields import ControlError, Json
 from refjs.control.operations import SUBJECT_PREFIX, TOKEN_VARIABLE
 from refjs.control.reactions import Reactions
-from refjs.control.rules import Action, Rule, first_due
+from refjs.control.rules import Action, Rule, match_rules
 from refjs.control.traffic import Traffic
 from refjs.engine.connection import Connection
 from refjs.engine.events import CloseConnection, ConnectionOpened, Received, Send
@@ -125,7 +125,7 @@ class Conversation:
     def ended(self) -> None:
         """Record that the connection carries no more traffic."""
         self.is_closed = True
-        self._sandbox.reactions.notify()
+        self._sandbox.reactions.wake_waiter()
 
     def ping(self) -> None:
         """Send a PING. The PONG proves that the server has everything that the client wrote before."""
@@ -141,7 +141,7 @@ class Conversation:
         if connection is None or connection.barred:
             return None
         facts = {"on": seen.kind, "subject": subject, "stream": seen.stream, "consumer": seen.consumer}
-        identity = first_due(sandbox.rules, facts | {"client": self.name})
+        identity = match_rules(sandbox.rules, facts | {"client": self.name})
         if identity is None:
             return None
         decision = Decision(
@@ -180,7 +180,7 @@ class Conversation:
                 return
             if isinstance(operation, Pong):
                 self.pings, self.is_silent = max(0, self.pings - 1), False
-                reactions.notify()
+                reactions.wake_waiter()
             if not isinstance(operation, Message):
                 passed.append(operation)
                 continue
@@ -192,7 +192,7 @@ class Conversation:
                 passed = []
             if is_control and self._start_control_request(operation):
                 continue
-            seen = traffic.from_client(operation.subject)
+            seen = traffic.classify_inbound(operation.subject)
             reactions.received(seen, operation)
             if rules and seen.kind == "publish":
                 seen = seen._replace(stream=self._stream_for(seen.subject))
@@ -292,7 +292,7 @@ class Conversation:
             elif parsed.subject in self._lost_replies:
                 del self._lost_replies[parsed.subject]
             else:
-                seen = traffic.to_client(parsed.subject, parsed.reply)
+                seen = traffic.classify_outbound(parsed.subject, parsed.reply)
                 self._apply_to_sent(self._match_rule(seen, parsed.headers), frame)
 
     def _apply_to_sent(self, rule: Rule | None, frame: bytes) -> None:
@@ -310,7 +310,7 @@ class Conversation:
             return
         for event in self._parser.feed(data):
             if isinstance(event, MsgReceived):
-                self._sandbox.reactions.sent(self, traffic.to_client(event.subject, event.reply))
+                self._sandbox.reactions.sent(self, traffic.classify_outbound(event.subject, event.reply))
             elif isinstance(event, PingReceived):
                 self.pings += 1
         self._write_to_client(data)

@@ -83,7 +83,7 @@ def _will_renew_pin(service: PullRequests) -> bool:
     return bool(name) and any(request.priority_options.pin == name for request in service._queue.all())
 
 
-def awaits_pull(host: ConsumerHost) -> bool:
+def is_waiting_for_pull(host: ConsumerHost) -> bool:
     """Return whether a consumer is a pull consumer for which no client is waiting."""
     return isinstance(host.service, PullRequests) and not host.service.active()
 
@@ -152,5 +152,5 @@ def load_memory_streams(broker: Broker, saved: list[tuple[bytes, bytes]]) -> Non
         if host is not None:  # The stream's account exists on this server.
             host.stop_serving()
             host.replica = Replica.restore(state, broker.engine.profile)
-            host.follow_log()
+            host.process_log_changes()
     broker.engine.router.drop_posts()  # The streams are not new, so their advisories are discarded.

@@ -136,7 +136,7 @@ class VolatileDisk:
             end += 1
         return self._names[first:end]
 
-    def lose_unsynced(self) -> None:
+    def discard_unsynced(self) -> None:
         """Discard the data that was appended since the last fsync, as a power failure does."""
         unsynced, self._unsynced = self._unsynced, {}
         for name, size in unsynced.items():
@@ -145,6 +145,6 @@ class VolatileDisk:
             else:
                 self.truncate(name, size)
 
-    def image(self) -> dict[str, bytes]:
+    def file_contents(self) -> dict[str, bytes]:
         """Return the contents of all files."""
         return {name: bytes(file.data) for name, file in self._files.items()}

@@ -22,7 +22,7 @@ from refjs.control.fields import ControlError, Json, unknown
 from refjs.control.operations import OPERATIONS, ROOT, SERVER, TOKEN_VARIABLE
 from refjs.control.sandbox import Sandbox
 from refjs.control.snapshot_file import Snapshot
-from refjs.server.listen import Sockets, StartError, reachable, split_address
+from refjs.server.listen import Sockets, StartError, advertised_addresses, split_address
 from refjs.server.log.logs import Log
 from refjs.server.options import MonitorConfig, ServerOptions
 from refjs.server.ports import RANDOM_PORT
@@ -50,7 +50,7 @@ class Hub:
     def __init__(self, options: ServerOptions, log: Log, token: str = "", sockets: Sockets | None = None) -> None:
         self.options = options
         self.log = log
-        self.host = split_address(options.client_advertise or reachable(options.host, 0)[0], 0)[0]
+        self.host = split_address(options.client_advertise or advertised_addresses(options.host, 0)[0], 0)[0]
         """The host in the URLs that clients are given."""
         self.has_token = bool(token)
         self._token = token.encode(errors="replace")

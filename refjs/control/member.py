@@ -309,7 +309,7 @@ class Member:
                 self.emit(CloseConnection(conn, _DOWN))
         self.sandbox.stopped(self)
 
-    def shift(self, by: Nanos) -> None:
+    def shift_real_timers(self, by: Nanos) -> None:
         """Keep the real-time timers in place after the test clock has moved ``by`` relative to real time."""
         if self.is_up:
             core_state.shift_real_timers(self.broker, by)

@@ -82,7 +82,7 @@ def power_failure(sandbox: Sandbox, *, targets: list[str], stream: str | None, d
     members = _select_servers(sandbox, targets, stream)
     for member in members:
         member.kill()
-        member.disk.lose_unsynced()
+        member.disk.discard_unsynced()
     sandbox.recorder.power_failed([each.name for each in members])
     return _begin_outage(sandbox, Outage("power_failure", members, sandbox.restart), duration)
 
@@ -110,7 +110,7 @@ def disk_full(
     """Handle the operation ``disk_full``."""
 
     def free(member: Member) -> None:
-        if sandbox.suffers(member, "disk_full"):
+        if sandbox.has_fault(member, "disk_full"):
             return
         jetstream = member.broker.jetstream
         has_failed = member.disk.is_full or not member.is_up or (jetstream is not None and jetstream.fault != "")

@@ -120,7 +120,7 @@ class Reactions:
         """Forget all deliveries."""
         self._expected.clear()
 
-    def notify(self) -> None:
+    def wake_waiter(self) -> None:
         """Wake the task that is waiting for clients."""
         self._changed.set()
 
@@ -157,9 +157,9 @@ class Reactions:
             expected.slices = expected.timeouts = 0
         elif seen.seq in expected.deliveries:
             expected.in_progress.add(seen.seq)  # The handler is still at work, so the wait continues.
-        self.notify()
+        self.wake_waiter()
 
-    async def settle(self, wait: Nanos, end: Nanos, silent: Counter[Silence], give_up: float) -> bool:
+    async def wait_until_quiet(self, wait: Nanos, end: Nanos, silent: Counter[Silence], give_up: float) -> bool:
         """Wait until each client has reacted or has missed its chance. Return False if clients never became quiet.
 
         ``end`` is the time to which the clock will move. ``give_up`` is a limit on the monotonic clock, in seconds.
@@ -228,7 +228,9 @@ class Reactions:
                 # A missing pull request matters only if the consumer has something to deliver or to lose.
                 matters = consumer.consumer.num_pending or consumer.consumer.pending.count_due()
                 matters = matters or any(each.consumer == name or each.kind == "schedule" for each in timers)
-                if expected.deliveries or (expected.expects_pull and matters and core_state.awaits_pull(consumer)):
+                if expected.deliveries or (
+                    expected.expects_pull and matters and core_state.is_waiting_for_pull(consumer)
+                ):
                     found.append(((host.name, name), expected))
         return found
 

@@ -69,7 +69,7 @@ class Rule:
             return ""
         return "no message has passed since the rule was added" if self._nearest is None else self._nearest[1]
 
-    def meets(self, facts: dict[str, str]) -> bool:
+    def match_and_count(self, facts: dict[str, str]) -> bool:
         """Return whether a message meets the conditions. Count the match, or remember the nearest miss."""
         missed = [name for name, wanted in self.conditions.items() if not _field_matches(name, wanted, facts[name])]
         if not missed:
@@ -107,9 +107,9 @@ def _shared_prefix(one: str, other: str) -> int:
     return next((index for index, (a, b) in enumerate(pairs) if a != b), min(len(one), len(other)))
 
 
-def first_due(rules: dict[int, Rule], facts: dict[str, str]) -> int | None:
+def match_rules(rules: dict[int, Rule], facts: dict[str, str]) -> int | None:
     """Count a message in every rule that it matches, and return the ID of the oldest rule that applies to it."""
-    due = [identity for identity, rule in rules.items() if rule.meets(facts) and rule.is_due()]
+    due = [identity for identity, rule in rules.items() if rule.match_and_count(facts) and rule.is_due()]
     if not due:
         return None
     rules[due[0]].hits += 1

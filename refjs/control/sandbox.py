@@ -142,7 +142,7 @@ class Sandbox:
         self.now, offset = self.clock.read()
         if abs(offset - self._offset) >= (1 if exactly else _DRIFT_MAX):
             for member in self.members:
-                member.shift(offset - self._offset)
+                member.shift_real_timers(offset - self._offset)
             self._offset = offset
         return self.now
 
@@ -265,13 +265,13 @@ class Sandbox:
             for member in outage.members:
                 outage.repair(member)
 
-    def suffers(self, member: Member, *kinds: str) -> bool:
+    def has_fault(self, member: Member, *kinds: str) -> bool:
         """Return whether a fault of one of the ``kinds`` affects ``member``."""
         return any(each.kind in kinds and member in each.members for each in self.outages.values())
 
     def restart(self, member: Member) -> None:
         """Restart a member that is down, unless another fault keeps it down."""
-        if not self.suffers(member, "kill", "power_failure"):
+        if not self.has_fault(member, "kill", "power_failure"):
             member.restart()
 
     def crash(self, stream: str, otherwise: str, duration: Nanos) -> None:
@@ -342,7 +342,7 @@ class Sandbox:
     async def close(self) -> None:
         """Stop all servers. A connection with a control request in progress is closed after the reply."""
         self.is_closed = True
-        self.reactions.notify()
+        self.reactions.wake_waiter()
         if self._timer is not None:
             self._timer.cancel()
         for member in self.members:

@@ -50,7 +50,7 @@ async def take(hub: Hub, sandbox: Sandbox, *, name: str) -> Json:
         first = sandbox.members[0]
         if first.is_up and not first.disk.is_full:
             core_state.write_checkpoints(first.broker)
-        disks = [member.disk.image() for member in sandbox.members]
+        disks = [member.disk.file_contents() for member in sandbox.members]
         memory_streams = core_state.save_memory_streams(first.broker) if first.is_up else []
         return _store_snapshot(hub, name, Snapshot(sandbox.tick(), sandbox.clock.frozen, disks, memory_streams))
 

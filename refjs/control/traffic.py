@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from refjs.jetstream.consumers.reply_subjects import clients_number, in_old_form, is_whole
+from refjs.jetstream.consumers.reply_subjects import is_whole, parse_clamped_number, to_v1_subject
 from refjs.types.units import Seq, Subject
 
 _ACK: Final = b"$JS.ACK."
@@ -23,7 +23,7 @@ class Traffic(NamedTuple):
     """The stream sequence of a delivered or acknowledged message."""
 
 
-def from_client(subject: Subject) -> Traffic:
+def classify_inbound(subject: Subject) -> Traffic:
     """Classify a message that a client has published. The stream of a plain publish is not looked up."""
     if subject.startswith(_ACK):
         return _classify_by_ack_subject("ack", subject, subject)
@@ -34,7 +34,7 @@ def from_client(subject: Subject) -> Traffic:
     return Traffic("publish", subject)
 
 
-def to_client(subject: Subject, reply: Subject) -> Traffic:
+def classify_outbound(subject: Subject, reply: Subject) -> Traffic:
     """Classify a message that the server sends to a client."""
     if reply.startswith(_ACK):
         return _classify_by_ack_subject("delivery", subject, reply)
@@ -42,11 +42,11 @@ def to_client(subject: Subject, reply: Subject) -> Traffic:
 
 
 def _classify_by_ack_subject(kind: str, subject: Subject, ack: Subject) -> Traffic:
-    old = ack if is_whole(ack) else in_old_form(ack)
+    old = ack if is_whole(ack) else to_v1_subject(ack)
     if not old:
         return Traffic(kind, subject)
     _, _, stream, consumer, _, seq, *_ = old.split(b".")
-    return Traffic(kind, subject, _name(stream), _name(consumer), clients_number(seq) or 0)
+    return Traffic(kind, subject, _name(stream), _name(consumer), parse_clamped_number(seq) or 0)
 
 
 def _classify_api_request(subject: Subject, tokens: list[bytes]) -> Traffic:

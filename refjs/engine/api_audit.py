@@ -49,15 +49,15 @@ class ApiAudit:
         self.watcher: Callable[[Subject, bytes], None] | None = None
         """Receives the reply subject and the text of every response. Only the simulator sets it."""
 
-    def asked(self, account: Account, subject: str, reply: Subject, body: bytes) -> None:
+    def record_request(self, account: Account, subject: str, reply: Subject, body: bytes) -> None:
         """Record an API request together with the client that sent it."""
         if not account.has_interest(_SUBJECT):
             return
         if len(self._open) >= _OPEN_MAX:
             del self._open[next(iter(self._open))]
-        self._open[account.name, reply] = (subject, body.decode(errors="replace"), self.client_of(account))
+        self._open[account.name, reply] = (subject, body.decode(errors="replace"), self.requester_json(account))
 
-    def client_of(self, account: Account) -> str:
+    def requester_json(self, account: Account) -> str:
         """Return the requesting client's details as JSON, without its JWT (EVT-GEN-006).
 
         If the request came through a service import, only the client details that the import shares are included
@@ -69,12 +69,16 @@ class ApiAudit:
         speaker = self._router.speaker
         return self._router.remote_speaker if speaker is None else client_json(speaker, self._options, with_jwt=False)
 
-    def client_for_peers(self, name: str, request: Message) -> str:
+    def client_json_for_peers(self, name: str, request: Message) -> str:
         """Return the client's details for an API request that is routed to other servers, if an advisory needs them."""
         account = self._accounts.get(name)
         if account is None or request.origin is None or request.target.startswith(_NOT_AUDITED):
             return ""
-        return self.client_of(account) if request.target.startswith(_BACKUPS) or account.has_interest(_SUBJECT) else ""
+        return (
+            self.requester_json(account)
+            if request.target.startswith(_BACKUPS) or account.has_interest(_SUBJECT)
+            else ""
+        )
 
     def forget(self, account: Account, reply: Subject) -> None:
         """Discard a recorded request without publishing an advisory."""
@@ -91,9 +95,9 @@ class ApiAudit:
         subject, body, client = asked
         members = begin_event(_KIND, self._rng, self._time())
         members.text("server", self._options.server_name)
-        members.some_raw("client", client)
+        members.optional_raw("client", client)
         members.text("subject", subject)
-        members.some_text("request", body)
+        members.optional_text("request", body)
         members.text("response", response.decode())
-        members.some_text("domain", self._options.domain)
+        members.optional_text("domain", self._options.domain)
         self._router.post(account, _SUBJECT, b"", 0, members.done().encode())

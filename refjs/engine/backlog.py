@@ -72,7 +72,9 @@ class Backlog:
         self._waiting: dict[Receiver | None, int] = {}
         """The number of queued messages for each service."""
 
-    def hold(self, subscription: Subscription, message: Message, requester: RequestInfo | None, depth: int) -> bool:
+    def queue_if_over_budget(
+        self, subscription: Subscription, message: Message, requester: RequestInfo | None, depth: int
+    ) -> bool:
         """Count a hop, and return whether it must wait. ``depth`` is the message's position in its chain."""
         self.is_used = self._round_has_hop = True
         is_long = depth > SHORT_CHAIN
@@ -116,7 +118,7 @@ class Backlog:
             self._round_has_hop = False
             self._rounds += 1
 
-    def must_postpone(self) -> bool:
+    def postpone_if_over_budget(self) -> bool:
         """Return whether the workers must wait for a later turn. If so, ``resume`` is called in that turn."""
         if self.is_spent and self._rounds >= self._free_rounds:
             self._is_postponed = True

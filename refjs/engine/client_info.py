@@ -24,7 +24,7 @@ def user_of(connection: Connection) -> str:
     return options.user or options.nkey or ("[REDACTED]" if options.auth_token else "")
 
 
-def claims_of(connection: Connection) -> tuple[str, str]:
+def jwt_and_issuer(connection: Connection) -> tuple[str, str]:
     """Return the connection's user JWT and the JWT's issuer key, or two empty strings if it has no JWT.
 
     The JWT that an auth callout returned is not shown. Outside operator mode, the account stands in for its issuer.
@@ -37,13 +37,13 @@ def claims_of(connection: Connection) -> tuple[str, str]:
     return connection.options.jwt, admitted.claims.claims.issuer
 
 
-def listed_claims_of(connection: Connection) -> tuple[str, str]:
-    """Return ``claims_of`` for ``/connz``, which omits a bearer JWT because anyone who reads it could log in."""
-    jwt, issuer_key = claims_of(connection)
+def connz_jwt_and_issuer(connection: Connection) -> tuple[str, str]:
+    """Return ``jwt_and_issuer`` for ``/connz``, which omits a bearer JWT because anyone who reads it could log in."""
+    jwt, issuer_key = jwt_and_issuer(connection)
     return "" if connection.admitted is not None and connection.admitted.is_bearer else jwt, issuer_key
 
 
-def tags_of(connection: Connection) -> list[str]:
+def jwt_tags_of(connection: Connection) -> list[str]:
     """Return the tags in the connection's user JWT."""
     admitted = connection.admitted
     return [] if admitted is None or admitted.claims is None else list(admitted.claims.claims.tags)
@@ -69,18 +69,18 @@ def client_json(connection: Connection, *, rtt: bool = True) -> str:
     members.text("host", connection.host)
     members.number("id", connection.id)
     members.text("acc", connection.account.name)
-    members.some_text("user", user_of(connection))
-    members.some_text("name", connection.options.name)
-    members.some_text("lang", connection.options.lang)
-    members.some_text("ver", connection.options.version)
-    members.some_number("rtt", connection.rtt if rtt else 0)
+    members.optional_text("user", user_of(connection))
+    members.optional_text("name", connection.options.name)
+    members.optional_text("lang", connection.options.lang)
+    members.optional_text("ver", connection.options.version)
+    members.optional_number("rtt", connection.rtt if rtt else 0)
     if connection.stopped:
         members.time("stop", connection.stopped)
-    jwt, issuer_key = claims_of(connection)
-    members.some_text("jwt", jwt)
-    members.some_text("issuer_key", issuer_key)
+    jwt, issuer_key = jwt_and_issuer(connection)
+    members.optional_text("jwt", jwt)
+    members.optional_text("issuer_key", issuer_key)
     members.text("name_tag", connection.account.tag)
-    members.some_texts("tags", tags_of(connection))
+    members.optional_texts("tags", jwt_tags_of(connection))
     members.text("kind", "Client" if client_type(connection.kind) else "Leafnode")
-    members.some_text("client_type", client_type(connection.kind))
+    members.optional_text("client_type", client_type(connection.kind))
     return members.done()

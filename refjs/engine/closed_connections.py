@@ -10,7 +10,7 @@ from refjs.account.closed_counts import Tally
 from refjs.account.config import GLOBAL
 from refjs.account.connection_kind import LEAF_KINDS, ConnectionKind
 from refjs.account.subscription import Subscription
-from refjs.engine.client_info import certificates_json, listed_claims_of, tags_of, user_of
+from refjs.engine.client_info import certificates_json, connz_jwt_and_issuer, jwt_tags_of, user_of
 from refjs.engine.connection import Connection
 from refjs.storage.codec import Reader, Writer
 from refjs.types.units import ConnId, Nanos
@@ -34,7 +34,7 @@ _REASONS: Final = {
 }
 
 
-def reason_of(text: str) -> str:
+def close_reason_for(text: str) -> str:
     """Return the reason that monitoring shows for a connection closed with ``-ERR 'text'`` (EVT-MON-010)."""
     return _REASONS.get(text, text)
 
@@ -69,7 +69,7 @@ def remember(connection: Connection) -> bytes:
             len(connection.subs),
         ]
     )
-    jwt, issuer_key = listed_claims_of(connection)
+    jwt, issuer_key = connz_jwt_and_issuer(connection)
     out.texts(
         [
             connection.host,
@@ -88,13 +88,13 @@ def remember(connection: Connection) -> bytes:
             "" if tls is None else certificates_json(tls),
         ]
     )
-    out.texts(tags_of(connection))
+    out.texts(jwt_tags_of(connection))
     out.flag(connection.connected and account.name != GLOBAL)
     out.blob(b"\n".join([_encode_subscription(s) for s in islice(connection.subs.values(), _SUBSCRIPTIONS_MAX)]))
     return out.done()
 
 
-def is_of(record: bytes, conn: ConnId) -> bool:
+def is_record_of_connection(record: bytes, conn: ConnId) -> bool:
     """Return whether ``record`` belongs to the connection ``conn``, without decoding the whole record."""
     return Reader(record).u64() == conn
 
@@ -218,7 +218,9 @@ class ClosedConnections:
 
     def find(self, conn: ConnId) -> ClosedConnection | None:
         """Return the record of the closed connection ``conn``, or None, searching from newest to oldest."""
-        return next((ClosedConnection(record) for record in reversed(self._kept) if is_of(record, conn)), None)
+        return next(
+            (ClosedConnection(record) for record in reversed(self._kept) if is_record_of_connection(record, conn)), None
+        )
 
     def add(self, connection: Connection, reason: str, now: Nanos) -> None:
         """Record a connection that closed at time ``now``.

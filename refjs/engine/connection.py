@@ -149,7 +149,7 @@ class Connection(Client):
         """Record the round-trip time. A time below one millisecond is rounded down to whole microseconds."""
         self.rtt = elapsed if elapsed >= MILLISECOND else elapsed - elapsed % MICROSECOND
 
-    def acknowledge(self) -> None:
+    def send_ok_if_verbose(self) -> None:
         """Send ``+OK`` if the client is in verbose mode (PRO-OPS-009)."""
         if self.options.verbose:
             self.out.append(encode.OK)

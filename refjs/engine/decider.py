@@ -26,7 +26,7 @@ class Decider:
         self.server = server
         self.is_passed_on = is_passed_on
 
-    def as_queue(self) -> bytes:
+    def as_queue_group(self) -> bytes:
         """Return the entry for the list of queue groups of a routed message."""
         return (_PASSED_ON if self.is_passed_on else _FIRST_COPY) + self.server.encode()
 

@@ -103,7 +103,7 @@ class Engine:
         self.router = Router(rng.split(), hooks.write_logs, cluster_view.understands, self.backlog)
         self.closed = ClosedConnections(options.max_closed_clients)
         self.audit = ApiAudit(options, self.accounts, self.router, rng, self.time)
-        self.router.describe_client = self.audit.client_for_peers
+        self.router.describe_client = self.audit.client_json_for_peers
         self.lines: list[LogLine] = []
         """The server log lines to emit after the broker has handled the current event."""
         self.shutdown_hooks: list[Callable[[ConnId], None]] = []
@@ -132,7 +132,7 @@ class Engine:
         """Queue a line for the server log."""
         self.lines.append(LogLine(level, text))
 
-    def take_lines(self) -> list[LogLine]:
+    def take_log_lines(self) -> list[LogLine]:
         """Return and clear the queued log lines."""
         lines, self.lines = self.lines, []
         return lines
@@ -165,7 +165,7 @@ class Engine:
     def _log_drop(self) -> None:
         self.log_rate_limited(Level.WARN, "Dropping messages because too many are circulating between streams")
 
-    def free(self, discarded: Discarded[SubjectChain]) -> None:
+    def free_discarded(self, discarded: Discarded[SubjectChain]) -> None:
         """Free the memory of messages that a stream has discarded.
 
         In incremental mode, the messages are freed in batches so that other clients are not delayed.
@@ -183,18 +183,18 @@ class Engine:
         if self._discarded:
             self.timers.set(self._freeing, now + 1)
 
-    def listen_for_interest(self, subject: Subject, worker: Worker) -> None:
+    def watch_interest(self, subject: Subject, worker: Worker) -> None:
         """Schedule ``worker`` to run whenever ``subject`` gains or loses subscribers."""
         self._listeners.setdefault(subject, {})[worker] = None
 
-    def stop_listening(self, subject: Subject, worker: Worker) -> None:
+    def unwatch_interest(self, subject: Subject, worker: Worker) -> None:
         """Stop scheduling ``worker`` when the subscribers of ``subject`` change."""
         workers = self._listeners[subject]
         del workers[worker]
         if not workers:
             del self._listeners[subject]
 
-    def interest_changed(self, pattern: Subject) -> None:
+    def notify_interest_change(self, pattern: Subject) -> None:
         """Schedule the workers that are watching for subscriber changes on any subject that matches ``pattern``."""
         if pattern in self._listeners:
             for worker in self._listeners[pattern]:

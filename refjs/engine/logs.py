@@ -147,7 +147,7 @@ class Logs(ABC):
         """Stop accepting entries because the disk has failed."""
 
 
-def fault_of(error: Exception) -> str:
+def open_error_text(error: Exception) -> str:
     """Return the error text that clients see for a stream that cannot be opened.
 
     The full details of the error appear only in the server log.
@@ -200,20 +200,20 @@ class LocalLogs(Logs):
         """
 
     def open_meta(self) -> tuple[Log[MetaEntry], list[tuple[int, MetaEntry]]]:
-        opened = self.open_own_meta()
+        opened = self.open_standalone_meta()
         if self.disk.list("_meta_/"):  # A server process serves some of them (``cluster.detached``).
             text = "JetStream streams that were stored in cluster mode are not served in standalone mode"
             self._lines.append(LogLine(Level.WARN, text))
         return opened
 
-    def open_own_meta(self) -> tuple[Log[MetaEntry], list[tuple[int, MetaEntry]]]:
+    def open_standalone_meta(self) -> tuple[Log[MetaEntry], list[tuple[int, MetaEntry]]]:
         """Open the standalone metadata log, and return the log and its recovered entries."""
         from refjs.replica.metadata_entries import AssignStream, MetadataCodec, read_assignments
         from refjs.storage.log import DurableLog
-        from refjs.storage.store_format import standalone_meta
+        from refjs.storage.store_format import open_standalone_meta_log
 
         self._repair_meta()
-        file, cipher = standalone_meta(self.disk, self._keys)  # A repaired log may still need the current key.
+        file, cipher = open_standalone_meta_log(self.disk, self._keys)  # A repaired log may still need the current key.
         log, held = DurableLog.open(self.disk, file, MetadataCodec(), cipher)
         if log.torn_bytes:
             text = f"JetStream log {file}: truncated the last {log.torn_bytes} bytes, which were never fsynced"
@@ -228,16 +228,16 @@ class LocalLogs(Logs):
     def _repair_meta(self) -> None:
         """Repair the metadata log if it is damaged or missing (CFG-JS-011, CFG-JS-012)."""
         from refjs.replica.metadata_salvage import UNIDENTIFIED, SalvagedLog
-        from refjs.storage.store_format import has_standalone_meta, standalone_meta
+        from refjs.storage.store_format import has_standalone_meta, open_standalone_meta_log
 
         disk, keys = self.disk, self._keys
         if not has_standalone_meta(disk):
             if not disk.list("streams/"):
                 return
-            from refjs.replica.metadata_repair import check_keys
+            from refjs.replica.metadata_repair import check_encryption_keys
 
-            check_keys(disk, keys)
-        log = SalvagedLog(disk, *standalone_meta(disk, keys))
+            check_encryption_keys(disk, keys)
+        log = SalvagedLog(disk, *open_standalone_meta_log(disk, keys))
         if log.problem or log.is_torn or log.is_missing or disk.list(UNIDENTIFIED):
             from refjs.replica.metadata_repair import MetadataRepair
 
@@ -258,10 +258,10 @@ class LocalLogs(Logs):
         except (NotAllowed, Unreadable, WrongKey, LostBodyError, CorruptData) as error:
             self._lines.append(LogLine(Level.ERROR, f"JetStream stream {assignment.name!r} is offline: {error}"))
             hidden = isinstance(error, (NotAllowed, Unreadable))
-            return ClosedLog(fault_of(error), hidden=hidden), Replica(config, assignment.timestamp, profile)
+            return ClosedLog(open_error_text(error), hidden=hidden), Replica(config, assignment.timestamp, profile)
         self._lines += log.lines
         log.touched = self._touched
-        log.go_on()
+        log.schedule_maintenance()
         self._streams[assignment.group] = log
         if log.is_new and assignment.group in self._known and assignment.group not in self._unassigned:
             self._emptied[assignment.group] = assignment.label
@@ -312,7 +312,7 @@ class LocalLogs(Logs):
         if self._alarms != self.disk.alarms:  # Idle streams must free their unused space too.
             self._alarms = self.disk.alarms
             for log in self._streams.values():
-                log.go_on()
+                log.schedule_maintenance()
         if not self._touched and not self._has_dropped:
             return
         touched = self._touched.copy()
@@ -336,13 +336,13 @@ class LocalLogs(Logs):
         # Delete only the files that were already obsolete before the fsync began. A checkpoint that was written after
         # the fsync began may not be durable yet.
         for log, unneeded in cleaning:
-            log.clean(unneeded)
+            log.delete_unused_segments(unneeded)
 
     def prepare_restart(self) -> None:
         self.flush()
         self.disk.measure()
         for log in () if self.disk.is_low else self._streams.values():
-            log.shorten_replay()
+            log.checkpoint_at_shutdown()
 
     def end(self) -> None:
         for log in self._streams.values():
@@ -383,7 +383,9 @@ def _list_deleted(entries: list[tuple[int, MetaEntry]]) -> set[str]:
         if isinstance(entry, AssignStream):
             created.setdefault((entry.account, entry.name), []).append(entry)
         elif isinstance(entry, RemoveStream):
-            deleted.update([each.group for each in created.pop((entry.account, entry.name), []) if entry.means(each)])
+            deleted.update(
+                [each.group for each in created.pop((entry.account, entry.name), []) if entry.refers_to(each)]
+            )
     return deleted
 
 

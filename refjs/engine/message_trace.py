@@ -50,7 +50,7 @@ def may_be_traced(block: bytes) -> bool:
     return len(block.partition(b"race")[1]) > 0  # Both header names contain "race".
 
 
-def destination(block: bytes, of_account: str) -> Subject:
+def destination_from_headers(block: bytes, of_account: str) -> Subject:
     """Return the subject to which a message's trace is sent, or empty bytes if the headers request no trace.
 
     If a message has a sampled ``traceparent`` header, its trace goes to the account's trace destination,
@@ -73,12 +73,12 @@ def _is_sampled(parent: bytes | None) -> bool:
         return False
 
 
-def without_trace(block: bytes) -> bytes:
+def with_tracing_disabled(block: bytes) -> bytes:
     """Return the headers with tracing disabled, so that a stored message is not traced again on delivery."""
     return _with_header(block, DEST, DISABLED)
 
 
-def is_disabled(message: Message) -> bool:
+def is_tracing_disabled(message: Message) -> bool:
     """Return whether tracing was disabled for ``message``, because it entered an account that does not allow it."""
     return headers.get(message.headers(), DEST) == DISABLED
 
@@ -91,7 +91,7 @@ def with_hop(message: Message, hop: bytes) -> Message:
 def _with_header(block: bytes, name: bytes, value: bytes) -> bytes:
     """Return ``block`` with the header ``name`` replaced or appended."""
     if headers.has(block, name):
-        return headers.replaced(block, name, value)
+        return headers.replace_value(block, name, value)
     return headers.with_headers(block, [(name, value)])
 
 
@@ -135,7 +135,7 @@ class MessageTrace:
 
     # -- events -------------------------------------------------------------------------------------------------
 
-    def ingress(self, cid: int, name: str, account: str, subject: Subject, error: str = "") -> None:
+    def record_ingress(self, cid: int, name: str, account: str, subject: Subject, error: str = "") -> None:
         """Record the publishing client, and the error if the publish was rejected."""
         self._record_ingress(Party(CLIENT, cid, name), account, subject, error)
 
@@ -150,16 +150,16 @@ class MessageTrace:
         self._add_party_fields(members, sender)
         members.text("acc", account)
         members.text("subj", _decode_utf8(subject))
-        members.some_text("error", error)
+        members.optional_text("error", error)
         self._add_event(0, members)
 
-    def mapped(self, subject: Subject) -> None:
+    def record_subject_mapping(self, subject: Subject) -> None:
         """Record that a subject mapping changed the message's subject."""
         members = self._new_event("sm")
         members.text("to", _decode_utf8(subject))
         self._add_event(1, members)
 
-    def imported(self, account: str, subject: Subject, there: Subject) -> None:
+    def record_service_import(self, account: str, subject: Subject, there: Subject) -> None:
         """Record that a service import forwarded the message to ``account``."""
         members = self._new_event("si")
         members.text("acc", account)
@@ -189,7 +189,7 @@ class MessageTrace:
             self.hidden -= 1
         self._shown_as = None
 
-    def egress(self, cid: int, name: str, account: str, subscription: Subscription) -> None:
+    def record_egress(self, cid: int, name: str, account: str, subscription: Subscription) -> None:
         """Record in the trace that the message was delivered to a client.
 
         The trace event names the subscriber's account only if it differs from the publisher's account.
@@ -202,7 +202,7 @@ class MessageTrace:
         if account != self._account:
             members.text("acc", account)
         members.text("sub", _decode_utf8(pattern))
-        members.some_text("queue", _decode_utf8(queue))
+        members.optional_text("queue", _decode_utf8(queue))
         self._add_event(3, members)
 
     def forwarded(self, receiver: Party, account: str = "", error: str = "") -> bytes:
@@ -214,11 +214,11 @@ class MessageTrace:
         members.text("hop", _decode_utf8(hop))
         if account not in ("", self._account):
             members.text("acc", account)
-        members.some_text("error", error)
+        members.optional_text("error", error)
         self._events.append((3, members.done()))
         return hop
 
-    def expect_outcome(self, stream: str, subject: Subject) -> Callable[[GroupOutcome], None]:
+    def defer_until_stored(self, stream: str, subject: Subject) -> Callable[[GroupOutcome], None]:
         """Delay the trace until the returned callback has received the outcome of storing the message.
 
         A replicated stream knows the outcome only after its log entry is committed.
@@ -243,7 +243,7 @@ class MessageTrace:
             members.text("error", error)
         else:
             members.text("subject", _decode_utf8(subject))
-            members.some_flag("nointerest", value=not interest)
+            members.optional_flag("nointerest", value=not interest)
         self._add_event(4, members)
 
     def _new_event(self, kind: str) -> Members:
@@ -255,7 +255,7 @@ class MessageTrace:
     def _add_party_fields(self, members: Members, party: Party) -> None:
         members.number("kind", party.kind)
         members.number("cid", party.cid)
-        members.some_text("name", party.name)
+        members.optional_text("name", party.name)
 
     def _add_event(self, rank: int, members: Members) -> None:
         if not self.hidden:
@@ -277,7 +277,7 @@ class MessageTrace:
         members = Members()
         members.raw("server", server)
         members.raw("request", request.done())
-        members.some_number("hops", self._hops)
+        members.optional_number("hops", self._hops)
         members.raw("events", array([text for _, text in sorted(self._events, key=_event_rank)]))
         return members.done().encode()
 

@@ -59,7 +59,7 @@ class Observer(Protocol):
         """Report that the server is about to delete a consumer because of its ``inactive_threshold``."""
 
 
-def apply_observed(
+def apply_and_notify(
     observer: Observer, assignment: AssignStream, position: int, replica: Replica, entry: GroupEntry
 ) -> GroupOutcome:
     """Apply ``entry`` to ``replica``, report the change to ``observer``, and return the entry's outcome."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import Final, final
 
-from refjs.engine.client_info import claims_of, client_type, tags_of, user_of
+from refjs.engine.client_info import client_type, jwt_and_issuer, jwt_tags_of, user_of
 from refjs.engine.connection import Connection, LeafOrigin
 from refjs.engine.options import BrokerOptions
 from refjs.types.json_members import Members
@@ -73,28 +73,28 @@ class RequestInfo:
             members.text("host", who.host)
             members.number("id", who.id)
         members.text("acc", self.account)
-        members.some_text("svc", self._importer)
+        members.optional_text("svc", self._importer)
         if who is not None:
-            members.some_text("user", user_of(who))
-            members.some_text("name", who.options.name)
-            members.some_text("lang", who.options.lang)
-            members.some_text("ver", who.options.version)
-        members.some_number("rtt", self.rtt)
+            members.optional_text("user", user_of(who))
+            members.optional_text("name", who.options.name)
+            members.optional_text("lang", who.options.lang)
+            members.optional_text("ver", who.options.version)
+        members.optional_number("rtt", self.rtt)
         if self._includes_server:
             origin = self._origin
             remote_name = origin.remote_name if who is not None and isinstance(origin, LeafOrigin) else ""
             members.text("server", remote_name or self._server.server_name)
-            members.some_text("cluster", self._server.cluster_name)
+            members.optional_text("cluster", self._server.cluster_name)
         if who is not None:
-            jwt, issuer_key = claims_of(who)
-            members.some_text("jwt", jwt if with_jwt else "")
-            members.some_text("issuer_key", issuer_key)
+            jwt, issuer_key = jwt_and_issuer(who)
+            members.optional_text("jwt", jwt if with_jwt else "")
+            members.optional_text("issuer_key", issuer_key)
             if who.admitted is not None and who.admitted.claims is not None:
-                members.some_text("name_tag", who.admitted.claims.claims.name)
-            members.some_texts("tags", tags_of(who))
+                members.optional_text("name_tag", who.admitted.claims.claims.name)
+            members.optional_texts("tags", jwt_tags_of(who))
             members.text("kind", "Client" if client_type(who.kind) else "Leafnode")
-            members.some_text("client_type", client_type(who.kind))
-        members.some_text("reply", self.reply.decode(errors="replace"))
+            members.optional_text("client_type", client_type(who.kind))
+        members.optional_text("reply", self.reply.decode(errors="replace"))
         return members.done()
 
 
@@ -108,7 +108,7 @@ def with_request_info(info: RequestInfo, block: bytes) -> bytes:
     return headers.with_headers(headers.without(block, [HEADER]), [(HEADER, info.json().encode())])
 
 
-def with_account(request: Message, account: str) -> Message:
+def with_requester_account(request: Message, account: str) -> Message:
     """Return a request from a leaf node connection, with ``account`` as the requester's account (LEAF-MSG-006).
 
     A service trusts that field, and the remote server can speak only for the account that it is connected to.

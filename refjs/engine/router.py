@@ -10,9 +10,9 @@ its work. If those messages form a loop, ``engine.backlog`` spreads the loop ove
 
 **Deferred proposals.** Every log entry has a fixed cost in memory, on disk and especially in replication. To reduce the
 per-entry cost, a stream combines consecutive plain messages into one log entry. A consumer likewise combines
-consecutive plain acknowledgements into one log entry. A stream or consumer calls ``defer`` to delay proposing a log
-entry while it collects a batch. The router submits a deferred proposal before another service receives a message and
-before the server sends any queued message. Clients therefore cannot observe that a proposal was deferred.
+consecutive plain acknowledgements into one log entry. A stream or consumer calls ``defer_proposal`` to delay proposing
+a log entry while it collects a batch. The router submits a deferred proposal before another service receives a message
+and before the server sends any queued message. Clients therefore cannot observe that a proposal was deferred.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from refjs.engine.message_trace import (
     SUBSCRIBE_DENIED,
     MessageTrace,
     Party,
-    is_disabled,
+    is_tracing_disabled,
     with_hop,
 )
 from refjs.types.capability import Capability
@@ -123,9 +123,9 @@ class Distribution:
         self._peers: dict[str, list[bytes]] = {}
         self._links: dict[AccountLink, list[bytes]] = {}
 
-    def continued_in(self, receivers: AccountReceivers) -> Distribution:
+    def for_receivers(self, receivers: AccountReceivers) -> Distribution:
         """Return the delivery of the same message to ``receivers``, which are usually in an importing account."""
-        distribution = Distribution(self._router, receivers.name, self.message.sent_to(receivers.subject))
+        distribution = Distribution(self._router, receivers.name, self.message.with_target(receivers.subject))
         distribution.queues, distribution._exporter = self.queues, self
         if receivers.name == self.account:
             distribution.link, distribution.leaf_cluster = self.link, self.leaf_cluster
@@ -142,9 +142,9 @@ class Distribution:
             elif subscription.peer:
                 if not stays:
                     self._queues_for(subscription)
-            elif self._router.give(subscription, self.message):
+            elif self._router.deliver_to_subscription(subscription, self.message):
                 received = True
-        groups = route.groups_of(self.account, self.message.target) if self.from_peer else route.groups
+        groups = route.queue_groups_of(self.account, self.message.target) if self.from_peer else route.groups
         for group in groups:
             if self.queues is not None and group[0].queue not in self.queues:
                 continue
@@ -168,11 +168,11 @@ class Distribution:
 
     def _deliver_to_queue_member(self, members: list[Subscription]) -> bool:
         """Deliver the message to one randomly chosen queue member, on any server in the cluster (PRO-DLV-002)."""
-        for member in self._router.in_turn(members):
+        for member in self._router.pick_queue_group_order(members):
             if member.peer:
                 self._queues_for(member).append(member.queue)
                 return True
-            if self._router.give(member, self.message):
+            if self._router.deliver_to_subscription(member, self.message):
                 return True
         return False
 
@@ -183,7 +183,7 @@ class Distribution:
         ]
         if not able:
             return False
-        chosen = self._router.in_turn(able)[0]
+        chosen = self._router.pick_queue_group_order(able)[0]
         self._queues_for(chosen).append(chosen.queue)
         return True
 
@@ -192,7 +192,7 @@ class Distribution:
         link = member.link
         if self._would_loop_back(member):
             return False
-        return not stays if link is None else link.permits(self.message.target)
+        return not stays if link is None else link.may_forward(self.message.target)
 
     def _would_loop_back(self, member: Subscription) -> bool:
         """Return whether the leaf node or hub of ``member`` has sent the message or gets it from another server."""
@@ -210,8 +210,8 @@ class Distribution:
         router = self._router
         if router.addressed is self.message:
             for queues in self._peers.values():
-                queues.append(router.addressee.as_queue())
-        message = self.message.sent_to(self.message.target)
+                queues.append(router.addressee.as_queue_group())
+        message = self.message.with_target(self.message.target)
         message.origin = None  # a local connection is meaningless on another server
         describe = router.describe_client
         is_api = router.trace is None and message.target.startswith(_API)
@@ -230,7 +230,7 @@ class Distribution:
     def _send_to_links(self) -> None:
         for link, queues in self._links.items():
             if self._router.trace is None:
-                link.carry(self.message, queues)
+                link.forward_message(self.message, queues)
             else:
                 self._send_traced_to_link(self._router.trace, link, queues)
 
@@ -238,7 +238,7 @@ class Distribution:
 
     def _route_traced(self, trace: MessageTrace, routed: RouteTo) -> None:
         """Add a delivery to the traced message for its peer, which is sent when the trace ends (PRO-TRC-002)."""
-        if is_disabled(self.message):
+        if is_tracing_disabled(self.message):
             if not trace.only:
                 self._router.routed.append(routed)
             return
@@ -253,17 +253,17 @@ class Distribution:
 
     def _send_traced_to_link(self, trace: MessageTrace, link: AccountLink, queues: list[bytes]) -> None:
         """Send a traced message over a link, unless the remote server would deliver a trace-only message."""
-        message, is_followed = self.message, link.traces and not is_disabled(self.message)
-        if not is_disabled(message):
+        message, is_followed = self.message, link.traces and not is_tracing_disabled(self.message)
+        if not is_tracing_disabled(message):
             error = "" if link.traces else NOT_SUPPORTED if trace.only else NOT_FOLLOWED
             hop = trace.forwarded(Party(LEAF, link.conn, link.remote_name), self.account, error)
             message = with_hop(message, hop)
         if is_followed or not trace.only:
-            link.carry(message, queues)
+            link.forward_message(message, queues)
 
     def _trace_denial(self, trace: MessageTrace, member: Subscription) -> None:
         link = member.link
-        if link is not None and not self._would_loop_back(member) and not is_disabled(self.message):
+        if link is not None and not self._would_loop_back(member) and not is_tracing_disabled(self.message):
             error = PUBLISH_DENIED if link.to_hub else SUBSCRIBE_DENIED
             trace.forwarded(Party(LEAF, link.conn, link.remote_name), self.account, error)
 
@@ -364,7 +364,7 @@ class Router:
         """Discard all messages that the server has queued, without delivering them."""
         self.posts.clear()
 
-    def defer(self, propose: Callable[[], None]) -> None:
+    def defer_proposal(self, propose: Callable[[], None]) -> None:
         """Store the callback ``propose``, so that a log entry can be proposed later as part of a batch.
 
         If another log entry has already been deferred, that entry is proposed first.
@@ -392,7 +392,7 @@ class Router:
             message.frame_end = encode.tail(b"", message.body)
         received = False
         for subscription in route.plain:
-            if self.give(subscription, message):
+            if self.deliver_to_subscription(subscription, message):
                 received = True
         return received
 
@@ -416,13 +416,13 @@ class Router:
                     received = True
                     break
         for service_route in cross_account.service_routes:
-            if service_route.carry(source.message):
+            if service_route.forward_message(source.message):
                 received = True
         return received
 
     def _deliver_in_account(self, account: Account, receivers: AccountReceivers, source: Distribution) -> bool:
         """Deliver a message that was published in ``account`` to the receivers in one account."""
-        distribution, trace, subject = source.continued_in(receivers), self.trace, source.message.target
+        distribution, trace, subject = source.for_receivers(receivers), self.trace, source.message.target
         if trace is None or (receivers.name, receivers.subject) == (account.name, subject):
             return distribution.run(receivers.route)
         if all(each.peer for members in [receivers.route.plain, *receivers.route.groups] for each in members):
@@ -451,9 +451,9 @@ class Router:
         """Name the decider in the copies of the API request that a service is receiving."""
         self.addressed, self.addressee = message, decider
 
-    def pass_on(self, account: Account, message: Message, server: str) -> None:
+    def forward_to_decider(self, account: Account, message: Message, server: str) -> None:
         """Send a routed API request to the other servers again, with a new decider."""
-        queue = Decider(server, is_passed_on=True).as_queue()
+        queue = Decider(server, is_passed_on=True).as_queue_group()
         members = account.route(message.target).plain
         for peer in dict.fromkeys([each.peer for each in members if each.peer and each.leaf_cluster is None]):
             routed = RouteTo(peer, account.name, message, [queue])
@@ -475,22 +475,22 @@ class Router:
         if routed.queues and read_decider(routed.queues).is_passed_on:
             for subscription in route.plain:
                 if subscription.local and subscription.sink is not None:
-                    self.give(subscription, message)
+                    self.deliver_to_subscription(subscription, message)
             return
         if not route.spreads:  # all subscriptions are local, and none is in a queue group
             for subscription in route.plain:
-                self.give(subscription, message)
+                self.deliver_to_subscription(subscription, message)
             return
         if route.cross_account is not None:
             for service_route in route.cross_account.service_routes:
                 if service_route.answers:
-                    service_route.carry(message)
+                    service_route.forward_message(message)
         distribution = Distribution(self, account.name, message)
         distribution.queues, distribution.leaf_cluster = routed.queues, routed.leaf_cluster
         distribution.from_peer = True
         distribution.run(route)
 
-    def in_turn(self, members: list[Subscription]) -> list[Subscription]:
+    def pick_queue_group_order(self, members: list[Subscription]) -> list[Subscription]:
         """Return a queue group's members in the order in which to try them for delivery.
 
         The first member is chosen at random, in proportion to the number of subscribers that it represents.
@@ -533,12 +533,14 @@ class Router:
 
     # -- delivering -----------------------------------------------------------------------------------------------
 
-    def give(self, subscription: Subscription, message: Message) -> bool:
+    def deliver_to_subscription(self, subscription: Subscription, message: Message) -> bool:
         """Deliver a message to a client or an internal service. Return whether the message counts as received."""
         sink = subscription.sink
         if sink is not None:
             is_skipped = self.trace is not None and self.trace.only and not subscription.stores
-            if is_skipped or (self._depth and self._backlog.hold(subscription, message, self.requester, self._depth)):
+            if is_skipped or (
+                self._depth and self._backlog.queue_if_over_budget(subscription, message, self.requester, self._depth)
+            ):
                 return True
             if self.deferred is not None and not subscription.defers:
                 self.propose_deferred()
@@ -549,7 +551,7 @@ class Router:
         if connection is message.origin and not options.echo:
             return False
         if self.trace is not None:
-            self.trace.egress(connection.id, options.name, connection.account.name, subscription)
+            self.trace.record_egress(connection.id, options.name, connection.account.name, subscription)
             if self.trace.only:
                 return True
         if self.observer is not None:
@@ -562,7 +564,7 @@ class Router:
         else:
             self._write_msg_frame(connection.out, subscription, message)
         if reply and connection.responder is not None:
-            connection.responder.note_reply(reply)
+            connection.responder.allow_reply(reply)
         connection.out_msgs += 1
         connection.out_bytes += len(body)
         subscription.delivered += 1

@@ -36,7 +36,7 @@ DEFAULT_BATCH_LIMITS: Final = BatchLimits()
 """The batch limits that apply if the configuration does not set any."""
 
 
-def bound(configured: int, default: int) -> int:
+def limit_or_default(configured: int, default: int) -> int:
     """Return the ``configured`` limit if it is positive, or ``default`` otherwise."""
     return configured if configured > 0 else default
 
@@ -128,7 +128,7 @@ class ServerQuota:
         self.bounds = bounds
         self.bounds_bytes = bounds.max_memory > NO_LIMIT or bounds.max_storage > NO_LIMIT
 
-    def check_reserved(self, config: StreamConfig, before: StreamConfig | None) -> ApiError | None:
+    def check_reservation(self, config: StreamConfig, before: StreamConfig | None) -> ApiError | None:
         """Return an error if the server does not have enough space left to reserve a stream's ``max_bytes``.
 
         A stream without ``max_bytes`` can be created if at least one byte is unreserved. ``before`` is the stream's
@@ -171,7 +171,7 @@ class ServerQuota:
         self._free_space[storage] = free_space - size if free_space >= 0 else -1
         return free_space < 0
 
-    def is_due(self, size: int) -> bool:
+    def count_bytes_and_precheck(self, size: int) -> bool:
         """Count about ``size`` newly stored bytes, and return whether the limits or the disk may refuse them."""
         self._unmeasured -= size
         disk = self.disk

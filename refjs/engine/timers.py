@@ -116,10 +116,10 @@ class Timers:
 
     def next_deadline(self) -> Nanos | None:
         """Return the earliest deadline, or None if no timer is set."""
-        soonest = self.soonest()
+        soonest = self.earliest_deadline()
         return None if soonest == FAR else soonest
 
-    def soonest(self) -> Nanos:
+    def earliest_deadline(self) -> Nanos:
         """Return the earliest deadline, or ``FAR`` if no timer is set."""
         if not self._is_sure:
             self.quiet_until, self._is_sure = self._find_earliest_deadline(), True
@@ -140,7 +140,7 @@ class Timers:
     def fire_due(self, now: Nanos) -> None:
         """Fire every timer whose deadline is at or before ``now``."""
         while now >= self.quiet_until:
-            if self.soonest() > now:
+            if self.earliest_deadline() > now:
                 return
             _, _, timer = heappop(self._heap)
             timer.deadline = None

@@ -21,7 +21,7 @@ from refjs.types.units import Subject
 from refjs.wire import headers
 
 
-def destination(engine: Engine, account: Account, block: bytes, *, continues: bool = False) -> Subject:
+def find_trace_destination(engine: Engine, account: Account, block: bytes, *, continues: bool = False) -> Subject:
     """Return the subject for the trace of a message with the headers ``block``, or empty bytes if it is not traced.
 
     If the message came from another server (``continues``) that has traced it, sampling does not apply again.
@@ -29,7 +29,7 @@ def destination(engine: Engine, account: Account, block: bytes, *, continues: bo
     config = account.config
     is_sampled = config.trace_sampling >= ALWAYS or (continues and headers.has(block, HOP))
     is_sampled = is_sampled or engine.rng.below(ALWAYS) < config.trace_sampling
-    return message_trace.destination(block, config.trace_dest if is_sampled else "")
+    return message_trace.destination_from_headers(block, config.trace_dest if is_sampled else "")
 
 
 def begin(engine: Engine, account: Account, target: Subject, block: bytes, size: int) -> MessageTrace:
@@ -56,7 +56,9 @@ def receive(engine: Engine, account: Account, routed: RouteTo, hop: TracedHop) -
     """Deliver and trace a traced message from another cluster server."""
     message, router = routed.message, engine.router
     block = message.headers()
-    trace = begin(engine, account, destination(engine, account, block, continues=True), block, len(message.body))
+    trace = begin(
+        engine, account, find_trace_destination(engine, account, block, continues=True), block, len(message.body)
+    )
     trace.arrived(Party(ROUTE, engine.hooks.route_id(hop.sender), hop.sender), account.name, message.target)
     for part in hop.parts:
         receiver = engine.accounts.get(part.account)

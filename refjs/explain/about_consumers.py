@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, final
 
 from refjs.consumer.consumer import Consumer
 from refjs.explain import consumer_log
-from refjs.explain.phrases import code, counted, listed, span
+from refjs.explain.phrases import code, describe_duration, format_count, listed
 from refjs.explain.record import Decision, Delivery
 from refjs.explain.recorder import Recorder
 from refjs.jetstream.consumers.push_delivery import PushDelivery
@@ -49,13 +49,13 @@ class ConsumerState:
         """Return the consumer's conditions, with the one that most likely answers a user's question first."""
         consumer = self._consumer
         has_work = consumer.num_pending > 0 or any(not consumer.is_exhausted(seq) for seq in consumer.pending.due())
-        blockers = self.blockers() if has_work else self._explain_pause()
+        blockers = self.delivery_blockers() if has_work else self._explain_pause()
         idle = [each for each in blockers if each.cause == "no_pull_request"]
         found = [each for each in blockers if each.cause != "no_pull_request"]
         found += consumer_log.misconfigurations(consumer, self._stream.config)
         due = [seq for seq in consumer.pending.due() if consumer.is_exhausted(seq)]
         if consumer.exhausted or due:
-            found.append(consumer_log.exhaustion(consumer, [*consumer.exhausted, *due]))
+            found.append(consumer_log.max_deliver_decision(consumer, [*consumer.exhausted, *due]))
         waiting = self._explain_pending_acks()
         found += [each for each in waiting if each.cause == "held_for_closed_client"]
         found += self._explain_filter_mismatch()
@@ -75,16 +75,20 @@ class ConsumerState:
             found.append(Decision("caught_up", said, "CON-POS-009", change))
         return found or [Decision("delivering", f"Nothing blocks consumer {self._name}.", "CON-DLV-001")]
 
-    def about(self, seq: Seq, subject: bytes) -> list[Decision]:
+    def explain_message(self, seq: Seq, subject: bytes) -> list[Decision]:
         """Return what the consumer has done with the stored message at ``seq``, or why it has not delivered it."""
         consumer, past = self._consumer, [each for each in self.history if each.concerns(seq)]
         latest = {each.cause: each for each in past}
         notes = [latest[cause] for cause in _NOTEWORTHY if cause in latest and cause != "started_later"]
         is_due = seq in set(consumer.pending.due())
         if seq in consumer.exhausted or (is_due and consumer.is_exhausted(seq)):
-            return [consumer_log.exhaustion(consumer, [seq]), *notes]
+            return [consumer_log.max_deliver_decision(consumer, [seq]), *notes]
         if seq in consumer.pending:
-            return [*notes, *self.blockers(is_new=False)] if is_due else [*notes, self._explain_unacked_message(seq)]
+            return (
+                [*notes, *self.delivery_blockers(is_new=False)]
+                if is_due
+                else [*notes, self._explain_unacked_message(seq)]
+            )
         if not consumer.wants(subject):
             said = (
                 "Not delivered: "
@@ -93,7 +97,7 @@ class ConsumerState:
             return [Decision("filtered", said, "CON-POS-009", "Change the filter, or use another consumer.")]
         if consumer.awaits(seq):
             said = f"Consumer {self._name} has not reached message {seq} yet."
-            return self.blockers() or [Decision("not_reached", said, "CON-DLV-006", "Request more messages.")]
+            return self.delivery_blockers() or [Decision("not_reached", said, "CON-DLV-006", "Request more messages.")]
         done = [each for each in past if each.cause in ("acked", "delivered")]
         if notes or done:
             return [*notes, *done[-1:]]
@@ -102,7 +106,7 @@ class ConsumerState:
 
     # -- what blocks delivery -----------------------------------------------------------------------------------
 
-    def blockers(self, *, is_new: bool = True) -> list[Decision]:
+    def delivery_blockers(self, *, is_new: bool = True) -> list[Decision]:
         """Return everything that prevents the next delivery. ``max_ack_pending`` blocks only new messages."""
         full = self._explain_max_ack_pending() if is_new and self._consumer.num_pending else []
         found = [*self._explain_pause(), *full]
@@ -118,7 +122,8 @@ class ConsumerState:
             return []
         said = (
             "Not delivered: "
-            f"consumer {self._name} is paused for another {span((self._config.pause_until or 0) - self._now)}."
+            f"consumer {self._name} is paused for another "
+            f"{describe_duration((self._config.pause_until or 0) - self._now)}."
         )
         return [Decision("paused", said, "CON-PAU-002", "Resume the consumer, or wait until the pause ends.")]
 
@@ -202,7 +207,7 @@ class ConsumerState:
     def _explain_unacked_message(self, seq: Seq) -> Decision:
         pending, delivery = self._consumer.pending.get(seq), self._find_delivery(seq)
         assert pending is not None
-        left = span(pending.deadline - self._now)
+        left = describe_duration(pending.deadline - self._now)
         if delivery is not None and delivery.nak_delay:
             said = f"A nak has delayed message {seq}. Consumer {self._name} delivers it again in {left}."
             return Decision("delayed", said, "CON-ACK-005", "Use a shorter delay in the nak.")
@@ -225,7 +230,7 @@ class ConsumerState:
         subjects = listed(code(each) for each in store.subjects.values)
         said = (
             f"Not delivered: the filter of consumer {self._name} ({self._format_filters()}) matches none of the "
-            f"stream's {counted(len(store), 'message')}. Their subjects are {subjects}."
+            f"stream's {format_count(len(store), 'message')}. Their subjects are {subjects}."
         )
         transform = self._stream.config.subject_transform
         if transform is not None and transform.dest:
@@ -239,7 +244,7 @@ class ConsumerState:
     def _explain_missed_message(self) -> list[Decision]:
         """Describe the latest matching message that the stream dropped before the consumer could deliver it."""
         consumer, store = self._consumer, self._stream.store
-        past = self._recorder.record.of_stream(self._account, self._stream.config.name)
+        past = self._recorder.record.stream_decisions(self._account, self._stream.config.name)
         delivered = {each.seqs[0].start for each in self.history if each.cause == "delivered"}
         created = max((each.serial for each in self.history if each.cause in _CREATED), default=0)
         start = 0 if self._config.deliver_policy is DeliverPolicy.ALL else created
@@ -274,7 +279,7 @@ class ConsumerState:
         if delivery is None:
             return ""
         client = delivery.decision.client
-        return f", delivered {span(self._now - delivery.at)} ago" + (f" to `{client}`" if client else "")
+        return f", delivered {describe_duration(self._now - delivery.at)} ago" + (f" to `{client}`" if client else "")
 
     def _format_filters(self) -> str:
         return listed(map(code, self._consumer.filters))

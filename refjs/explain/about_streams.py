@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Final
 
 from refjs.explain.about_consumers import ConsumerState
-from refjs.explain.phrases import code, counted, listed, span, text
+from refjs.explain.phrases import code, describe_duration, format_count, listed, text
 from refjs.explain.record import Decision
 from refjs.explain.recorder import Recorder
 from refjs.explain.servers import StreamView
@@ -21,9 +21,9 @@ _CONSUMERS_MAX: Final = 20
 _LOSSES: Final = ("fault", "rejected", "duplicate", "no_interest", "request_failed", "short_duration")
 
 
-def missing_stream(recorder: Recorder, account: str, stream: str) -> list[Decision]:
+def explain_missing_stream(recorder: Recorder, account: str, stream: str) -> list[Decision]:
     """Return why a stream does not exist, or an empty list if the record has never seen the stream."""
-    past = recorder.record.of_stream(account, stream)
+    past = recorder.record.stream_decisions(account, stream)
     latest = {each.cause: each for each in past}
     if "stream_deleted" in latest:
         return [latest["stream_deleted"]]
@@ -45,10 +45,10 @@ def _explain_power_failure(recorder: Recorder, write: Decision, what: str) -> li
     return [replace(each, text=f"{what} was lost. {each.text}") for each in failures[:1]]
 
 
-def about_stream(recorder: Recorder, account: str, view: StreamView) -> list[Decision]:
+def explain_stream(recorder: Recorder, account: str, view: StreamView) -> list[Decision]:
     """Return a stream's outage, its latest rejection and removal of each kind, and why it keeps its messages."""
-    found = recorder.servers.outage(view)
-    latest = {each.cause: each for each in recorder.record.of_stream(account, view.config.name)}
+    found = recorder.servers.explain_stream_outage(view)
+    latest = {each.cause: each for each in recorder.record.stream_decisions(account, view.config.name)}
     losses = [each for cause, each in latest.items() if cause in _LOSSES or cause.startswith("removed_")]
     found += sorted(losses, key=lambda each: -each.serial)
     if view.host is None:
@@ -62,7 +62,7 @@ def about_stream(recorder: Recorder, account: str, view: StreamView) -> list[Dec
         said = f"Stream {code(view.config.name)} has never stored a message. It accepts {listed(inputs)}."
         change = "Explain the subject of a publish to see where it went."
         return [*found, Decision("never_stored", said, "STR-PUB-001", change)]
-    return [*found, _explain_retention(view, f"holds {counted(info.state.messages, 'message')}")]
+    return [*found, _explain_retention(view, f"holds {format_count(info.state.messages, 'message')}")]
 
 
 def _explain_not_copied(recorder: Recorder, account: str, view: StreamView, origin: SourceInfo) -> list[Decision]:
@@ -96,7 +96,7 @@ def _explain_retention(view: StreamView, holds: str) -> Decision:
         said += f"It keeps a message until {'a consumer' if is_queue else 'every interested consumer'} acknowledges it."
         return Decision("retained", said, "STR-RET-001" if is_queue else "STR-RET-005", "Acknowledge the message.")
     said += "With `limits` retention, an ack removes nothing. "
-    limits = [f"`max_age` ({span(config.max_age)})"] if config.max_age else []
+    limits = [f"`max_age` ({describe_duration(config.max_age)})"] if config.max_age else []
     sizes = {
         "max_msgs": config.max_msgs,
         "max_bytes": config.max_bytes,
@@ -107,9 +107,9 @@ def _explain_retention(view: StreamView, holds: str) -> Decision:
     return Decision("retained", said, "STR-LIM-001", "Set a limit, or use `workqueue` or `interest` retention.")
 
 
-def about_message(recorder: Recorder, account: str, view: StreamView, seq: Seq, consumer: str) -> list[Decision]:
+def explain_message(recorder: Recorder, account: str, view: StreamView, seq: Seq, consumer: str) -> list[Decision]:
     """Return where the message at ``seq`` is, and what each consumer, or the named consumer, has done with it."""
-    found, host = recorder.servers.outage(view), view.host
+    found, host = recorder.servers.explain_stream_outage(view), view.host
     if host is None:
         return found
     store, name = host.replica.stream.store, code(view.config.name)
@@ -118,14 +118,14 @@ def about_message(recorder: Recorder, account: str, view: StreamView, seq: Seq, 
         consumers = [each for each in host.replica.consumers.values() if consumer in ("", each.name)]
         consumers.sort(key=lambda each: not each.wants(message.subject))
         for each in consumers[:_CONSUMERS_MAX]:
-            found += ConsumerState(recorder, host, each).about(seq, message.subject)
+            found += ConsumerState(recorder, host, each).explain_message(seq, message.subject)
         if not host.replica.consumers:
             found.append(
                 Decision("no_consumer", f"Stream {name} has no consumer.", "CON-POS-001", "Create a consumer.")
             )
         kept = _explain_retention(view, f"holds message {seq} on {code(message.subject)}")
         return [kept, *found] if all(each.cause in ("acked", "delivered") for each in found) else [*found, kept]
-    past = [each for each in recorder.record.of_stream(account, view.config.name) if each.concerns(seq)]
+    past = [each for each in recorder.record.stream_decisions(account, view.config.name) if each.concerns(seq)]
     stored = [each for each in past if each.cause == "stored"]
     if stored and seq > store.last_seq and (lost := _explain_power_failure(recorder, stored[-1], f"Message {seq}")):
         return [*found, *lost]
@@ -141,7 +141,7 @@ def about_message(recorder: Recorder, account: str, view: StreamView, seq: Seq, 
     return [*found, *(ends[:1] or [Decision("forgotten", said)]), *notes.values()]
 
 
-def about_msg_id(recorder: Recorder, account: str, past: list[Decision], consumer: str) -> list[Decision]:
+def explain_msg_id(recorder: Recorder, account: str, past: list[Decision], consumer: str) -> list[Decision]:
     """Return what happened to the last publish in ``past``, which lists the publishes with one message ID."""
     last = past[-1]
     view = recorder.servers.stream(account, last.stream)
@@ -151,20 +151,24 @@ def about_msg_id(recorder: Recorder, account: str, past: list[Decision], consume
     earlier = [each for each in past[:-1] if each.cause == "stored" and each.stream == last.stream]
     if earlier and view is not None:
         window, gap = view.config.duplicate_window, last.at - earlier[-1].at
-        why = f"the `duplicate_window` is only {span(window)}" if gap >= window else "the server had forgotten the ID"
+        why = (
+            f"the `duplicate_window` is only {describe_duration(window)}"
+            if gap >= window
+            else "the server had forgotten the ID"
+        )
         said = (
             f"The ID `{last.msg_id}` was stored twice, "
             f"as messages {earlier[-1].seqs[0].start} and {last.seqs[0].start}. "
-            f"The publishes were {span(gap)} apart, and {why}."
+            f"The publishes were {describe_duration(gap)} apart, and {why}."
         )
         rule = "STR-DUP-002" if gap >= window else "STR-DUP-004"
         found.append(
             Decision("stored_twice", said, rule, "Make the `duplicate_window` longer than any retry.", last.at)
         )
     if view is None:
-        return [*missing_stream(recorder, account, last.stream), last]
-    seq, history = last.seqs[0].start, recorder.record.of_stream(account, last.stream)
+        return [*explain_missing_stream(recorder, account, last.stream), last]
+    seq, history = last.seqs[0].start, recorder.record.stream_decisions(account, last.stream)
     is_reused = any(each.cause == "stored" and each.concerns(seq) and each.serial > last.serial for each in history)
     if is_reused and (lost := _explain_power_failure(recorder, last, f"The message with the ID `{last.msg_id}`")):
         return [*lost, last]
-    return [*found, *about_message(recorder, account, view, seq, consumer), last]
+    return [*found, *explain_message(recorder, account, view, seq, consumer), last]

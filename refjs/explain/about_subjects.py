@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from refjs.explain.about_streams import about_message, missing_stream
+from refjs.explain.about_streams import explain_message, explain_missing_stream
 from refjs.explain.phrases import code, listed, text
 from refjs.explain.record import Decision, Publication
 from refjs.explain.recorder import Recorder
@@ -19,7 +19,7 @@ _REFUSALS: Final = (
 )
 
 
-def about_subject(recorder: Recorder, account: str, subject: bytes, past: list[Decision]) -> list[Decision]:
+def explain_subject(recorder: Recorder, account: str, subject: bytes, past: list[Decision]) -> list[Decision]:
     """Explain ``subject``. ``past`` lists the recorded decisions about the subject."""
     servers, name = recorder.servers, code(subject)
     last = recorder.record.publications.get((account, text(subject)))
@@ -30,7 +30,7 @@ def about_subject(recorder: Recorder, account: str, subject: bytes, past: list[D
     since = [each for each in past if last is None or each.serial + (each.cause == "fault") > last.serial]
     streams = servers.capturing(account, subject)
     subscribers = [each[1] for each in servers.subscriptions() if each[0] == account and matches(each[2], subject)]
-    outages = [each for view in streams for each in servers.outage(view)]
+    outages = [each for view in streams for each in servers.explain_stream_outage(view)]
     found = list(outages)
     found += {each.cause: each for each in past if each.cause == "reused_sid"}.values()
     found += {each.cause: each for each in since if each.cause in _REFUSALS}.values()
@@ -65,10 +65,10 @@ def _explain_last_stored(
         return [], []
     last = ([each for each in stored if each.stream in capturing] or stored)[-1]
     view, seq = recorder.servers.stream(account, last.stream), last.seqs[0].start
-    history = recorder.record.of_stream(account, last.stream)
+    history = recorder.record.stream_decisions(account, last.stream)
     if view is None or view.host is None or last.serial < history[0].serial:
-        return missing_stream(recorder, account, last.stream) if view is None else [], [last]
-    fate = about_message(recorder, account, view, seq, "")
+        return explain_missing_stream(recorder, account, last.stream) if view is None else [], [last]
+    fate = explain_message(recorder, account, view, seq, "")
     losses = [each for each in fate if each.is_removal or each.cause == "power_failure"]
     losses = [each for each in losses if each.cause != "removed_by_consumed"]
     earlier = [each for each in stored if each.stream == last.stream and each.serial < last.serial][-1:]

@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from refjs.api_json.delivery_requests import decode_nak_delay
-from refjs.explain.phrases import code, span
+from refjs.explain.phrases import code, describe_duration
 from refjs.explain.record import Decision, Record, only
 from refjs.explain.servers import Servers
 from refjs.jetstream.consumers import acks
-from refjs.jetstream.consumers.reply_subjects import AckPosition, clients_number, in_old_form, is_whole
+from refjs.jetstream.consumers.reply_subjects import AckPosition, is_whole, parse_clamped_number, to_v1_subject
 from refjs.types.config import AckPolicy
 from refjs.types.message import Message
 from refjs.types.units import Nanos, Seq
@@ -26,11 +26,11 @@ class AckSubject(NamedTuple):
 
 def parse(subject: bytes) -> AckSubject | None:
     """Parse an ack subject in either format, or return None if the subject is malformed."""
-    whole = subject if is_whole(subject) else in_old_form(subject)
+    whole = subject if is_whole(subject) else to_v1_subject(subject)
     if not whole:
         return None
     _, _, stream, consumer, *numbers = whole.split(b".")
-    delivery, seq = clients_number(numbers[0]), clients_number(numbers[1])
+    delivery, seq = parse_clamped_number(numbers[0]), parse_clamped_number(numbers[1])
     if delivery is None or seq is None:
         return None
     return AckSubject(stream.decode(errors="replace"), consumer.decode(errors="replace"), delivery, seq)
@@ -83,14 +83,19 @@ def _check_ack_timing(record: Record, account: str, ack: AckSubject, now: Nanos)
         return None
     change = "Raise `ack_wait`, fetch fewer messages at once, or send in-progress acks while the handler runs."
     if ack.delivery < delivery.count and not delivery.follows_nak:
-        took = f" {span(now - delivery.previous_at)} after its delivery," if ack.delivery + 1 == delivery.count else ""
+        took = (
+            f" {describe_duration(now - delivery.previous_at)} after its delivery,"
+            if ack.delivery + 1 == delivery.count
+            else ""
+        )
         said = f"The ack of message {ack.seq} arrived{took} after the server had already sent the message again."
         if delivery.ack_wait:
-            said += f" The ack wait is {span(delivery.ack_wait)}."
+            said += f" The ack wait is {describe_duration(delivery.ack_wait)}."
         return Decision("late_ack", said, "CON-ACK-010", change)
     if not delivery.is_acked and delivery.nak_delay is None and 0 < delivery.deadline < now:
         said = (
-            f"The ack of message {ack.seq} arrived {span(now - delivery.deadline)} after the ack wait had expired. "
+            f"The ack of message {ack.seq} arrived {describe_duration(now - delivery.deadline)} after the ack "
+            "wait had expired. "
             "It was accepted, but a waiting client would have received the message again."
         )
         return Decision("late_ack", said, "CON-ACK-014", change)

@@ -10,8 +10,8 @@ from refjs.account.config import GLOBAL
 from refjs.engine.connection import Connection
 from refjs.explain import about_streams
 from refjs.explain.about_consumers import ConsumerState
-from refjs.explain.about_subjects import about_subject
-from refjs.explain.phrases import client_of, code, counted, listed, text
+from refjs.explain.about_subjects import explain_subject
+from refjs.explain.phrases import client_label, code, format_count, listed, text
 from refjs.explain.record import Decision
 from refjs.explain.recorder import Recorder
 from refjs.subject.grammar import has_wildcards, matches
@@ -91,9 +91,9 @@ def explain(recorder: Recorder, question: Question) -> Explanation:
         reasons, history = _explain_msg_id(recorder, question)
     else:
         reasons, history = _explain_stream(recorder, question, *_locate_stream(recorder, question))
-    now, reasons = recorder.servers.now(), [*recorder.servers.total_outage(), *reasons]
+    now, reasons = recorder.servers.now(), [*recorder.servers.explain_total_outage(), *reasons]
     distinct = {each.text: each if each.at else replace(each, at=now) for each in reasons}
-    return Explanation(list(distinct.values()), history[-HISTORY_MAX:], not recorder.record.has_forgotten())
+    return Explanation(list(distinct.values()), history[-HISTORY_MAX:], not recorder.record.has_dropped_decisions())
 
 
 def _explain_subject(recorder: Recorder, question: Question) -> tuple[list[Decision], list[Decision]]:
@@ -103,7 +103,7 @@ def _explain_subject(recorder: Recorder, question: Question) -> tuple[list[Decis
         raise QuestionError(f"{code(raw)} has a wildcard; name the exact subject of a message.")
     account = question.account or _likely_account(recorder, raw, past)
     history = [each for each in past if each.account == account]
-    return about_subject(recorder, account, raw, history), history
+    return explain_subject(recorder, account, raw, history), history
 
 
 def _likely_account(recorder: Recorder, subject: bytes, past: list[Decision]) -> str:
@@ -152,7 +152,7 @@ def _locate_stream(recorder: Recorder, question: Question) -> tuple[str, str]:
 def _explain_stream(
     recorder: Recorder, question: Question, account: str, stream: str
 ) -> tuple[list[Decision], list[Decision]]:
-    history = recorder.record.of_stream(account, stream)
+    history = recorder.record.stream_decisions(account, stream)
     if question.seq:
         history = [each for each in history if each.concerns(question.seq) and each.cause != "started_later"]
     if question.consumer:
@@ -161,16 +161,19 @@ def _explain_stream(
     view = recorder.servers.stream(account, stream)
     if view is None:
         gone = Decision("stream_missing", f"Stream {code(stream)} does not exist.", "STR-INF-001", "Create the stream.")
-        return about_streams.missing_stream(recorder, account, stream) or [gone], history
+        return about_streams.explain_missing_stream(recorder, account, stream) or [gone], history
     if question.consumer and view.host is not None:
         consumer = view.host.replica.consumers.get(question.consumer)
         if consumer is None:
             return _explain_missing_consumer(recorder, account, stream, question.consumer), history
         if not question.seq:
-            return [*recorder.servers.outage(view), *ConsumerState(recorder, view.host, consumer).explain()], history
+            return [
+                *recorder.servers.explain_stream_outage(view),
+                *ConsumerState(recorder, view.host, consumer).explain(),
+            ], history
     if question.seq:
-        return about_streams.about_message(recorder, account, view, question.seq, question.consumer), history
-    return about_streams.about_stream(recorder, account, view), history
+        return about_streams.explain_message(recorder, account, view, question.seq, question.consumer), history
+    return about_streams.explain_stream(recorder, account, view), history
 
 
 def _explain_missing_consumer(recorder: Recorder, account: str, stream: str, name: str) -> list[Decision]:
@@ -195,7 +198,7 @@ def _explain_msg_id(recorder: Recorder, question: Question) -> tuple[list[Decisi
         )
     )
     if past:
-        return about_streams.about_msg_id(recorder, past[-1].account, past, question.consumer), past
+        return about_streams.explain_msg_id(recorder, past[-1].account, past, question.consumer), past
     said = f"The record holds no publish with the ID `{msg_id}` that reached a stream."
     unseen = Decision("not_published", said, "STR-DUP-001", "Explain the subject to see where the publish went.")
     return [*[each for each in recorder.warnings() if each.cause == "header_case"][-1:], unseen], []
@@ -208,13 +211,14 @@ def _connection(recorder: Recorder, name: str) -> tuple[list[Decision], list[Dec
         return shown in (client, str(number), f"cid:{number}")
 
     connections = recorder.servers.connections()
-    open_now = [each for each in connections.values() if fits(client_of(each), each.id)]
+    open_now = [each for each in connections.values() if fits(client_label(each), each.id)]
     past = recorder.record.select(
         lambda each: fits(each.client, each.connection[1]) if each.connection else each.client == shown
     )
     if not open_now and not past:
         raise QuestionError(
-            f"No client is named {code(name)}; {_suggest_known_names('clients', map(client_of, connections.values()))}."
+            f"No client is named {code(name)}; "
+            f"{_suggest_known_names('clients', map(client_label, connections.values()))}."
         )
     routine = ("delivered", "redelivered", "not_found")
     latest = {each.cause: each for each in past if each.cause not in routine}
@@ -223,8 +227,8 @@ def _connection(recorder: Recorder, name: str) -> tuple[list[Decision], list[Dec
         reasons += _explain_queue_groups(recorder, each)
         subjects = listed(code(subscription.subject) for subscription in each.subs.values()) or "nothing"
         said = (
-            f"`{client_of(each)}` is connected to account {code(each.account.name)} and subscribes to {subjects}. "
-            f"It has sent {counted(each.in_msgs, 'message')} and received {each.out_msgs:,}."
+            f"`{client_label(each)}` is connected to account {code(each.account.name)} and subscribes to {subjects}. "
+            f"It has sent {format_count(each.in_msgs, 'message')} and received {each.out_msgs:,}."
         )
         reasons.append(Decision("connected", said, "PRO-CON-001"))
     return reasons or past[-1:], past
@@ -240,7 +244,8 @@ def _explain_queue_groups(recorder: Recorder, connection: Connection) -> list[De
     for each in connection.subs.values():
         if len(members := groups.get((each.subject, each.queue), [])) > 1:
             said = (
-                f"`{client_of(connection)}` receives only some messages on {code(each.subject)}. Each message goes to "
+                f"`{client_label(connection)}` receives only some messages on {code(each.subject)}. Each "
+                "message goes to "
                 f"one of the {len(members)} members of the queue group {code(each.queue)} ({listed(members)})."
             )
             change = "To receive every message, subscribe without a queue group, or in a different one."

@@ -12,10 +12,10 @@ from refjs.engine.connection import Connection
 from refjs.engine.engine import Engine
 from refjs.explain import ack_mistakes, advice
 from refjs.explain.consumer_log import note_delivery
-from refjs.explain.phrases import client_of, code, text
+from refjs.explain.phrases import client_label, code, text
 from refjs.explain.record import SUBJECTS_MAX, Decision, Publication, Record, remember
 from refjs.explain.servers import Servers
-from refjs.explain.stream_log import rejection
+from refjs.explain.stream_log import rejection_decision
 from refjs.subject.grammar import has_wildcards
 from refjs.types.message import Message
 from refjs.wire import headers
@@ -77,7 +77,7 @@ class ClientLog:
 
     def _attach_connection(self, connection: Connection, decision: Decision) -> Decision:
         decision.at, decision.account = self._engine.now, connection.account.name
-        decision.client = decision.client or client_of(connection)
+        decision.client = decision.client or client_label(connection)
         decision.connection = self._start, connection.id
         return decision
 
@@ -130,7 +130,7 @@ class ClientLog:
             self._record.publications.pop((account.name, text(message.reply)), None)  # It answered an earlier request.
         hid_echo = not connection.options.echo and any(each.client is connection for each in account.receivers(subject))
         self._publication = Publication(
-            self._engine.now, self._record.serial, client_of(connection), text(message.reply), hid_echo
+            self._engine.now, self._record.serial, client_label(connection), text(message.reply), hid_echo
         )
         remember(self._record.publications, (account.name, text(subject)), self._publication, SUBJECTS_MAX)
         for mistake in _publish_mistakes(message):
@@ -165,7 +165,7 @@ class ClientLog:
         """Record that a client receives a message."""
         publication = self._publication
         if publication is not None and message.origin is self._speaker and len(publication.receivers) < _RECEIVERS_MAX:
-            publication.receivers.append(client_of(connection))
+            publication.receivers.append(client_label(connection))
         if message.header_size and not connection.options.headers:
             said = "A message was delivered without its headers, because the client did not enable headers."
             self._record_mistake(
@@ -175,7 +175,7 @@ class ClientLog:
         if ack is not None:
             key = (connection.account.name, ack.stream, ack.consumer, ack.seq)
             decision = note_delivery(self._record, key, ack.delivery, self._engine.now).decision
-            decision.client, decision.connection = client_of(connection), (self._start, connection.id)
+            decision.client, decision.connection = client_label(connection), (self._start, connection.id)
             decision.subject = text(message.subject)
             decision.text += f" It went to `{decision.client}`."
         elif message.origin is None and (request := self._requests.get((connection.id, message.target))) is not None:
@@ -195,7 +195,8 @@ class ClientLog:
         if b'"error":{' not in payload[:200]:
             if request.subject.startswith(b"$JS.API.STREAM.DELETE."):
                 said = (
-                    f"Stream {code(stream)} and its consumers were deleted at the request of `{client_of(connection)}`."
+                    f"Stream {code(stream)} and its consumers were deleted at the request of "
+                    f"`{client_label(connection)}`."
                 )
                 self._record.add(
                     self._attach_connection(connection, Decision("stream_deleted", said, "STR-DEL-001", stream=stream))
@@ -216,7 +217,7 @@ class ClientLog:
             else:
                 self._record_mistake(connection, failure)
         elif isinstance(name := response.get("stream"), str):
-            self._record_rejection(connection, rejection(name, subject, err_code, description), request.msg_id)
+            self._record_rejection(connection, rejection_decision(name, subject, err_code, description), request.msg_id)
 
     def _record_rejection(self, connection: Connection, decision: Decision, msg_id: str) -> None:
         """Record a rejected publish, unless the stream has already recorded it. Storage limits bypass the log."""
@@ -237,7 +238,7 @@ class ClientLog:
     def closed(self, connection: Connection, reason: str) -> None:
         """Record that a connection has closed."""
         rule, change = advice.for_protocol_error(reason)
-        said = f"The connection of `{client_of(connection)}` closed: {text(reason) or 'Client Closed'}."
+        said = f"The connection of `{client_label(connection)}` closed: {text(reason) or 'Client Closed'}."
         decision = Decision("closed", said, rule if change else "EVT-MON-010", change)
         self._record.add(self._attach_connection(connection, decision))
 

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 from refjs.consumer import entries
 from refjs.consumer.consumer import Applied, Consumer
 from refjs.engine.observer import Change
-from refjs.explain.phrases import code, counted, listed, span
+from refjs.explain.phrases import code, describe_duration, format_count, listed
 from refjs.explain.record import ROUTINE_MAX, Decision, Delivery, Record, only, remember
 from refjs.replica.entries import CreateConsumer, ForConsumer
 from refjs.replica.outcomes import ConsumerGone
@@ -32,7 +32,7 @@ class Writer(NamedTuple):
         """Record a decision about the entry's stream."""
         self.record.add(self._attach_time_and_stream(decision), is_routine=is_routine)
 
-    def mistake(self, mistake: Decision) -> None:
+    def record_misconfiguration(self, mistake: Decision) -> None:
         """Record a mistake in the configuration of the entry's stream or of one of its consumers."""
         self.record.warn(self._attach_time_and_stream(mistake))
 
@@ -69,7 +69,7 @@ def created(log: Writer, entry: CreateConsumer) -> None:
                 decision.change = "Create a consumer with the deliver policy `all`."
         log.add(decision)
     for mistake in misconfigurations(consumer, stream.config):
-        log.mistake(mistake)
+        log.record_misconfiguration(mistake)
 
 
 def misconfigurations(consumer: Consumer, stream: StreamConfig) -> list[Decision]:
@@ -79,11 +79,12 @@ def misconfigurations(consumer: Consumer, stream: StreamConfig) -> list[Decision
     if 0 < ack_wait < SHORT:
         setting = "first `backoff` value, which replaces `ack_wait`," if config.backoff else "`ack_wait`"
         said = (
-            f"The {setting} of consumer {name} is only {span(ack_wait)}. A slower handler receives each message again."
+            f"The {setting} of consumer {name} is only {describe_duration(ack_wait)}. A slower handler receives "
+            "each message again."
         )
         found.append(Decision("short_duration", said, "CON-ACK-010", CHECK_UNIT))
     if 0 < config.inactive_threshold < SHORT:
-        said = f"The `inactive_threshold` of consumer {name} is only {span(config.inactive_threshold)}."
+        said = f"The `inactive_threshold` of consumer {name} is only {describe_duration(config.inactive_threshold)}."
         found.append(Decision("short_duration", said, "CON-INA-001", CHECK_UNIT))
     subjects = [each.encode() for each in stream.subjects]
     if not (stream.sources or stream.mirror or stream.subject_transform):
@@ -103,14 +104,18 @@ def inactivity(consumer: Consumer, now: Nanos) -> Decision:
     config = consumer.config
     if config.ack_policy is AckPolicy.NONE and config.mem_storage and not config.durable_name:
         said = (
-            f"Consumer {code(consumer.name)} was deleted {span(config.inactive_threshold)} after its client stopped "
+            f"Consumer {code(consumer.name)} was deleted {describe_duration(config.inactive_threshold)} after "
+            "its client stopped "
             "using it. It had the settings of an ordered consumer. Client libraries replace such a consumer after a "
             "lost message, a missed heartbeat or a reconnect."
         )
         change = "Use a durable consumer if its name and its position must last."
         return Decision("ordered_consumer_ended", said, "CON-INA-001", change, now)
     missing = "a subscriber" if config.deliver_subject else "a pull request or an ack"
-    said = f"Consumer {code(consumer.name)} was deleted after {span(config.inactive_threshold)} without {missing}."
+    said = (
+        f"Consumer {code(consumer.name)} was deleted after {describe_duration(config.inactive_threshold)} without "
+        f"{missing}."
+    )
     if not config.durable_name:
         said += " A consumer without `durable_name` is ephemeral, even if it has a name."
     change = "Raise `inactive_threshold`, or create a durable consumer without that setting."
@@ -139,7 +144,7 @@ def applied(log: Writer, entry: ForConsumer) -> None:
         if (pending := consumer.pending.get(each.seq)) is not None:
             delivery.ack_wait, delivery.deadline = consumer.ack_wait(each.deliveries), pending.deadline
     for seq in outcome.exhausted:
-        decision = exhaustion(consumer, [seq])
+        decision = max_deliver_decision(consumer, [seq])
         log.add(decision)
     if isinstance(inner, entries.Nak | entries.InProgress):
         _record_postponement(log, consumer, inner)
@@ -152,7 +157,7 @@ def applied(log: Writer, entry: ForConsumer) -> None:
         log.add(Decision("consumer_updated", f"Consumer {name} was updated.", "CON-CFG-034", consumer=consumer.name))
 
 
-def exhaustion(consumer: Consumer, seqs: list[Seq]) -> Decision:
+def max_deliver_decision(consumer: Consumer, seqs: list[Seq]) -> Decision:
     """Return the decision to stop redelivering messages that have reached ``max_deliver``."""
     what = f"message {seqs[0]}" if len(seqs) == 1 else f"messages {listed(seqs)}"
     said = (
@@ -186,7 +191,9 @@ def note_delivery(record: Record, key: tuple[str, str, str, Seq], count: int, no
         if known is not None and known.nak_delay is not None:
             said, rule = said + " because of a nak", "CON-ACK-005"
         else:
-            within = f" within {span(known.ack_wait)}" if known is not None and known.ack_wait else " in time"
+            within = (
+                f" within {describe_duration(known.ack_wait)}" if known is not None and known.ack_wait else " in time"
+            )
             said, rule = said + f" because no ack arrived{within}", "CON-ACK-010"
             change = "Acknowledge sooner, send in-progress acks, or raise `ack_wait`. `backoff` replaces `ack_wait`."
     decision = Decision(cause, said + ".", rule, change, now, account, stream, consumer, only(seq))
@@ -201,7 +208,7 @@ def _record_postponement(log: Writer, consumer: Consumer, entry: entries.Nak | e
     pending, delivery = consumer.pending.get(entry.seq), log.record.deliveries.get(log.key(consumer, entry.seq))
     if pending is None:
         return
-    wait = span(pending.deadline - entry.timestamp)
+    wait = describe_duration(pending.deadline - entry.timestamp)
     if isinstance(entry, entries.InProgress):
         decision = Decision(
             "in_progress", f"A client extended the ack wait of message {entry.seq} by {wait}.", "CON-ACK-007"
@@ -249,7 +256,9 @@ def _record_acks(
             said = f"A client terminated message {seq}, so consumer {name} never delivers it again."
             decision = Decision("terminated", said, "CON-ACK-008", "Send a nak instead to get the message again.")
         else:
-            after = "" if delivery is None or delivery.count == 1 else f" after {counted(delivery.count, 'attempt')}"
+            after = (
+                "" if delivery is None or delivery.count == 1 else f" after {format_count(delivery.count, 'attempt')}"
+            )
             decision = Decision("acked", f"Message {seq} was acknowledged for consumer {name}{after}.", "CON-ACK-001")
         decision.consumer, decision.seqs = consumer.name, only(seq)
         log.add(decision, is_routine=True)

@@ -6,7 +6,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from refjs.explain.answer import Question, explain
-from refjs.explain.phrases import client_of, text
+from refjs.explain.phrases import client_label, text
 from refjs.explain.record import Decision
 from refjs.explain.recorder import Recorder
 from refjs.types.time_text import format_time
@@ -39,7 +39,7 @@ def overview(recorder: Recorder, stream: str = "", account: str = "", before: in
         "stream_count": len(views),
         "messages": _messages_json(chosen[0], before) if chosen else [],
         "connections": [
-            {"name": client_of(each), "account": each.account.name, "subscriptions": len(each.subs)}
+            {"name": client_label(each), "account": each.account.name, "subscriptions": len(each.subs)}
             for each in connections
         ],
     }

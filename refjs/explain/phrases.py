@@ -36,7 +36,7 @@ def code(value: bytes | str) -> str:
     return f"`{text(value)}`"
 
 
-def span(duration: Nanos) -> str:
+def describe_duration(duration: Nanos) -> str:
     """Return a duration in its largest unit, such as ``12 s`` or ``1.5 min``."""
     for size, unit in _UNITS:
         if duration >= size:
@@ -44,7 +44,7 @@ def span(duration: Nanos) -> str:
     return f"{duration} ns" if duration > 0 else "0 s"
 
 
-def counted(count: int, noun: str) -> str:
+def format_count(count: int, noun: str) -> str:
     """Return a count with its noun, such as ``1 message`` or ``2 messages``."""
     return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
@@ -56,6 +56,6 @@ def listed(items: Iterable[object]) -> str:
     return ", ".join(distinct[:_LISTED_MAX]) + (f" and {rest:,} more" if rest > 0 else "")
 
 
-def client_of(connection: Connection) -> str:
+def client_label(connection: Connection) -> str:
     """Return the name that a client gave in CONNECT, or its connection ID if it gave no name."""
     return text(connection.options.name) or f"cid:{connection.id}"

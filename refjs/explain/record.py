@@ -166,12 +166,12 @@ class Record:
         """Return the decisions for which ``wanted`` is true, oldest first."""
         return list(merge(filter(wanted, self.routine), filter(wanted, self.rare), key=lambda each: each.serial))
 
-    def of_stream(self, account: str, stream: str) -> list[Decision]:
+    def stream_decisions(self, account: str, stream: str) -> list[Decision]:
         """Return the decisions about a stream, without those about an earlier stream that had the same name."""
         found = self.select(lambda each: each.stream == stream and each.account == account)
         start = max((index for index, each in enumerate(found) if each.cause in _CREATED), default=0)
         return found[start:]
 
-    def has_forgotten(self) -> bool:
+    def has_dropped_decisions(self) -> bool:
         """Return whether the record has dropped any decision."""
         return self.serial > len(self.routine) + len(self.rare)

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, NamedTuple, final
 
 from refjs.broker.broker import Broker
-from refjs.explain.phrases import client_of, code, counted, listed
+from refjs.explain.phrases import client_label, code, format_count, listed
 from refjs.explain.record import ClientKey, Decision
 from refjs.subject.grammar import matches
 
@@ -80,12 +80,12 @@ class Servers:
     def subscriptions(self) -> list[tuple[str, str, bytes, bytes]]:
         """Return the account, the client, the subject and the queue group of every client subscription."""
         return [
-            (connection.account.name, client_of(connection), each.subject, each.queue)
+            (connection.account.name, client_label(connection), each.subject, each.queue)
             for connection in self.connections().values()
             for each in connection.subs.values()
         ]
 
-    def outage(self, view: StreamView) -> list[Decision]:
+    def explain_stream_outage(self, view: StreamView) -> list[Decision]:
         """Return why a stream cannot commit changes, or an empty list if nothing prevents it."""
         found = self._explain_unavailability(view)
         if found:
@@ -94,13 +94,15 @@ class Servers:
         holders = [name for name, (_, broker) in self.running.items() if broker.engine is engine]
         return [self.faults[each] for each in holders if each in self.faults]
 
-    def total_outage(self) -> list[Decision]:
+    def explain_total_outage(self) -> list[Decision]:
         """Return the injected faults if they affect every server, or else an empty list."""
         return list(self.faults.values()) if self.running.keys() <= self.faults.keys() else []
 
     def has_lost_jetstream(self) -> bool:
         """Return whether injected faults have stopped JetStream on every server."""
-        return bool(self.total_outage()) and all(each.jetstream and each.jetstream.fault for each in self.brokers())
+        return bool(self.explain_total_outage()) and all(
+            each.jetstream and each.jetstream.fault for each in self.brokers()
+        )
 
     def _explain_unavailability(self, view: StreamView) -> list[Decision]:
         name, peers = code(view.config.name), view.assignment.peers
@@ -116,7 +118,7 @@ class Servers:
         if len(online) < needed:
             missing = listed(code(each) for each in peers if each not in online)
             text = (
-                f"Stream {name} has no quorum. With {counted(len(peers), 'replica')} it needs {needed} servers, "
+                f"Stream {name} has no quorum. With {format_count(len(peers), 'replica')} it needs {needed} servers, "
                 f"and it cannot reach {missing}."
             )
             change = "Restore the missing servers. Three replicas tolerate one failure, but two replicas tolerate none."

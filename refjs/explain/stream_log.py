@@ -9,7 +9,7 @@ from typing import Final, final
 from refjs.consumer.consumer import Consumer
 from refjs.engine.observer import Change
 from refjs.explain import advice, consumer_log
-from refjs.explain.phrases import code, span, text
+from refjs.explain.phrases import code, describe_duration, text
 from refjs.explain.record import RARE_MAX, Decision, Record, only, remember
 from refjs.replica.entries import (
     Adopt,
@@ -21,7 +21,7 @@ from refjs.replica.entries import (
     ReleaseForConsumer,
     RemoveUnneeded,
 )
-from refjs.replica.outcomes import BatchStored, GroupOutcome, PublishOutcomes, replaces_others
+from refjs.replica.outcomes import BatchStored, GroupOutcome, PublishOutcomes, is_rollup
 from refjs.stream.copied import Copied
 from refjs.stream.entries import (
     DeleteMessage,
@@ -119,7 +119,8 @@ def _record_publish(log: consumer_log.Writer, message: Publish | None, outcome: 
     elif isinstance(outcome, Duplicate):
         said = (
             f"Not stored: the ID `{msg_id}` makes this publish a duplicate of message {outcome.seq}. Stream {stream} "
-            f"remembers each ID for {span(config.duplicate_window)}, even after the message is acknowledged or removed."
+            f"remembers each ID for {describe_duration(config.duplicate_window)}, even after the message is "
+            "acknowledged or removed."
         )
         change = "Use a new ID, wait until the `duplicate_window` has passed, or shorten the window."
         decision = Decision("duplicate", said, "STR-DUP-001", change, seqs=only(outcome.seq))
@@ -131,14 +132,14 @@ def _record_publish(log: consumer_log.Writer, message: Publish | None, outcome: 
         change = "Create the consumer before publishing, or use `limits` retention."
         decision = Decision("no_interest", said, "STR-RET-005", change, seqs=only(outcome.seq))
     elif isinstance(outcome, Refused):
-        decision = rejection(config.name, subject, outcome.error.code, outcome.error.text)
+        decision = rejection_decision(config.name, subject, outcome.error.code, outcome.error.text)
     else:
         return
     decision.subject, decision.msg_id = subject, msg_id
     log.add(decision, is_routine=isinstance(outcome, Stored))
 
 
-def rejection(stream: str, subject: str, err_code: int, description: str) -> Decision:
+def rejection_decision(stream: str, subject: str, err_code: int, description: str) -> Decision:
     """Return the decision to reject a publish with a JetStream error."""
     said = f"Not stored: stream {code(stream)} rejected a message on `{subject}`: {text(description)} ({err_code})."
     return Decision("rejected", said, *advice.for_api_error(err_code), stream=stream, subject=subject)
@@ -153,8 +154,8 @@ def _record_config_change(log: consumer_log.Writer) -> None:
         cause = f"{config.storage.value}_stream_created"
         log.add(Decision(cause, f"Stream {name} was created with {config.storage.value} storage.", "STR-CFG-015"))
     if 0 < config.max_age < SECOND:
-        said = f"Stream {name} has a `max_age` of only {span(config.max_age)}."
-        log.mistake(Decision("short_duration", said, "STR-LIM-010", consumer_log.CHECK_UNIT))
+        said = f"Stream {name} has a `max_age` of only {describe_duration(config.max_age)}."
+        log.record_misconfiguration(Decision("short_duration", said, "STR-LIM-010", consumer_log.CHECK_UNIT))
 
 
 def _record_removals(log: consumer_log.Writer) -> None:
@@ -209,7 +210,10 @@ def _removal_reason(change: Change, message: StoredMessage | None) -> _Reason:
         if config.name.startswith("KV_") and not config.subject_delete_marker_ttl:
             silence = ". Watchers get no update, because the bucket has no `subject_delete_marker_ttl`"
         if 0 < config.max_age <= entry.timestamp - message.ts:
-            why = f"by `max_age` ({span(config.max_age)}), which applies even to unacknowledged messages{silence}"
+            why = (
+                f"by `max_age` ({describe_duration(config.max_age)}), which applies even to unacknowledged "
+                f"messages{silence}"
+            )
             return "max_age", why, "STR-LIM-010", "Raise `max_age`, or set it to 0."
         return "ttl", f"by the `Nats-TTL` header{silence}", "STR-TTL-001", "Publish with a longer TTL."
     if isinstance(entry, Fire | Publish | Publishes | PublishBatch | Copied) and message is not None:
@@ -222,7 +226,7 @@ def _displacement_reason(change: Change, message: StoredMessage) -> _Reason:
     stream = change.replica.stream
     config, chain = stream.config, stream.store.subjects.get(message.subject)
     remedy = "Raise the limit, or set `discard` to `new` to reject new messages instead."
-    if replaces_others(change.outcome):
+    if is_rollup(change.outcome):
         return "rollup", "by a message with a `Nats-Rollup` header", "STR-ROL-001", "Publish without that header."
     if chain is not None and 0 < config.max_msgs_per_subject <= chain.count:
         why = f"by `max_msgs_per_subject` ({config.max_msgs_per_subject:,})"

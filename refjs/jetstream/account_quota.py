@@ -42,7 +42,7 @@ class AccountQuota:
         self._hosted = hosted
         self._server = server
         self.assigned = Reservations()
-        """The account's streams. Change them only through ``assign`` and ``remove``."""
+        """The account's streams. Change them only through ``register_stream`` and ``remove``."""
         self.proposed = Reservations()
         """The new streams that this server has proposed but that are not committed yet."""
         self._stored = StoredBytes(self.assigned.configs, hosted)
@@ -51,7 +51,7 @@ class AccountQuota:
         self.bounds_bytes = False
         """Whether a byte limit must be checked before each message is stored."""
         self.is_watched = True
-        """Whether any account or server storage limit applies, in which case each publish calls ``is_due``."""
+        """Whether any storage limit applies, in which case each publish calls ``count_bytes_and_precheck``."""
         self.refresh()
 
     @property
@@ -80,7 +80,7 @@ class AccountQuota:
 
     # -- streams --------------------------------------------------------------------------------------------------
 
-    def assign(self, config: StreamConfig) -> None:
+    def register_stream(self, config: StreamConfig) -> None:
         """Count a new or updated stream."""
         self._release_reservation(config.name)
         self.assigned.put(config)
@@ -95,9 +95,9 @@ class AccountQuota:
         known = self.assigned.configs.get(name)
         if known is not None:
             self._server.reserve(known.storage, -max(known.max_bytes, 0))
-        self.note_change(name)
+        self.mark_usage_stale(name)
 
-    def note_change(self, name: str) -> None:
+    def mark_usage_stale(self, name: str) -> None:
         """Record that a stream's size or its local replica may change before the next limit check."""
         if self.limits_bytes:
             self._stored.changed[name] = None
@@ -108,7 +108,7 @@ class AccountQuota:
         The account's limits are checked even if a stream with the requested name already exists. If ``with_proposed``
         is set, the proposed streams count toward the limits too.
         """
-        return self.check_capacity(config, with_proposed=with_proposed) or self.check_size(config)
+        return self.check_capacity(config, with_proposed=with_proposed) or self.check_max_bytes(config)
 
     def check_capacity(self, config: StreamConfig, *, with_proposed: bool = False) -> ApiError | None:
         """Make those checks of ``check_new`` that precede the validation of the configuration (CFG-JS-003)."""
@@ -122,7 +122,7 @@ class AccountQuota:
             return table.MAXIMUM_STREAMS_LIMIT
         refused = self._check_consumers(config)
         if refused is None and not (limits.max_bytes_required and config.max_bytes <= 0):
-            return self.check_reserved(config, with_proposed=with_proposed)
+            return self.check_reservation(config, with_proposed=with_proposed)
         return refused
 
     def has_limits_for(self, config: StreamConfig) -> bool:
@@ -141,9 +141,9 @@ class AccountQuota:
 
     def check_stream(self, config: StreamConfig) -> ApiError | None:
         """Return an error if a stream configuration violates one of the account's per-stream limits."""
-        return self.check_size(config) or self._check_consumers(config)
+        return self.check_max_bytes(config) or self._check_consumers(config)
 
-    def check_size(self, config: StreamConfig) -> ApiError | None:
+    def check_max_bytes(self, config: StreamConfig) -> ApiError | None:
         """Return an error if the account requires ``max_bytes``, or allows only a smaller value."""
         limits = self._limits_of(config.num_replicas)
         in_memory = config.storage is StorageKind.MEMORY
@@ -163,7 +163,7 @@ class AccountQuota:
         """Cap the duplicate window at the server's limit, or return an error if the requested window is longer."""
         return self._server.check_window(config, asked.duplicate_window)
 
-    def check_reserved(self, config: StreamConfig, *, with_proposed: bool = False) -> ApiError | None:
+    def check_reservation(self, config: StreamConfig, *, with_proposed: bool = False) -> ApiError | None:
         """Return an error if the account or the server has too little free space to reserve a stream's ``max_bytes``.
 
         A stream without a ``max_bytes`` limit needs one free byte.
@@ -171,11 +171,12 @@ class AccountQuota:
         limit = _byte_limit(self._limits_of(config.num_replicas), config.storage)
         sets = [self.assigned, self.proposed] if with_proposed else [self.assigned]
         reserved = sum(
-            self._counted_bytes(each.reserved.by_replicas(config.storage, config.name), config) for each in sets
+            self._counted_bytes(each.reserved.bytes_by_replica_count(config.storage, config.name), config)
+            for each in sets
         )
         wanted = config.max_bytes * self._counted_replicas(config) if config.max_bytes > 0 else 1
         if limit <= NO_LIMIT or reserved + wanted <= limit:
-            return self._server.check_reserved(config, self.assigned.configs.get(config.name))
+            return self._server.check_reservation(config, self.assigned.configs.get(config.name))
         in_memory = config.storage is StorageKind.MEMORY
         return table.MEMORY_RESOURCES_EXCEEDED if in_memory else table.STORAGE_RESOURCES_EXCEEDED
 
@@ -202,7 +203,7 @@ class AccountQuota:
 
     # -- messages -------------------------------------------------------------------------------------------------
 
-    def exceeded_by(self, config: StreamConfig, size: int) -> bool:
+    def would_exceed_limit(self, config: StreamConfig, size: int) -> bool:
         """Return whether storing ``size`` more bytes in a stream would exceed the account's limit (STR-ACC-002).
 
         A stream that this server does not host counts with the size that its servers last reported (CLU-ACC-003).
@@ -212,18 +213,18 @@ class AccountQuota:
             return False
         if not self.limits_bytes:  # The account has no tier for this stream, so it may store nothing.
             return size > 0
-        stored = self._stored.measure(self._account.remote.stream_bytes).by_replicas(config.storage)
+        stored = self._stored.measure(self._account.remote.stream_bytes).bytes_by_replica_count(config.storage)
         return self._counted_bytes(stored, config) + size * self._counted_replicas(config) > limit
 
-    def is_due(self, size: int) -> bool:
+    def count_bytes_and_precheck(self, size: int) -> bool:
         """Return whether the storage limits must be checked before storing a message body of ``size`` bytes."""
-        return self._server.is_due(size + _OVERHEAD_MAX) or self.bounds_bytes
+        return self._server.count_bytes_and_precheck(size + _OVERHEAD_MAX) or self.bounds_bytes
 
     def has_room(self, config: StreamConfig, size: int) -> bool:
         """Return whether ``size`` more bytes fit within both the account's limit and the server's limit."""
-        return not self.exceeded_by(config, size) and self._server.has_room(config.storage, size)
+        return not self.would_exceed_limit(config, size) and self._server.has_room(config.storage, size)
 
-    def exhausts_server(self, storage: StorageKind, size: int) -> bool:
+    def is_server_exhausted(self, storage: StorageKind, size: int) -> bool:
         """Return whether the server's storage limit is already exceeded when a message of ``size`` bytes arrives."""
         return self._server.is_exhausted(storage, size)
 
@@ -257,13 +258,15 @@ class AccountQuota:
                 self._stored.measure(reported),
                 StoredBytes(self.assigned.configs, self._hosted).measure(reported),
             )
-            assert all(kept.by_replicas(storage) == fresh.by_replicas(storage) for storage in StorageKind)
+            assert all(
+                kept.bytes_by_replica_count(storage) == fresh.bytes_by_replica_count(storage) for storage in StorageKind
+            )
 
-    def shown(self) -> AccountLimitsInfo:
+    def limits_info(self) -> AccountLimitsInfo:
         """Return the account's limits for the ``$JS.API.INFO`` response (STR-API-020)."""
         return _limits_info(_NO_TIER if self._tiers else self._limits)
 
-    def shown_tiers(self) -> dict[str, AccountLimitsInfo]:
+    def limits_info_by_tier(self) -> dict[str, AccountLimitsInfo]:
         """Return the limits of each tier, sorted by tier name, or an empty dict if the account has no tiers."""
         return {name: _limits_info(self._tiers[name]) for name in sorted(self._tiers)}
 

@@ -11,13 +11,13 @@ from refjs.wire import headers
 _LEVEL: Final = b"Nats-Required-Api-Level"
 
 
-def demands_too_much(block: bytes, profile: Profile) -> bool:
+def requires_higher_level(block: bytes, profile: Profile) -> bool:
     """Return whether a request's headers require a higher API level than the emulated nats-server version has."""
     level = (headers.get(block, _LEVEL) or b"") if block else b""
     return bool(level) and profile.refuses_api_level(level)
 
 
-def without_level(message: Publish) -> Publish:
+def without_level_header(message: Publish) -> Publish:
     """Return a batch message without its ``Nats-Required-Api-Level`` header (STR-BAT-010, STR-FST-012).
 
     The ``Nats-Required-Api-Level`` header applies only to the publish request, so the stream does not store the header.

@@ -36,7 +36,7 @@ class ByteTotals:
         if known is not None:
             self._sums[known[0], known[1]] -= known[2]
 
-    def by_replicas(self, storage: StorageKind, without: str = "") -> dict[int, int]:
+    def bytes_by_replica_count(self, storage: StorageKind, without: str = "") -> dict[int, int]:
         """Return the bytes of one storage type for each replica count, leaving out the stream ``without``."""
         sums = {key[1]: size for key, size in self._sums.items() if key[0] is storage}
         known = self._streams.get(without)
@@ -46,7 +46,7 @@ class ByteTotals:
 
     def total(self, storage: StorageKind) -> int:
         """Return the bytes of one storage type, counting each stream once."""
-        return sum(self.by_replicas(storage).values())
+        return sum(self.bytes_by_replica_count(storage).values())
 
 
 @final

@@ -13,7 +13,7 @@ _recent: Final[deque[int]] = deque(maxlen=2_000)
 """The ports that were tried last. A server that is down for a while must get its ports back."""
 
 
-def free_port() -> int:
+def find_free_port() -> int:
     """Return a free port on 127.0.0.1.
 
     The port is below the ephemeral range, so that the operating system cannot assign it to an outgoing connection.
@@ -30,4 +30,4 @@ def free_port() -> int:
 
 def free_ports(count: int) -> list[int]:
     """Return ``count`` TCP ports that are currently free."""
-    return [free_port() for _ in range(count)]
+    return [find_free_port() for _ in range(count)]

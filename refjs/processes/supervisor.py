@@ -28,7 +28,7 @@ _CHILDREN_SECONDS: Final = 5.0
 def launch(
     command: Sequence[str], log: Path, *, cwd: Path | None = None, env: Mapping[str, str] | None = None
 ) -> Process:
-    """Start a process that appends its output to ``log``. Call ``kill_group`` or ``release`` when it has ended."""
+    """Start a process that appends its output to ``log``. Call ``kill_group`` or ``unwatch`` when it has ended."""
     with log.open("ab") as output:
         process = subprocess.Popen(  # noqa: S603 - the caller's own command
             command,
@@ -44,7 +44,7 @@ def launch(
     return process
 
 
-def release(process: Process) -> None:
+def unwatch(process: Process) -> None:
     """Stop watching a process that has ended, because the operating system may reuse its ID."""
     _watchdog.forget(process.pid)
 
@@ -58,7 +58,7 @@ def signal_group(process: Process, number: int) -> bool:
     return True
 
 
-def await_group(process: Process, seconds: float) -> bool:
+def wait_for_group_exit(process: Process, seconds: float) -> bool:
     """Return whether a process exits within ``seconds``. After it exits, wait briefly for its children."""
     if all(process.poll() is None for _ in poll_for(seconds)):
         return False
@@ -75,7 +75,7 @@ def kill_group(process: Process) -> None:
     else:
         process.kill()
     process.wait()
-    release(process)
+    unwatch(process)
 
 
 def poll_for(seconds: float) -> Iterator[None]:
@@ -117,7 +117,7 @@ class _Watchdog:
             if self._close_pipe():
                 self._programs[-1].wait()
 
-    def detach(self) -> None:
+    def close_pipe_after_fork(self) -> None:
         """Close a forked child's copy of the pipe, which would hide the parent's death from the watchdog."""
         self._lock = threading.RLock()
         self._close_pipe()
@@ -150,4 +150,4 @@ class _Watchdog:
 _watchdog: Final = _Watchdog()
 atexit.register(_watchdog.stop)
 if HAS_GROUPS:
-    os.register_at_fork(after_in_child=_watchdog.detach)
+    os.register_at_fork(after_in_child=_watchdog.close_pipe_after_fork)

@@ -24,7 +24,7 @@ from typing import Final, final
 from zlib import crc32
 
 from refjs.lazy_dataclass import dataclass
-from refjs.raft.encoding import decode_entry, decode_remains, decode_snapshot, encode_entry, encode_snapshot
+from refjs.raft.encoding import decode_entry, decode_snapshot, decode_truncated_snapshot, encode_entry, encode_snapshot
 from refjs.raft.messages import Entry, Snapshot
 from refjs.storage.cipher import Cipher, WrongKey
 from refjs.storage.codec import CorruptData, Reader, Writer
@@ -291,7 +291,9 @@ class DiskStore(Store):
             spare = Recovery(1, b"", [], None, 0, missing=False)
         self._has_spare, self._spare.damage = not spare.missing, None
         if recovery.damage is not None and recovery.damage.at == 0:
-            return (self._state_elsewhere and self.wal.recover_with(spare.first_index, spare.checkpoint)) or recovery
+            return (
+                self._state_elsewhere and self.wal.recover_with_checkpoint(spare.first_index, spare.checkpoint)
+            ) or recovery
         if self._has_spare and recovery.checkpoint and spare.checkpoint != recovery.checkpoint:
             self._spare.reset(recovery.first_index, recovery.checkpoint, [])
         return recovery
@@ -359,7 +361,7 @@ class DiskStore(Store):
             self._has_spare = False
 
     def read(self, first: int, size: int) -> list[Entry]:
-        for stretch in (*self._past.stretches, self.wal.stretch()):
+        for stretch in (*self._past.record_readers, self.wal.record_reader()):
             if first in stretch:
                 return [decode_entry(record) for record in self.wal.read(stretch, self.files, first, size)]
         return []
@@ -370,8 +372,8 @@ class DiskStore(Store):
     def spare(self, base: int) -> int:
         if self.wal.records_size <= 2 * _RECENT:
             return base
-        stretch = self.wal.stretch()
-        return stretch.last_before(_RECENT) if stretch.size_after(base) > 2 * _RECENT else base
+        stretch = self.wal.record_reader()
+        return stretch.index_before_tail(_RECENT) if stretch.size_after(base) > 2 * _RECENT else base
 
     def kept(self, snapshot: Snapshot) -> Snapshot:
         return Snapshot(snapshot.index, snapshot.term, snapshot.members, b"")
@@ -388,13 +390,13 @@ class DiskStore(Store):
         return self.wal.records_size
 
     def last_found(self) -> int:
-        return self.wal.last_found()
+        return self.wal.highest_known_index()
 
     def survivors(self) -> Survivors | None:
         records, damaged_bytes, is_end_intact, salt = self.wal.read_damaged_copy()
         try:
             entries = {index: decode_entry(data) for index, data in records.items()}
-            return Survivors(entries, damaged_bytes, is_end_intact, salt == self.wal.salt_for(1))
+            return Survivors(entries, damaged_bytes, is_end_intact, salt == self.wal.salt_for_first_index(1))
         except CorruptData:
             return None
 
@@ -405,9 +407,9 @@ class DiskStore(Store):
     def remains(self) -> tuple[Snapshot, list[Entry]] | None:
         if not self._was_damaged:  # ignore damaged files that an earlier recovery set aside
             return None
-        checkpoint, records = self.wal.remains()
+        checkpoint, records = self.wal.read_intact_parts()
         try:
-            return decode_remains(checkpoint), [decode_entry(record) for record in records]
+            return decode_truncated_snapshot(checkpoint), [decode_entry(record) for record in records]
         except CorruptData:
             return None
 

@@ -10,7 +10,7 @@ from refjs.raft.durable_state import NOBODY, HardState
 from refjs.raft.leader import lead
 from refjs.raft.messages import RequestVote, TimeoutNow, VoteReply
 from refjs.raft.state import Role, State
-from refjs.raft.term_inquiry import is_latest_term, must_confirm
+from refjs.raft.term_inquiry import is_latest_term, must_confirm_term
 
 
 def may_campaign(state: State) -> bool:
@@ -84,7 +84,7 @@ def on_request_vote(state: State, request: RequestVote) -> None:
     # A rejection carries this server's term, so that a candidate with a stale term can update its own.
     term = request.term if granted else state.term
     is_doubtful = _may_have_lost_data(state) or (
-        must_confirm(state) and not (granted and _can_trust_vote(state, request))
+        must_confirm_term(state) and not (granted and _can_trust_vote(state, request))
     )
     state.send(VoteReply(state.config.me, request.source, term, granted, request.pre, is_doubtful))
 
@@ -139,7 +139,9 @@ def _can_vote(state: State) -> bool:
     An initial member that restarted with an empty disk may always take part in a unanimous election. Otherwise, a group
     of two could never replace a leader that stepped down before it had sent its commit index.
     """
-    return not state.fenced or state.catch_up_target > (0, 0) or (must_confirm(state) and len(state.config.peers) > 0)
+    return (
+        not state.fenced or state.catch_up_target > (0, 0) or (must_confirm_term(state) and len(state.config.peers) > 0)
+    )
 
 
 def _at_least_as_good(state: State, request: RequestVote) -> bool:

@@ -200,7 +200,7 @@ def encode_snapshot(snapshot: Snapshot) -> bytes:
     return out.done()
 
 
-def decode_remains(data: bytes) -> Snapshot:
+def decode_truncated_snapshot(data: bytes) -> Snapshot:
     """Decode a snapshot whose data may be truncated. Raise ``CorruptData`` if the header is incomplete."""
     reader = Reader(data)
     index, term = reader.u64(), reader.u64()

@@ -38,7 +38,7 @@ from refjs.raft.messages import (
 )
 from refjs.raft.snapshot_transfer import SnapshotParts
 from refjs.raft.state import Role, State
-from refjs.raft.term_inquiry import ask_for_terms, is_latest_term, must_confirm, note_term
+from refjs.raft.term_inquiry import ask_for_terms, is_latest_term, must_confirm_term, note_peer_term
 from refjs.types.units import ServerId
 
 
@@ -190,7 +190,7 @@ def _catch_up(state: State, message: AppendEntries, match: int) -> int:
         return 0
     if message.term > state.catch_up_target[0]:
         state.catch_up_target, state.catch_up_leader = (message.term, message.commit), message.source
-    note_term(state, message.source, message.term, has_lost_data=False)
+    note_peer_term(state, message.source, message.term, has_lost_data=False)
     if not is_latest_term(state, message.term):
         ask_for_terms(state)
         return min(match, state.commit)
@@ -200,10 +200,10 @@ def _catch_up(state: State, message: AppendEntries, match: int) -> int:
 
 def on_term_report(state: State, reply: VoteReply) -> None:
     """Record the term that a voter reports. Once enough voters confirm the leader, acknowledge the stored entries."""
-    if reply.granted or not must_confirm(state):
+    if reply.granted or not must_confirm_term(state):
         return
     was_confirmed = is_latest_term(state, state.term)
-    note_term(state, reply.source, reply.term, has_lost_data=reply.empty)
+    note_peer_term(state, reply.source, reply.term, has_lost_data=reply.empty)
     if was_confirmed or not is_latest_term(state, state.term):
         return
     regain_vote(state)

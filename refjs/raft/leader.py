@@ -77,7 +77,7 @@ def flush(state: State) -> None:
     state.offered = None
 
 
-def has_fed(state: State) -> bool:
+def has_nothing_to_send(state: State) -> bool:
     """Return whether ``flush`` has no entries, snapshot chunks or commit index updates to send."""
     last_index = state.memory_log.last_index
     for progress in state.progress.values():
@@ -164,7 +164,7 @@ def beat(state: State) -> None:
         if progress.snapshot_transfer is not None:
             _look_after_snapshot(state, progress, progress.snapshot_transfer)
         if progress.mode is Mode.REPLICATE and progress.next <= state.memory_log.base_index:
-            progress.probe(progress.match + 1)  # the entries that the follower needs have been compacted
+            progress.become_probe(progress.match + 1)  # the entries that the follower needs have been compacted
         if progress.mode is Mode.PROBE and progress.next <= state.memory_log.last_index:
             progress.waiting = False  # ``flush`` will send a probe, which also serves as the heartbeat
         else:
@@ -179,13 +179,13 @@ def _look_after_snapshot(state: State, progress: Progress, snapshot_transfer: Sn
     progress.beats += 1
     if progress.beats >= state.config.snapshot_beats:
         if state.now - progress.heard_at > 2 * state.config.heartbeat:
-            progress.probe(progress.match + 1)
+            progress.become_probe(progress.match + 1)
         else:
             progress.beats = 0
             snapshot_transfer.again()
 
 
-def on_held(state: State, reply: SnapshotHeld) -> None:
+def on_snapshot_progress(state: State, reply: SnapshotHeld) -> None:
     """Record how many snapshot chunks a follower has received. The next ``flush`` sends more chunks."""
     progress = _follower_progress(state, reply.source, reply.term)
     if progress is not None:
@@ -196,7 +196,7 @@ def on_held(state: State, reply: SnapshotHeld) -> None:
         elif snapshot_transfer.snapshot.index == reply.index and snapshot_transfer.answered(reply.held):
             progress.beats = 0
             if snapshot_transfer.renews and reply.held == snapshot_transfer.parts:
-                progress.installed(progress.match, state.memory_log.base_index)
+                progress.note_snapshot_installed(progress.match, state.memory_log.base_index)
 
 
 def on_accepted(state: State, reply: AppendAccepted) -> None:
@@ -211,7 +211,7 @@ def on_accepted(state: State, reply: AppendAccepted) -> None:
         and not snapshot_transfer.renews
         and reply.match >= snapshot_transfer.snapshot.index
     ):
-        progress.installed(reply.match, state.memory_log.base_index)
+        progress.note_snapshot_installed(reply.match, state.memory_log.base_index)
         advance_commit(state)
         # The leader has no entries after the snapshot, so send a heartbeat to show the follower that it has caught up.
         if progress.next > state.memory_log.last_index:

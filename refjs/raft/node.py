@@ -26,10 +26,10 @@ from refjs.raft.leader import (
     check_quorum,
     flush,
     hand_over,
-    has_fed,
+    has_nothing_to_send,
     on_accepted,
-    on_held,
     on_rejected,
+    on_snapshot_progress,
 )
 from refjs.raft.messages import (
     AppendAccepted,
@@ -48,7 +48,7 @@ from refjs.raft.messages import (
     VoteReply,
 )
 from refjs.raft.outbox import Ready
-from refjs.raft.quorum import one_voter_apart
+from refjs.raft.quorum import is_single_voter_change
 from refjs.raft.state import Role, State
 from refjs.storage.disk import DiskError
 from refjs.types.rng import Rng
@@ -191,7 +191,7 @@ class Raft:
         state = self.state
         pending = state.members.last_change > state.commit
         members = Members(tuple(sorted(peers)), tuple(sorted(learners)))
-        safe = not pending and one_voter_apart(state.members.now, members)
+        safe = not pending and is_single_voter_change(state.members.now, members)
         if self.halted or not self.leads() or not (safe or state.config.rules.hasty_changes):
             return 0
         try:
@@ -433,7 +433,7 @@ class Raft:
             transfer = progress.snapshot_transfer
             if transfer is not None and transfer.snapshot.index == index:
                 progress.asked = transfer.renews
-                progress.probe(progress.match + 1)
+                progress.become_probe(progress.match + 1)
 
     def compact(self, index: int, data: bytes, past_max: int = 0, *, again: bool = False) -> None:
         """Compact the log by replacing the entries up to ``index`` with the snapshot ``data``.
@@ -464,7 +464,12 @@ class Raft:
     def is_idle(self) -> bool:
         """Return whether this server is a leader with nothing to send, fsync or apply, so ``ready`` can be skipped."""
         state = self.state
-        return state.role is Role.LEADER and state.commit == state.applied and state.outbox.empty and has_fed(state)
+        return (
+            state.role is Role.LEADER
+            and state.commit == state.applied
+            and state.outbox.empty
+            and has_nothing_to_send(state)
+        )
 
     def ready(self) -> Ready:
         """Return the messages to send, the entries to apply and the fsync to perform, each only once.
@@ -610,7 +615,7 @@ def _dispatch_rare(
         case InstallSnapshot():
             on_snapshot(state, message)
         case SnapshotHeld():
-            on_held(state, message)
+            on_snapshot_progress(state, message)
         case TimeoutNow():
             on_timeout_now(state, message)
         case _:

@@ -97,6 +97,6 @@ class Outbox:
         copy._messages, copy._held = self._messages.copy(), self._held.copy()
         return copy
 
-    def held(self) -> list[tuple[int, Message]]:
+    def held_messages(self) -> list[tuple[int, Message]]:
         """Return each held message, paired with the number of fsyncs that it is still waiting for."""
         return [(after - self.synced, message) for after, message in self._held]

@@ -76,7 +76,7 @@ class Progress:
         while self.in_flight and self.in_flight[0] <= match:
             del self.in_flight[0]
         if self.mode is Mode.PROBE and match >= self.match:
-            self.replicate()
+            self.become_replicate()
         self.next = max(self.next, self.match + 1)
         return advanced
 
@@ -90,15 +90,15 @@ class Progress:
         if self.mode is Mode.SNAPSHOT or (self.mode is Mode.PROBE and rejected_index != self.next - 1):
             return False
         self.match = min(self.match, hint)
-        self.probe(hint + 1)
+        self.become_probe(hint + 1)
         return True
 
-    def probe(self, next_index: int) -> None:
+    def become_probe(self, next_index: int) -> None:
         """Switch to probe mode, which sends one message at a time, starting at ``next_index``."""
         self.mode, self.next, self.waiting = Mode.PROBE, next_index, False
         self.in_flight, self.snapshot_transfer = [], None
 
-    def replicate(self) -> None:
+    def become_replicate(self) -> None:
         """Switch to replicate mode, which pipelines entries starting after the match index."""
         self.mode, self.next, self.waiting = Mode.REPLICATE, self.match + 1, False
         self.in_flight, self.snapshot_transfer = [], None
@@ -108,7 +108,7 @@ class Progress:
         self.mode, self.waiting, self.beats, self.asked = Mode.SNAPSHOT, True, 0, False
         self.in_flight, self.snapshot_transfer = [], snapshot_transfer
 
-    def installed(self, match: int, base_index: int) -> None:
+    def note_snapshot_installed(self, match: int, base_index: int) -> None:
         """Record that the follower installed a snapshot at index ``match``.
 
         The leader next sends the entries after the installed snapshot, or a newer snapshot if those entries were
@@ -116,9 +116,9 @@ class Progress:
         """
         self.match = max(self.match, match)
         if self.match >= base_index:
-            self.replicate()
+            self.become_replicate()
         else:
-            self.probe(self.match + 1)
+            self.become_probe(self.match + 1)
 
     def fork(self) -> Progress:
         """Return an independent copy of the replication state."""

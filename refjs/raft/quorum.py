@@ -97,7 +97,7 @@ class Membership:
         return copy
 
 
-def one_voter_apart(before: Members, after: Members) -> bool:
+def is_single_voter_change(before: Members, after: Members) -> bool:
     """Return whether ``after`` is a valid new membership that adds or removes at most one voter."""
     possible = len(after.voters) > 0 and not set(after.voters) & set(after.learners)
     return possible and before != after and len(set(before.voters) ^ set(after.voters)) <= 1

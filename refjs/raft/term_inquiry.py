@@ -19,14 +19,14 @@ from refjs.raft.state import State
 from refjs.types.units import ServerId
 
 
-def must_confirm(state: State) -> bool:
+def must_confirm_term(state: State) -> bool:
     """Return whether this server is catching up, and may have forgotten a term."""
     return state.hard_state.fence == UNTIL_CAUGHT_UP and state.config.rules.guard_empty_votes
 
 
-def note_term(state: State, peer: ServerId, term: int, *, has_lost_data: bool) -> None:
+def note_peer_term(state: State, peer: ServerId, term: int, *, has_lost_data: bool) -> None:
     """Record that ``peer`` was in ``term`` after this server had lost its disk."""
-    if must_confirm(state) and not _has_reliable_term(state, peer):
+    if must_confirm_term(state) and not _has_reliable_term(state, peer):
         state.reported_terms[peer] = (term, has_lost_data)
 
 
@@ -43,7 +43,7 @@ def is_latest_term(state: State, term: int, candidate: ServerId = NOBODY) -> boo
     A ``candidate`` needs no confirmation, because its own log has all entries that it committed with this server.
     Answers from servers that have also lost data count only if every voter has answered, as votes do.
     """
-    if not must_confirm(state) or state.members.lowered:  # With a lowered quorum, the operator has taken the risk.
+    if not must_confirm_term(state) or state.members.lowered:  # With a lowered quorum, the operator has taken the risk.
         return True
     others, reports = _other_voters(state), state.reported_terms
     agreeing = [peer for peer in others if peer == candidate or (peer in reports and reports[peer][0] <= term)]

@@ -9,7 +9,7 @@ from refjs.replica.replica import Replica
 from refjs.storage.codec import CorruptData, Reader
 from refjs.stream.entries import Publish
 from refjs.stream.search import count_from
-from refjs.stream.snapshot import read_remains
+from refjs.stream.snapshot import read_truncated_stream
 from refjs.types.message import StoredMessage
 from refjs.types.profile import Profile
 from refjs.types.units import Seq
@@ -17,7 +17,7 @@ from refjs.types.units import Seq
 _RANGES_MAX: Final = 50
 
 
-def go_on_without_lost(replica: Replica) -> str:
+def drop_lost_references(replica: Replica) -> str:
     """Remove all references to lost messages from the stream's message schedules and consumers.
 
     Return a description of the damage to the index, or an empty string if there was none.
@@ -27,7 +27,7 @@ def go_on_without_lost(replica: Replica) -> str:
         return f"{store.rebuilt} damaged index pages were rebuilt from the messages" if store.rebuilt else ""
     for seq in [seq for seq in stream.schedules.fired if seq not in store]:
         del stream.schedules.fired[seq]
-    recount(replica)
+    recount_consumers(replica)
     stream.count_lost(store.lost)
     return f"its index is damaged: messages {format_ranges(store.lost)} are lost"
 
@@ -51,11 +51,11 @@ def replay_after_loss(replica: Replica, entry: GroupEntry, last_seq: Seq) -> Non
             store.add_stray(message.location)
 
 
-def recount(replica: Replica) -> None:
+def recount_consumers(replica: Replica) -> None:
     """Drop missing messages from every consumer and recompute ``num_pending``, after messages or entries were lost."""
     stream, store = replica.stream, replica.stream.store
     for consumer in replica.consumers.values():
-        for seq in [*consumer.outstanding(), *consumer.first]:
+        for seq in [*consumer.unacked_seqs(), *consumer.first]:
             if seq not in store:
                 consumer.removed(StoredMessage(seq, stream.timestamp, b"", 0, b""), stream.timestamp)
         consumer.num_pending = len(consumer.first) + count_from(store, consumer.filters, consumer.next_seq)
@@ -70,7 +70,7 @@ def format_ranges(seqs: list[Seq]) -> str:
     return ", ".join(shown) + (f", and others up to {seqs[-1]}" if len(ranges) > _RANGES_MAX else "")
 
 
-def rebuild(data: bytes, entries: list[bytes], profile: Profile) -> tuple[Replica, str]:
+def rebuild_replica(data: bytes, entries: list[bytes], profile: Profile) -> tuple[Replica, str]:
     """Rebuild a replica from the truncated snapshot ``data`` and the log ``entries`` that follow the snapshot.
 
     Return the replica and a description of the loss. Consumers are stored at the end of a snapshot, so a truncated
@@ -79,7 +79,7 @@ def rebuild(data: bytes, entries: list[bytes], profile: Profile) -> tuple[Replic
     """
     reader = Reader(data)
     revision, restoring = reader.u64(), reader.flag()
-    stream, lost = read_remains(reader, profile)
+    stream, lost = read_truncated_stream(reader, profile)
     last = stream.store.last_seq
     replica = Replica(stream.config, stream.created, profile)
     replica.revision, replica.restoring, replica.stream = revision, restoring, stream

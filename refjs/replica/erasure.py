@@ -1,9 +1,9 @@
 """The steps of a secure delete that standalone and replicated streams share (docs/decisions/0034).
 
-1. ``condemn`` marks the message's records as stray.
+1. ``mark_for_erasure`` marks the message's records as stray.
 2. The stream's log writes a checkpoint that needs no stray record, and that says that an erasure is in progress.
-3. ``erase_strays`` overwrites every stray record, because any of them may be a copy of the message. A restart repeats
-   this step if the checkpoint asks for it.
+3. ``erase_stray_records`` overwrites every stray record, because any of them may be a copy of the message. A restart
+   repeats this step if the checkpoint asks for it.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from refjs.stream.store import MessageStore
 from refjs.types.message import StoredMessage
 
 
-def condemn(bodies: StreamBodies, message: StoredMessage) -> bool:
+def mark_for_erasure(bodies: StreamBodies, message: StoredMessage) -> bool:
     """Mark all records that hold a removed message's data. Return whether that is exactly one intact record."""
     usage, location, is_single = bodies.segments.usage, abs(message.location), message.location > 0
     if location:
@@ -33,12 +33,12 @@ def condemn(bodies: StreamBodies, message: StoredMessage) -> bool:
         if origin:
             bodies.add_stray(origin)
             is_single = False
-    if message.header_size and usage.condemn_checkpoints(message.seq, message.seq):
+    if message.header_size and usage.mark_checkpoints_stray(message.seq, message.seq):
         return False
     return is_single
 
 
-def erase_strays(store: MessageStore, bodies: StreamBodies) -> None:
+def erase_stray_records(store: MessageStore, bodies: StreamBodies) -> None:
     """Overwrite the stray records in all completed segments, and fsync.
 
     The newest checkpoint must be durable. If it was written for this erasure, the unused segments are deleted too.
@@ -52,7 +52,7 @@ def erase_strays(store: MessageStore, bodies: StreamBodies) -> None:
         if segments.usage.size(number) and not (is_obsolete and is_compressed):
             if is_compressed:  # The disk may have room for only one more uncompressed file.
                 if expanded:
-                    bodies.compress_now(expanded)
+                    bodies.compress_whole_segment(expanded)
                 expanded = number
             with suppress(Unreadable):  # Data that the disk cannot read does not need to be erased.
                 erase_range(segments, number, (first, last), _live_offsets(store, bodies, number))
@@ -60,7 +60,7 @@ def erase_strays(store: MessageStore, bodies: StreamBodies) -> None:
     if is_checkpointed:
         segments.remove_unused()
     else:  # A segment that only waits for its deletion has no stray ranges any more, but can still hold a copy.
-        segments.clean()
+        segments.remove_dead()
     segments.disk.sync_now()
     segments.usage.is_erasing = False
 
@@ -72,8 +72,8 @@ def _live_offsets(store: MessageStore, bodies: StreamBodies, number: int) -> lis
     # A wrong answer would destroy messages, so the index and the usage counts must agree. If they do not, the search
     # ignores the bounds that say which pages refer to the segment.
     for trusts_bounds in (True, False):
-        rows = pages.rows_in(number, trusts_bounds=trusts_bounds)
-        live = [(location, size) for _, location, size in rows] + pages.copies_in(number)
+        rows = pages.rows_in_segment(number, trusts_bounds=trusts_bounds)
+        live = [(location, size) for _, location, size in rows] + pages.page_copies_in_segment(number)
         if bodies.is_fully_counted(number, [size for _, size in live]):
             break
     begin = bodies.segments.usage.log_layout(number)[0]

@@ -149,7 +149,7 @@ class AssignStream:
         changed.term = self.term
         return changed
 
-    def holders(self) -> list[str]:
+    def replica_servers(self) -> list[str]:
         """Return all servers that have a replica of the stream or are assigned one."""
         origin = [] if self.move is None else self.move.origin
         return self.peers + [peer for peer in origin if peer not in self.peers]
@@ -163,9 +163,9 @@ class AssignStream:
 
         A restarted server replays old assignments, which must not remove a replica that a later one has placed.
         """
-        return server in self.holders() or newest > self.revision
+        return server in self.replica_servers() or newest > self.revision
 
-    def is_founded_by(self, server: str, placed_in: int, *, has_left: bool) -> bool:
+    def is_founding_member(self, server: str, placed_in: int, *, has_left: bool) -> bool:
         """Return whether a server is a founding member of the stream's Raft group, rather than joining later.
 
         ``placed_in`` is the revision that placed the server's replica. After a restart, a server may replay old
@@ -217,7 +217,7 @@ class ReassignStream:
         A conditional change is ignored if the stream's assignment has a different revision by the time it is applied.
         """
 
-    def means(self, known: AssignStream) -> bool:
+    def refers_to(self, known: AssignStream) -> bool:
         """Return whether this entry is about ``known``, and not about a deleted stream with the same name."""
         return self.group == known.group
 
@@ -248,7 +248,7 @@ class FinalizeStream:
         self.revision = revision
         self.term = term
 
-    def finalizes(self, known: AssignStream) -> bool:
+    def completes_move_of(self, known: AssignStream) -> bool:
         """Return whether this entry refers to the current assignment and completes a move that is in progress."""
         return known.move is not None and (known.group, known.revision) == (self.group, self.revision)
 
@@ -267,7 +267,7 @@ class RemoveStream:
         self.name = name
         self.group = group
 
-    def means(self, known: AssignStream) -> bool:
+    def refers_to(self, known: AssignStream) -> bool:
         """Return whether this entry applies to ``known``, the current assignment with the same stream name."""
         return self.group in ("", known.group)
 
@@ -338,7 +338,7 @@ class MetadataCodec:
         return entry
 
 
-def legible(name: str) -> str:
+def sanitize_file_name(name: str) -> str:
     """Sanitize a client-chosen name so that it is safe to use in a file name (STR-CFG-001)."""
     return "".join(
         char if char.isascii() and (char.isalnum() or char in "$_-") else "_" for char in name[:_LEGIBLE_MAX]

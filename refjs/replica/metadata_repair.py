@@ -20,7 +20,7 @@ from refjs.replica.metadata_entries import (
     MetaEntry,
     ReassignStream,
     RemoveStream,
-    legible,
+    sanitize_file_name,
     write_assignments,
 )
 from refjs.replica.metadata_salvage import UNASSIGNED, UNIDENTIFIED, SalvagedLog
@@ -92,7 +92,7 @@ def _is_in_memory(config: bytes) -> bool:
     return decode_stream_config(config).storage is StorageKind.MEMORY
 
 
-def check_keys(disk: Disk, keys: Keyring) -> None:
+def check_encryption_keys(disk: Disk, keys: Keyring) -> None:
     """Raise ``WrongKey`` if the store has streams, but none under a configured key.
 
     Call this function if the metadata log is missing. A new log under a wrong key would lock out the right key.
@@ -329,9 +329,11 @@ def _read_configuration(segments: Segments) -> tuple[Adopt | None, int, bool]:
 
 def _find_account(directory: str, accounts: list[str]) -> str:
     """Return the account that owns a directory. Directory names have underscores in place of special characters."""
-    matching = {name for name in accounts if legible(name) == directory}
+    matching = {name for name in accounts if sanitize_file_name(name) == directory}
     if len(matching) == 1:
         return matching.pop()
-    if not matching and "_" not in directory and legible(directory + "_") != directory:  # The name is unaltered.
+    if (
+        not matching and "_" not in directory and sanitize_file_name(directory + "_") != directory
+    ):  # The name is unaltered.
         return directory
     raise _UnknownStreamError(f"{'several' if matching else 'no'} configured accounts match the directory's name")

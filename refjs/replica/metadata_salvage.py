@@ -67,7 +67,7 @@ class SalvagedLog:
         records = [each for each in find_records(data) if each.at >= damage.at]
         if not records:
             return
-        salt, end = wal.salt_in(data) or _guess_salt(wal, data, records[0].at, records[0].number), damage.at
+        salt, end = wal.salt_from_content(data) or _guess_salt(wal, data, records[0].at, records[0].number), damage.at
         for record in records:
             if parse_record(data, record.at, len(data), salt).problem or record.number < self.next_index:
                 continue  # The record was written for another file.
@@ -85,7 +85,7 @@ class SalvagedLog:
 def _guess_salt(wal: Wal, data: bytes, at: int, number: int) -> int:
     """Return the salt of a log that has lost its header, or 0. The intact record ``number`` is at offset ``at``."""
     for first_index in range(number, max(0, number - at // OVERHEAD - 1), -1):
-        salt = wal.salt_for(first_index)
+        salt = wal.salt_for_first_index(first_index)
         if not parse_record(data, at, len(data), salt).problem:
             return salt
     return 0

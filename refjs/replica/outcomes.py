@@ -41,7 +41,7 @@ class BatchStored:
     def __init__(self, outcomes: list[Outcome]) -> None:
         self.count = len(outcomes)
         self.messages = [outcome for outcome in outcomes if isinstance(outcome, Stored)]
-        self.replaced = any(map(replaces_others, outcomes))
+        self.replaced = any(map(is_rollup, outcomes))
         last = outcomes[-1]
         assert isinstance(last, Stored | Skipped), "every message of a validated batch must be stored or skipped"
         self.last_seq = last.message.seq if isinstance(last, Stored) else last.seq
@@ -60,7 +60,7 @@ class PublishOutcomes:
 GroupOutcome: TypeAlias = Outcome | PublishOutcomes | BatchStored | Applied | ConsumerMade | ConsumerGone | Unexpected
 
 
-def replaces_others(outcome: GroupOutcome) -> bool:
+def is_rollup(outcome: GroupOutcome) -> bool:
     """Return whether a publish performed a rollup, which consumers treat like a purge (STR-ROL-004)."""
     if isinstance(outcome, Stored):
         return outcome.rolled_up != b""

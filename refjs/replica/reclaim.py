@@ -101,10 +101,12 @@ class Reclaimer:
             return False  # Each attempt writes index pages, which would use up the remaining room.
         if disk.is_full and not stored:
             return self._garbage >= _GARBAGE_MIN
-        return self._garbage >= max(_GARBAGE_MIN, self._checkpoint_size, min(disk.room, disk.margin) // _GARBAGE_SHARE)
+        return self._garbage >= max(
+            _GARBAGE_MIN, self._checkpoint_size, min(disk.available_bytes, disk.margin) // _GARBAGE_SHARE
+        )
 
     def _fits_checkpoint(self) -> bool:
-        return self._checkpoint_size + self._checkpoint_size // 8 <= self._disk.room
+        return self._checkpoint_size + self._checkpoint_size // 8 <= self._disk.available_bytes
 
     def _delete_unused(self, replica: Replica, checkpoint: Callable[[], object]) -> bool:
         """Write checkpoints and delete the segments that they do not need. Return False if none would fit.
@@ -123,11 +125,11 @@ class Reclaimer:
 
     def _try_checkpoint(self, replica: Replica, checkpoint: Callable[[], object]) -> bool:
         """Write a checkpoint if it fits, and return whether it did."""
-        self._checkpoint_size = paging.measure_index(replica.stream.store) + sum(
+        self._checkpoint_size = paging.save_and_measure_index(replica.stream.store) + sum(
             map(len, replica.encode_around_index())
         )
         self._segments.flush()
-        self._disk.note_checkpoint(self._checkpoint_size)
+        self._disk.reserve_for_checkpoint(self._checkpoint_size)
         self._disk.measure()
         if not self._fits_checkpoint():
             return False
@@ -141,7 +143,7 @@ class Reclaimer:
     def _choose_segments(self, replica: Replica) -> None:
         """List the segments that are worth emptying. The one that is cheapest to empty comes last."""
         usage, is_compressed = self._segments.usage, replica.stream.config.compression is Compression.S2
-        sizes = dict(usage.in_use())
+        sizes = dict(usage.live_segments())
         for used, number in sorted([(used, number) for number, used in usage.used().items() if number in sizes]):
             waste = sizes[number] - used
             copied = used * _COMPRESSION_RATIO if is_compressed else used
@@ -154,7 +156,7 @@ class Reclaimer:
         """Move the live data out of as many segments as there is room for."""
         self._disk.measure()
         # Half of the room is left for the changed index pages and for the other streams.
-        room, used = (self._disk.room - 2 * self._checkpoint_size) // 2, self._segments.usage.used()
+        room, used = (self._disk.available_bytes - 2 * self._checkpoint_size) // 2, self._segments.usage.used()
         if used.get(self._to_empty[-1], 0) > room:  # A later round may have more room, or less to copy.
             self._allowance += sum([self._segments.usage.size(each) - used.get(each, 0) for each in self._to_empty])
             self._to_empty = []

@@ -57,20 +57,20 @@ from refjs.stream.entries import (
     TrimRange,
 )
 from refjs.stream.message_index import VERSION as _INDEX_VERSION
-from refjs.stream.schedules import target_of
-from refjs.stream.search import count_from, is_much_to_count, last_per_subject, next_matching
+from refjs.stream.schedules import target_subject
+from refjs.stream.search import count_from, is_count_expensive, last_per_subject, next_matching
 from refjs.stream.snapshot import (
     copy_stream,
     encode_around_index,
     read_stream,
     read_stream_index,
     restore_messages,
-    write_outline,
     write_stream,
+    write_without_bodies,
 )
 from refjs.stream.store import MessageStore
 from refjs.stream.stream import Stream
-from refjs.subject.grammar import is_concrete, is_subset
+from refjs.subject.grammar import has_no_empty_tokens, is_subset
 from refjs.subject.interest import Interest
 from refjs.types.config import Retention, StreamConfig
 from refjs.types.message import StoredMessage
@@ -81,7 +81,7 @@ from refjs.types.units import Nanos, Subject
 _EVERYTHING: Final[list[Subject]] = [b">"]
 
 
-def join_index(store: MessageStore, around: tuple[bytes, bytes]) -> bytes:
+def checkpoint_with_index(store: MessageStore, around: tuple[bytes, bytes]) -> bytes:
     """Return a checkpoint that consists of the index of ``store`` and the result of ``Replica.encode_around_index``."""
     writer = Writer()
     writer.u64(_INDEX_VERSION)
@@ -212,7 +212,7 @@ class Replica:
         schedule = self.stream.store.get(entry.seq)
         target = entry.target
         if not target and schedule is not None and schedule.find_loss() is None:
-            target = target_of(schedule)
+            target = target_subject(schedule)
         outcome = self.stream.fire(entry, wanted=self.is_wanted(target))
         if isinstance(outcome, Stored):
             self._notify_stored(outcome, self.interested(target))
@@ -223,7 +223,7 @@ class Replica:
     def _copy(self, entry: Copied) -> Outcome | Unexpected:
         """Store a message from an origin stream. Each message is stored exactly once and in order (P12)."""
         message, stream = entry.message, self.stream
-        if not self.positions.follows(entry):
+        if not self.positions.is_next_to_copy(entry):
             return Unexpected()
         seq = entry.seq if entry.key == MIRROR else 0
         if seq and seq <= stream.store.last_seq:  # A purge skipped this sequence (STR-PRG-005).
@@ -293,14 +293,14 @@ class Replica:
     def _purge_all(self, entry: Purge) -> Outcome:
         """Purge all messages. To keep this fast, consumers are notified only of their unacknowledged messages."""
         stream, consumers = self.stream, self.consumers.values()
-        delivered = sorted({seq for consumer in consumers for seq in consumer.outstanding()})
+        delivered = sorted({seq for consumer in consumers for seq in consumer.unacked_seqs()})
         known = [message for seq in delivered if (message := stream.store.get(seq)) is not None]
         outcome = stream.apply(entry)
         if isinstance(outcome, Removed):
             stream.removed += known
             self._notify_removed(purged=True)
             for consumer in consumers:
-                consumer.emptied()
+                consumer.clear_backlog()
                 self.late_counts.forget(consumer)
             self.is_emptied |= outcome.count > 0
             self._notify_purged(entry.subject)
@@ -351,9 +351,9 @@ class Replica:
         self.restoring = entry.more
         restore_messages(self.stream, entry.messages, entry.last_seq, entry.timestamp)
         if self.stream.config.mirror is not None:
-            self.positions.recall_mirror(self.stream.store.last_seq)
+            self.positions.set_mirror_position(self.stream.store.last_seq)
         elif self.stream.config.sources:
-            self.positions.recall(entry.messages)
+            self.positions.rebuild_from_headers(entry.messages)
         for encoded in entry.consumers:
             consumer = read_consumer(Reader(encoded))
             consumer.num_pending = count_from(self.stream.store, consumer.filters, consumer.next_seq)
@@ -408,7 +408,7 @@ class Replica:
     def _reconfigure_consumer(self, consumer: Consumer, entry: Reconfigure) -> Applied:
         filters = consumer.filters
         stays = patterns_of(decode_consumer_config(entry.config)) == filters
-        kept = [] if stays else retention.kept_for(self.stream, consumer)
+        kept = [] if stays else retention.messages_kept_for(self.stream, consumer)
         self._unindex_consumer(consumer)
         applied = consumer.apply(entry)
         self._index(consumer)
@@ -419,7 +419,7 @@ class Replica:
         return applied
 
     def _reset_consumer(self, consumer: Consumer, entry: Reset) -> Applied:
-        kept = retention.kept_for(self.stream, consumer)
+        kept = retention.messages_kept_for(self.stream, consumer)
         applied = consumer.apply(entry)
         if entry.to_latest:
             store = self.stream.store
@@ -445,7 +445,7 @@ class Replica:
         store, late = self.stream.store, self.late_counts
         late.forget(consumer)
         consumer.num_pending = len(consumer.first)
-        if late.are_allowed and is_much_to_count(store, consumer.filters, consumer.next_seq):
+        if late.are_allowed and is_count_expensive(store, consumer.filters, consumer.next_seq):
             late.begin(store, consumer)
         else:
             consumer.num_pending += count_from(store, consumer.filters, consumer.next_seq)
@@ -462,7 +462,7 @@ class Replica:
     def _has_unmatched_pending(self, consumer: Consumer) -> bool:
         """Return whether a consumer has an unacknowledged delivery that its filters do not match."""
         store = self.stream.store
-        delivered = [message for seq in consumer.outstanding() if (message := store.get(seq)) is not None]
+        delivered = [message for seq in consumer.unacked_seqs() if (message := store.get(seq)) is not None]
         return not all(consumer.wants(message.subject) for message in delivered)
 
     def _release_for_consumer(self, entry: ReleaseForConsumer) -> Removed:
@@ -549,7 +549,7 @@ class Replica:
         """
         others = tuple([each for each in self.consumers.values() if each.name != name])
         if not any(each.filters for each in others):
-            return lambda subject: others if is_concrete(subject) else ()
+            return lambda subject: others if has_no_empty_tokens(subject) else ()
         return lambda subject: tuple([each for each in self.interested(subject) if each.name != name])
 
     def snapshot(self) -> bytes:
@@ -558,7 +558,7 @@ class Replica:
 
     def outline(self) -> bytes:
         """Return the state as canonical bytes without the message bodies, which may be on disk."""
-        return self._encode_state(write_outline)
+        return self._encode_state(write_without_bodies)
 
     def _encode_state(self, write: Callable[[Writer, Stream], None]) -> bytes:
         writer = Writer()
@@ -593,7 +593,7 @@ class Replica:
         ``from_index`` rebuilds a replica from the checkpoint. Unlike ``snapshot``, the ``index`` method writes every
         message to disk and finishes all background counts of ``num_pending``.
         """
-        return join_index(self.stream.store, self.encode_around_index())
+        return checkpoint_with_index(self.stream.store, self.encode_around_index())
 
     def encode_around_index(self) -> tuple[bytes, bytes]:
         """Return the parts of a checkpoint before and after the index. They do not depend on this server's files."""

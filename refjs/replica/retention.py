@@ -23,7 +23,7 @@ Interested: TypeAlias = "Callable[[Subject], tuple[Consumer, ...]]"
 def remove_acked(stream: Stream, messages: Iterable[StoredMessage], interested: Interested) -> None:
     """Remove each message in ``messages`` that no consumer still needs (STR-RET-001, STR-RET-005)."""
     for message in list(messages):
-        if not any(consumer.owes(message) for consumer in interested(message.subject)):
+        if not any(consumer.needs_message(message) for consumer in interested(message.subject)):
             stream.remove(message.seq)
 
 
@@ -33,14 +33,14 @@ def acknowledged(stream: Stream, seqs: list[Seq], interested: Interested) -> Non
         remove_acked(stream, [message for seq in seqs if (message := stream.store.get(seq)) is not None], interested)
 
 
-def kept_for(stream: Stream, consumer: Consumer) -> list[StoredMessage]:
+def messages_kept_for(stream: Stream, consumer: Consumer) -> list[StoredMessage]:
     """Return the messages that interest retention keeps for ``consumer``, regardless of other consumers.
 
     A message that is kept for a consumer may become removable when the consumer's filters or position change.
     """
     if stream.config.retention is not Retention.INTEREST:
         return []
-    return [message for message in stream.store.messages() if consumer.owes(message)]
+    return [message for message in stream.store.messages() if consumer.needs_message(message)]
 
 
 def unneeded(
@@ -89,7 +89,7 @@ def consumer_deleted(stream: Stream, interested: Interested, *, was_last: bool) 
             stream.remove(message.seq)
 
 
-def becomes_interest(before: Retention, after: Retention) -> bool:
+def is_change_to_interest(before: Retention, after: Retention) -> bool:
     """Return whether the retention policy is changing from limits to interest, which removes unneeded messages."""
     return before is Retention.LIMITS and after is Retention.INTEREST
 
@@ -100,6 +100,6 @@ def changed(stream: Stream, before: Retention, interested: Interested, *, has_co
     When a stream with consumers switches to interest retention, messages that match no consumer's filter are kept until
     a consumer is deleted.
     """
-    if becomes_interest(before, stream.config.retention):
+    if is_change_to_interest(before, stream.config.retention):
         for message in unneeded(stream, interested, unwanted=not has_consumers):
             stream.remove(message.seq)

@@ -16,7 +16,15 @@ from typing import Final, NamedTuple, final
 
 from refjs.storage.codec import Reader, Writer
 from refjs.storage.disk import Disk, DiskError, Unreadable
-from refjs.storage.records import FRAME_SIZE, OVERHEAD, UNSALTED, next_record, pack, parse_record, salt_of
+from refjs.storage.records import (
+    FRAME_SIZE,
+    OVERHEAD,
+    UNSALTED,
+    encode_record,
+    next_record_offset,
+    parse_record,
+    salt_of,
+)
 from refjs.types.units import Seq
 
 _FIELDS: Final = 5
@@ -49,7 +57,7 @@ class SequenceJournal:
             writer.u64s(_run_length_encode(self.pending))
             self.discard()
             with suppress(DiskError):  # The journal is optional, and a write to the log reports a failed disk.
-                self._disk.append(name, pack(salt_of(name), zlib.compress(writer.done(), 1)))
+                self._disk.append(name, encode_record(salt_of(name), zlib.compress(writer.done(), 1)))
 
     def discard(self) -> None:
         """Forget the facts that have not been written."""
@@ -63,7 +71,7 @@ class SequenceJournal:
         except Unreadable:
             return {}
         facts: dict[int, Applied] = {}
-        at = next_record(data, 0, len(data), UNSALTED)
+        at = next_record_offset(data, 0, len(data), UNSALTED)
         while at < len(data):
             record = parse_record(data, at, len(data), UNSALTED)
             if record.number == salt_of(name):  # Otherwise, the disk has misdirected another group's write.
@@ -72,7 +80,7 @@ class SequenceJournal:
                     index, count, term, before, step = runs[run : run + _FIELDS]
                     for each in range(count):
                         facts[index + each] = Applied(term, before + each * step, before + (each + 1) * step)
-            at = next_record(data, at + record.size + OVERHEAD, len(data), UNSALTED)
+            at = next_record_offset(data, at + record.size + OVERHEAD, len(data), UNSALTED)
         return facts
 
     def is_damaged(self, first_index: int) -> bool:
@@ -95,7 +103,7 @@ class SequenceJournal:
         except Unreadable:
             return False
         end = 0
-        while (at := next_record(data, end, len(data), UNSALTED)) < len(data):
+        while (at := next_record_offset(data, end, len(data), UNSALTED)) < len(data):
             end = at + parse_record(data, at, len(data), UNSALTED).size + OVERHEAD
         return end == len(data)
 

@@ -15,8 +15,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, NamedTuple, TypeAlias, final
 
-from refjs.replica.erasure import condemn
-from refjs.replica.replica import Replica, join_index
+from refjs.replica.erasure import mark_for_erasure
+from refjs.replica.replica import Replica, checkpoint_with_index
 from refjs.replica.stream_bodies import StreamBodies
 from refjs.storage.body_store import LostBodyError
 from refjs.storage.codec import CorruptData, Reader, Writer
@@ -68,7 +68,7 @@ class SnapshotSource:
         writer = Writer()
         writer.u64s([self._first_seq, self._last_seq])
         if position.seq <= position.held:
-            pages = self._pages.presence(position.seq, position.held + 1, _PAGES_MAX)
+            pages = self._pages.presence_bitmaps(position.seq, position.held + 1, _PAGES_MAX)
             writer.u64(position.held + 1 if len(pages) < _PAGES_MAX else (max(pages) + 1) * ROWS)
             writer.u64s(list(pages))
             writer.blobs([bits.to_bytes((bits.bit_length() + 7) // 8, "little") for bits in pages.values()])
@@ -81,7 +81,7 @@ class SnapshotSource:
 
     def _write_messages(self, writer: Writer, seq: Seq, size: int, find_body: FindBody) -> None:
         messages, count = Writer(), 0
-        while (seq := self._pages.next_from(seq)) and size > 0 and count < _MESSAGES_MAX:
+        while (seq := self._pages.next_seq_from(seq)) and size > 0 and count < _MESSAGES_MAX:
             row = self._pages.get(seq)
             assert row is not None
             body: bytes | None
@@ -119,14 +119,14 @@ class SnapshotBuilder:
         self.position = Position(store.last_seq, max(store.first_seq, 1), 0)
         self._rest, self.is_complete = [], False
 
-    def take_part(self, part: bytes, find_body: FindBody) -> None:
+    def apply_part(self, part: bytes, find_body: FindBody) -> None:
         """Apply the part at ``position``. Raise ``CorruptData`` or ``LostBodyError`` if the store is no usable base."""
         reader, (held, seq, offset) = Reader(part), self.position
         first_seq, last_seq = reader.u64s()
         if held > last_seq:
             raise CorruptData("the follower has newer messages than the snapshot")
         if seq <= held < first_seq:
-            self._bodies.segments.usage.condemn_checkpoints(1, held)
+            self._bodies.segments.usage.mark_checkpoints_stray(1, held)
             self.store.clear()
             self.store.discarded.clear()
             seq = held + 1
@@ -147,7 +147,7 @@ class SnapshotBuilder:
         assert pages is not None
         theirs = dict(zip(reader.u64s(), reader.blobs(), strict=True))
         paging.spill_to_disk(store)
-        for number, mine in pages.presence(start, end, len(store)).items():
+        for number, mine in pages.presence_bitmaps(start, end, len(store)).items():
             if left <= 0:
                 end = number * ROWS
                 break
@@ -155,9 +155,11 @@ class SnapshotBuilder:
             for bit in range(absent.bit_length()):
                 if absent >> bit & 1:
                     message, left = store.must_get(number * ROWS + bit), left - 1
-                    condemn(self._bodies, message)  # The leader does not say which removals were secure deletes.
+                    mark_for_erasure(
+                        self._bodies, message
+                    )  # The leader does not say which removals were secure deletes.
                     store.remove(message, more=True)
-        store.find_first()
+        store.update_first_seq()
         return end
 
     def _add_messages(self, reader: Reader, find_body: FindBody) -> Seq:
@@ -189,4 +191,4 @@ class SnapshotBuilder:
         store.pass_over(last_seq + 1)
         store.first_seq, store.last_ts = first_seq, last_ts if is_stamped else None
         before, after = reader.blobs()
-        return lambda: join_index(store, (before, after))
+        return lambda: checkpoint_with_index(store, (before, after))

@@ -5,7 +5,14 @@ from __future__ import annotations
 from typing import assert_never
 
 from refjs.consumer.consumer import Start, patterns_of
-from refjs.stream.search import count_from, is_much_to_count, last_matching, last_per_subject, next_matching, seq_at
+from refjs.stream.search import (
+    count_from,
+    is_count_expensive,
+    last_matching,
+    last_per_subject,
+    next_matching,
+    seq_at_time,
+)
 from refjs.stream.store import MessageStore
 from refjs.stream.stream import Stream
 from refjs.subject.grammar import ANY_REST
@@ -31,7 +38,7 @@ def start_to_count_from(stream: Stream, config: ConsumerConfig, now: Nanos) -> S
     if not filters or config.deliver_policy is DeliverPolicy.LAST_PER_SUBJECT:
         return 0
     seq = start_seq(stream, config, now)
-    return seq if is_much_to_count(stream.store, filters, seq) else 0
+    return seq if is_count_expensive(stream.store, filters, seq) else 0
 
 
 def _start_at(store: MessageStore, filters: list[Subject], seq: Seq) -> Start:
@@ -57,7 +64,7 @@ def start_seq(stream: Stream, config: ConsumerConfig, now: Nanos) -> Seq:
             start = config.opt_start_time
             if start is None or start > now:
                 return store.last_seq + 1
-            return _start_seq_by_time(store, patterns_of(config), max(seq_at(store, start), floor))
+            return _start_seq_by_time(store, patterns_of(config), max(seq_at_time(store, start), floor))
         case _:
             assert_never(config.deliver_policy)
 

@@ -50,13 +50,13 @@ class StreamBodies(BodyStore):
 
     def put(self, data: bytes, origin: int = 0, label: bytes = b"") -> int:
         location = self.segments.put(b"".join((_LABELLED if label else b"", MARK.pack(origin), label, data)))
-        self.claim(location, len(data))
+        self.mark_in_use(location, len(data))
         return location
 
     def put_all(self, pieces: list[bytes]) -> list[int]:
         locations = self.segments.put_all(pieces, _NO_ORIGIN)
         if locations:  # All of the records are in the same segment.
-            self.claim(locations[0], sum(map(len, pieces)) + _OVERHEAD * (len(pieces) - 1))
+            self.mark_in_use(locations[0], sum(map(len, pieces)) + _OVERHEAD * (len(pieces) - 1))
         return locations
 
     def copy(self, location: int, label: bytes = b"") -> int:
@@ -91,8 +91,8 @@ class StreamBodies(BodyStore):
             raise LostBodyError(f"entry {index} is not a message")
         return entry.message.body, 0
 
-    def read_combined(self, location: int, other: int) -> bytes:
-        return self.segments.read_combined(location, other)[MARK_SIZE:]
+    def merge_damaged_copies(self, location: int, other: int) -> bytes:
+        return self.segments.read_merged_copies(location, other)[MARK_SIZE:]
 
     def find_survivors(self, lowest: int, highest: int, is_wanted: Callable[[Seq], bool]) -> dict[Seq, Survivor]:
         found: dict[Seq, Survivor] = {}
@@ -102,14 +102,14 @@ class StreamBodies(BodyStore):
 
     def segments_between(self, lowest: int, highest: int) -> list[int]:
         """Return the completed segments with a number in this range, oldest first."""
-        numbers = [number for number, _ in self.segments.usage.in_use() if lowest <= number <= highest]
+        numbers = [number for number, _ in self.segments.usage.live_segments() if lowest <= number <= highest]
         return sorted(numbers, key=self.segments.names.serial)
 
     def survivors_in(self, number: int) -> dict[Seq, Survivor]:
         """Return the messages in the intact records of a segment that is not a Raft log file."""
         found: dict[Seq, Survivor] = {}
         records = self.segments.records(number)
-        next_index, last_seq = self.segments.usage.end_of(number)
+        next_index, last_seq = self.segments.usage.end_position(number)
         marks = {next_index: MARK.pack(last_seq)} | {index: data[:MARK_SIZE] for _, index, data in records if index}
         strays = [(first, last) for each, first, last in self.segments.usage.strays() if each == number]
         # Since store format 6, which records ``next_index``, an erasure overwrites all refused publishes before it.
@@ -130,18 +130,18 @@ class StreamBodies(BodyStore):
                     found[seq] = survivor_of(entry, location)
         return found
 
-    def compress(self) -> None:
+    def compress_next_part(self) -> None:
         """Compress the next part of the oldest completed segment that is still uncompressed."""
-        self.segments.compress(_NO_ORIGIN + REDUNDANT)
+        self.segments.compress_step(_NO_ORIGIN + REDUNDANT)
 
-    def compress_now(self, number: int) -> None:
+    def compress_whole_segment(self, number: int) -> None:
         """Compress the whole segment ``number``."""
         self.segments.compress_now(number, _NO_ORIGIN + REDUNDANT)
 
-    def measure_rewrite(self) -> int:
-        return self.segments.measure_compressed(list(self.segments.usage.used()))
+    def max_rewrite_size(self) -> int:
+        return self.segments.max_uncompressed_size(list(self.segments.usage.used()))
 
-    def claim(self, location: int, size: int) -> None:
+    def mark_in_use(self, location: int, size: int) -> None:
         self.segments.usage.claim(location, size + _OVERHEAD)
 
     def release(self, location: int, size: int) -> None:

@@ -101,7 +101,7 @@ class StreamFiles:
         former = self._log(key)
         former.open(config, self._assignment.timestamp, profile)
         log = self._create_empty_log(config, profile)
-        if not log.take_over(former):
+        if not log.copy_from(former):
             self._disk.replace(f"{self._directory_for_key(key)}/{KEPT}", b"1")
         self._finish_copy(log)
         self._remove_old_directories()
@@ -112,7 +112,7 @@ class StreamFiles:
         old = self._legacy_file_name()
         former, held = DurableLog.open(self._disk, old, GroupCodec())
         log = self._create_empty_log(config, profile)
-        log.adopt(held, former.damage)
+        log.import_legacy_entries(held, former.damage)
         self._finish_copy(log)
         if former.damage is not None:
             self._disk.replace(f"{old}.damaged", self._disk.read(old))

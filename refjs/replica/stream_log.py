@@ -15,9 +15,9 @@ from __future__ import annotations
 from typing import Final, final
 
 from refjs.consumer.entries import Deliver
-from refjs.replica.damaged_state import go_on_without_lost, recount, replay_after_loss
+from refjs.replica.damaged_state import drop_lost_references, recount_consumers, replay_after_loss
 from refjs.replica.entries import ForConsumer, GroupCodec, GroupEntry, PublishBatch, Publishes, RestorePart
-from refjs.replica.erasure import condemn, erase_strays
+from refjs.replica.erasure import erase_stray_records, mark_for_erasure
 from refjs.replica.reclaim import Reclaimer, may_compress
 from refjs.replica.replica import Replica
 from refjs.replica.stream_bodies import MARK, MARK_SIZE, StreamBodies
@@ -89,7 +89,7 @@ class StreamLog(Log[GroupEntry]):
         """Whether the stream had no data on disk when the log was opened."""
         self._headroom = with_headroom(disk)
         self._reclaimer: Reclaimer | None = None
-        self._segments = Segments(self._headroom.for_writes, directory, cipher)
+        self._segments = Segments(self._headroom.disk_for_writes, directory, cipher)
         self.body_store = StreamBodies(self._segments)
         self._codec = GroupCodec()
         self._committed: list[tuple[int, GroupEntry]] = []
@@ -130,10 +130,10 @@ class StreamLog(Log[GroupEntry]):
         elif found.checkpoint:
             self.replica = Replica.from_index(found.checkpoint, profile, self.body_store)
             self._checkpoint_size = len(found.checkpoint)
-        lost, self._checkpoint_config = go_on_without_lost(self.replica), self.replica.stream.config
+        lost, self._checkpoint_config = drop_lost_references(self.replica), self.replica.stream.config
         self._replay(found)
         if self.lines:  # The replay reported damage.
-            recount(self.replica)
+            recount_consumers(self.replica)
         if found.torn_bytes:
             text = f"truncated {found.torn_bytes} bytes at the end of its log, which were never synced"
             self._log_line(Level.WARN, text)
@@ -157,7 +157,7 @@ class StreamLog(Log[GroupEntry]):
         the message.
         """
         store, is_any = self.replica.stream.store, False
-        for number, what in self._segments.shortened():
+        for number, what in self._segments.find_truncated():
             messages = [
                 message for seq in compaction.seqs_in_segment(store, number) if (message := store.get(seq)) is not None
             ]
@@ -170,7 +170,7 @@ class StreamLog(Log[GroupEntry]):
         self.replica.terminated.clear()
         return is_any
 
-    def adopt(self, entries: list[tuple[int, GroupEntry]], damage: Damage | None = None) -> None:
+    def import_legacy_entries(self, entries: list[tuple[int, GroupEntry]], damage: Damage | None = None) -> None:
         """Import the readable entries of a log in the old single-file format into this new log."""
         self.is_new = False
         for index, entry in entries:
@@ -184,7 +184,7 @@ class StreamLog(Log[GroupEntry]):
             )
         self.checkpoint()
 
-    def take_over(self, former: StreamLog) -> bool:
+    def copy_from(self, former: StreamLog) -> bool:
         """Copy the state and messages of ``former`` into this new log. Return whether every message was readable."""
         self.replica, lost = former.replica.copied_to(self.body_store)
         self.is_new = former.is_new
@@ -193,7 +193,7 @@ class StreamLog(Log[GroupEntry]):
         for error in lost:
             self._log_line(Level.ERROR, error)
         if lost:
-            recount(self.replica)
+            recount_consumers(self.replica)
         self.checkpoint()
         return not lost
 
@@ -297,7 +297,7 @@ class StreamLog(Log[GroupEntry]):
             last_seq += 1
         return index - 1
 
-    def takes_row(self, count: int, size: int) -> bool:
+    def can_accept_row(self, count: int, size: int) -> bool:
         """Return whether the stream is certain to accept each publish, so that sequences can be assigned in advance."""
         return self.replica.stream.takes_all(count, size)
 
@@ -341,7 +341,7 @@ class StreamLog(Log[GroupEntry]):
             self._release_segments(newest)
         is_compressing = self._has_uncompressed()
         if is_compressing:
-            self.body_store.compress()
+            self.body_store.compress_next_part()
         # This cheap test is usually false, which avoids a call to ``_has_waste``.
         may_waste = self._states_due or self._segments.usage.released > SEGMENT_MIN
         if not (may_waste and self._has_waste()):
@@ -361,9 +361,9 @@ class StreamLog(Log[GroupEntry]):
         if segments.size > self._size_max() and not disk.is_full:
             self.checkpoint()
         if not may_compress(disk):
-            segments.abandon_compression()
+            segments.abort_compression()
         elif self._has_uncompressed():
-            self.body_store.compress()
+            self.body_store.compress_next_part()
             return True
         return reclaimer.is_busy or segments.usage.has_dead()
 
@@ -377,7 +377,7 @@ class StreamLog(Log[GroupEntry]):
         """Return whether there is unused disk space that should be reclaimed."""
         usage = self._segments.usage
         if not self._states_due and usage.is_wasteful(_WASTED * self._size_max()):
-            self._to_empty, self._states_due = usage.all_sparse(), _STATES_KEPT
+            self._to_empty, self._states_due = usage.sparse_segments(), _STATES_KEPT
         return self._states_due > 0
 
     def _reclaim_space(self) -> None:
@@ -390,9 +390,9 @@ class StreamLog(Log[GroupEntry]):
         elif not self._postpone_checkpoint():
             self.checkpoint()
             self._states_due -= 1
-            self._segments.usage.put_up_with_waste()
+            self._segments.usage.accept_remaining_waste()
 
-    def go_on(self) -> None:
+    def schedule_maintenance(self) -> None:
         """Request a flush if there is disk space to reclaim or a segment to compress."""
         is_low = self._headroom.is_low or self._reclaimer is not None
         if (is_low or self._has_waste() or self._has_uncompressed()) and not self._is_touched:
@@ -424,7 +424,7 @@ class StreamLog(Log[GroupEntry]):
         stream, usage = self.replica.stream, self._segments.usage
         is_simple = len(erased) == 1 and not usage.is_erasing and not usage.strays()
         for message in erased:
-            is_simple = condemn(self.body_store, message) and is_simple
+            is_simple = mark_for_erasure(self.body_store, message) and is_simple
         # A restart replays the newest segment, and in some streams that replay reads older messages.
         is_replayed = any(number == self._segments.number for number, _, _ in usage.strays())
         needs_checkpoint = is_replayed or stream.derives_bodies() or stream.config is not self._checkpoint_config
@@ -434,7 +434,7 @@ class StreamLog(Log[GroupEntry]):
                 compaction.merge_small_segments(stream.store, usage)
             self.checkpoint()
         self._segments.disk.sync_now()
-        erase_strays(stream.store, self.body_store)
+        erase_stray_records(stream.store, self.body_store)
         if needs_checkpoint or not is_simple:
             self.checkpoint()  # A damaged checkpoint falls back to the previous one, which must not need them either.
             self._segments.remove_unused()
@@ -443,18 +443,18 @@ class StreamLog(Log[GroupEntry]):
         """Start a new segment that begins with a checkpoint of the current state."""
         segments, stream = self._segments, self.replica.stream
         if not self._sparse and not self._states_due:
-            self._sparse, self._emptied_to = segments.usage.sparse(), 0
+            self._sparse, self._emptied_to = segments.usage.next_sparse_segment(), 0
         paging.save_all(stream.store)
-        segments.usage.note_end(segments.number, segments.next_index, stream.store.last_seq)
+        segments.usage.record_end_position(segments.number, segments.next_index, stream.store.last_seq)
         segments.advance()
         checkpoint = self.replica.index()
         self._checkpoint_size, self._checkpoint_index = len(checkpoint), segments.next_index
-        self._headroom.note_checkpoint(len(checkpoint))
+        self._headroom.reserve_for_checkpoint(len(checkpoint))
         segments.roll(checkpoint)
         self._checkpoint_config, self._overhead = stream.config, segments.size - len(checkpoint)
-        segments.usage.note_ids(segments.number, stream.id_seqs())
+        segments.usage.record_msg_id_range(segments.number, stream.id_seqs())
 
-    def shorten_replay(self) -> None:
+    def checkpoint_at_shutdown(self) -> None:
         """Write a checkpoint if the next start would have many entries to replay. Call this at shutdown."""
         most = max(REPLAYED_MAX, len(self.replica.stream.store.subjects) // _SUBJECTS_PER_ENTRY)
         if not self._ended and self._segments.next_index - self._checkpoint_index > most:
@@ -471,16 +471,16 @@ class StreamLog(Log[GroupEntry]):
 
     def unneeded(self) -> list[int]:
         """Return the segments that can be removed after the data written by ``flush`` is durable."""
-        return self._segments.usage.dead()
+        return self._segments.usage.dead_segments()
 
-    def clean(self, among: list[int] | None = None) -> None:
+    def delete_unused_segments(self, among: list[int] | None = None) -> None:
         """Delete the segment files that are no longer needed, or only those listed in ``among``.
 
-        Call ``clean`` only after the checkpoints that replace the old segments are durable.
+        Call ``delete_unused_segments`` only after the checkpoints that replace the old segments are durable.
         """
         if not self._ended:
-            self._segments.clean(among)
-            self.go_on()
+            self._segments.remove_dead(among)
+            self.schedule_maintenance()
 
     def end(self) -> None:
         """Stop accepting and writing entries, because the stream was deleted."""

@@ -14,6 +14,6 @@ the broker and executes the resulting effects. ``connection`` holds the code sha
 - ``log``: the server log
 """
 
-from refjs.server.machine.lazy_modules import defer
+from refjs.server.machine.lazy_modules import defer_imports
 
-defer()
+defer_imports()

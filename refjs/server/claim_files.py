@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final, final
 
 from refjs.account.claims.jwt import issued_at
-from refjs.account.claims.nkey import Role, is_public
+from refjs.account.claims.nkey import Role, is_public_key
 from refjs.account.external_services import LOOKUP_TIMEOUT, NOT_SUPPORTED
 from refjs.server.machine.syncs import sync_descriptor
 from refjs.server.options import ResolverConfig, ResolverKind
@@ -30,7 +30,7 @@ _TTL: Final = 3600 * SECOND
 """nats-server's defaults for the maximum number of JWTs in a resolver's cache and for their TTL."""
 
 
-def token_in(path: Path) -> str:
+def read_jwt_file(path: Path) -> str:
     """Return the JWT in a file, without the BEGIN and END lines that the ``nsc`` tool may have added.
 
     Raise ``OSError`` if the file cannot be read.
@@ -72,7 +72,7 @@ class ClaimFiles:
         for account, token in tokens:
             issued, stored = issued_at(token), issued_at(self.load(account))
             is_newer = issued > stored or (issued == stored and before.get(account) != token)
-            if is_newer and issued > issued_at(self.deletion(account)) and is_public(account, Role.ACCOUNT):
+            if is_newer and issued > issued_at(self.deletion(account)) and is_public_key(account, Role.ACCOUNT):
                 self._write_jwt(self._account_path(account), token)
 
     @property
@@ -82,13 +82,13 @@ class ClaimFiles:
 
     def load(self, account: str) -> str:
         """Return the JWT of an account, or an empty string if the JWT is missing or its TTL has expired."""
-        if not is_public(account, Role.ACCOUNT):
+        if not is_public_key(account, Role.ACCOUNT):
             return ""
         path = self._account_path(account)
         try:
             if self._ttl and path.stat().st_mtime < time.time() - self._ttl / SECOND:
                 path.unlink()
-            return token_in(path)
+            return read_jwt_file(path)
         except OSError:
             return ""
 
@@ -131,7 +131,7 @@ class ClaimFiles:
     def deletion(self, account: str) -> str:
         """Return the record of an account's deletion, or an empty string if there is none."""
         try:
-            return token_in(self._account_path(account, _DELETED)) if is_public(account, Role.ACCOUNT) else ""
+            return read_jwt_file(self._account_path(account, _DELETED)) if is_public_key(account, Role.ACCOUNT) else ""
         except OSError:
             return ""
 
@@ -146,7 +146,7 @@ class ClaimFiles:
 
     def _list_accounts(self, suffix: str) -> list[str]:
         names = [path.name.removesuffix(suffix) for path in self._directory.glob(f"*{suffix}")]
-        return sorted(name for name in names if is_public(name, Role.ACCOUNT))
+        return sorted(name for name in names if is_public_key(name, Role.ACCOUNT))
 
     def _account_path(self, account: str, suffix: str = _SUFFIX) -> Path:
         return self._directory / f"{account}{suffix}"

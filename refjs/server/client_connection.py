@@ -10,13 +10,13 @@ from contextlib import suppress
 from typing import Final, final
 
 from refjs.account.connection_kind import ConnectionKind, Cookies, TlsState
-from refjs.engine.closed_connections import reason_of
+from refjs.engine.closed_connections import close_reason_for
 from refjs.engine.events import ConnectionOpened, Received, TlsEstablished
 from refjs.server.connection import Host, SocketConnection
 from refjs.server.layers.transport import Transport
 from refjs.server.options import Limits
 from refjs.types.message import Message
-from refjs.wire.parser import MAXIMUM_PAYLOAD, Parser, size_bound
+from refjs.wire.parser import MAXIMUM_PAYLOAD, Parser, max_body_size
 
 _TAGS: Final = {ConnectionKind.CLIENT: "cid", ConnectionKind.WEBSOCKET: "wid"}
 _STALL_MILLISECONDS: Final = 2
@@ -24,7 +24,7 @@ _PART: Final = 1 << 16
 """The maximum number of bytes to process from one client before other clients are served."""
 _PART_OF_REQUESTS: Final = 1 << 14
 """The size of a part if the client expects replies. It can then handle one part's replies during the next part."""
-_OVERSIZED: Final = reason_of(MAXIMUM_PAYLOAD)
+_OVERSIZED: Final = close_reason_for(MAXIMUM_PAYLOAD)
 _READ_AHEAD: Final = 512
 """The number of bytes that nats-server reads at once from a client that has sent little so far."""
 
@@ -52,7 +52,7 @@ class ClientConnection(SocketConnection):
     def limit(self, limits: Limits) -> None:
         self._parser.max_control_line = limits.max_control_line
         self._parser.max_connect_line = limits.max_connect_line
-        self._parser.max_payload = size_bound(limits.max_payload)
+        self._parser.max_payload = max_body_size(limits.max_payload)
 
     # -- connection lifecycle --------------------------------------------------------------------------------------
 
@@ -96,7 +96,7 @@ class ClientConnection(SocketConnection):
         if operations:
             host = self._host
             if host.tracer is not None:
-                host.tracer.incoming(self._label(), operations)
+                host.tracer.trace_incoming(self._label(), operations)
             last = operations[-1]
             is_pipelined = len(operations) > 1 and isinstance(last, Message) and last.reply != b""
             self._part = _PART_OF_REQUESTS if is_pipelined else _PART

@@ -129,7 +129,7 @@ class SocketConnection(asyncio.Protocol):
             return
         self._end(reason)
         if self._layer is not None:
-            self._layer.closing(reason)
+            self._layer.prepare_close(reason)
         self._transport.close()
         if self._watch is None:
             self._watch_progress()
@@ -156,7 +156,7 @@ class SocketConnection(asyncio.Protocol):
         if self._closing:
             return
         if self._host.tracer is not None:
-            self._host.tracer.outgoing(self._label(), data)
+            self._host.tracer.trace_outgoing(self._label(), data)
         self._transport.write(data)
         self._written += len(data)
         waiting = self._transport.get_write_buffer_size()
@@ -218,7 +218,7 @@ class SocketConnection(asyncio.Protocol):
 
     def _total_bytes_written(self) -> int:
         """Return the total bytes passed to the transport, measured after TLS and WebSocket encoding."""
-        return self._written if self._layer is None else self._layer.handed_over()
+        return self._written if self._layer is None else self._layer.bytes_written()
 
     def _close_slow_consumer(self, reason: str, detected: str) -> None:
         if not self._closing:

@@ -38,7 +38,7 @@ from refjs.server.connection import SocketConnection
 from refjs.server.log import protocol_trace
 from refjs.server.log.logs import Log
 from refjs.server.machine.clock import Clock
-from refjs.server.machine.descriptors import room_for_connections
+from refjs.server.machine.descriptors import connection_capacity
 from refjs.server.machine.password_pool import PasswordPool
 from refjs.server.machine.sync_thread import SyncThread
 from refjs.server.options import Limits
@@ -90,7 +90,7 @@ NO_FILE: Final = "can only reload config when a file is provided using -c or --c
 _SHUTDOWN: Final = "Server Shutdown"
 
 
-async def no_file() -> str:
+async def reject_reload_without_file() -> str:
     """Reject a reload request because the server has no configuration file."""
     return NO_FILE
 
@@ -116,7 +116,7 @@ class EventLoop:
         self.stalled_clients = 0
         self.congested = False
         self.stalls = True
-        self.reload: Callable[[], Awaitable[str]] = no_file
+        self.reload: Callable[[], Awaitable[str]] = reject_reload_without_file
         """A callback that reloads the configuration and returns an error message, or an empty string on success."""
         self._reloads: set[asyncio.Task[None]] = set()
         self.met: Callable[[], object] = lambda: None
@@ -134,7 +134,7 @@ class EventLoop:
         self._leaving: deque[ConnectionClosed] = deque()
         self.takes_leafs = False
         """Whether the server has a leaf node listener. If so, leaf nodes may also connect over WebSocket."""
-        self._room = room_for_connections()
+        self._room = connection_capacity()
         self._last_id = 0
         self.cluster: cluster.Node | None = None
         """The same object as ``broker`` on a clustered server, or None on a standalone server."""
@@ -164,7 +164,7 @@ class EventLoop:
         conversation = self._connections.get(conn)
         return 0 if conversation is None else conversation.pending()
 
-    def look(self, name: str, query: Mapping[str, str]) -> Answer | None:
+    def monitoring_page(self, name: str, query: Mapping[str, str]) -> Answer | None:
         """Return a monitoring page.
 
         If the monitoring request failed, send the broker a timer event so that the broker can log the error.
@@ -187,11 +187,11 @@ class EventLoop:
         return len(self._connections) < self._room
 
     @property
-    def bootstrapped(self) -> bool:
+    def was_cluster_member(self) -> bool:
         """Whether this server has ever been a member of a JetStream cluster."""
         return self.cluster is not None and self.cluster.bootstrapped
 
-    def hear(self, event: NodeEvent) -> None:
+    def handle_cluster_event(self, event: NodeEvent) -> None:
         """Pass a cluster event to this server's ``Node`` and execute the effects that the ``Node`` returns."""
         assert self.cluster is not None, "only a clustered server receives cluster events"
         self._run_broker_step(self.cluster.step, event)
@@ -357,7 +357,7 @@ class EventLoop:
             if not checked.cancelled():
                 self.turn(PasswordChecked(asked.conn, checked.result()))
 
-        self.passwords.matches(asked.digest, asked.password).add_done_callback(report)
+        self.passwords.verify_password(asked.digest, asked.password).add_done_callback(report)
 
     async def _reload_config(self, ticket: int) -> None:
         """Reload the configuration while no event is being handled, and report the result to the broker."""
@@ -381,7 +381,7 @@ class EventLoop:
             if self._unsynced:
                 self._begin_sync()
             if self.cluster is not None:
-                self.hear(SyncsDone(tickets))
+                self.handle_cluster_event(SyncsDone(tickets))
                 return
             for ticket in tickets:
                 self.turn(DiskSynced(ticket))

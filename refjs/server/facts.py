@@ -8,14 +8,14 @@ from pathlib import Path
 from refjs.engine.process_info import ServerFacts
 from refjs.server.layers import certificates
 from refjs.server.machine.capacity import Capacity
-from refjs.server.machine.gauges import build, runtime
+from refjs.server.machine.gauges import build, runtime_version
 from refjs.server.options import ClusterConfig, LeafConfig, ServerOptions, TlsConfig, WebSocketConfig
 from refjs.types.json_members import Members, array
 from refjs.types.json_text import string_array
 from refjs.types.units import SECOND, Nanos
 
 
-def facts_of(
+def server_facts(
     options: ServerOptions,
     capacity: Capacity,
     *,
@@ -41,7 +41,7 @@ def facts_of(
         loaded=loaded,
         digest=options.config_digest,
         build=build(),
-        runtime=runtime(),
+        runtime=runtime_version(),
         cores=os.cpu_count() or 1,
         tags=options.tags,
         metadata=options.metadata,
@@ -75,8 +75,8 @@ def _leaf_json(config: LeafConfig, port: int) -> str:
         tls_timeout = (2 * SECOND if config.tls is None else config.tls.timeout) // SECOND
         members.number("auth_timeout", config.auth_timeout // SECOND if config.tls is None else tls_timeout + 1)
         members.number("tls_timeout", tls_timeout)
-        members.some_flag("tls_required", value=config.tls is not None)
-        members.some_flag("tls_verify", value=config.tls is not None and config.tls.verify)
+        members.optional_flag("tls_required", value=config.tls is not None)
+        members.optional_flag("tls_verify", value=config.tls is not None and config.tls.verify)
         _add_cert_expiry(members, config.tls)
     remotes: list[str] = []
     for remote in config.remotes:
@@ -84,7 +84,7 @@ def _leaf_json(config: LeafConfig, port: int) -> str:
         shown.text("local_account", remote.account or "$G")
         shown.raw("urls", string_array([_strip_scheme_and_user(url) for url in remote.urls]))
         remotes.append(shown.done())
-    members.some_raw("remotes", array(remotes) if remotes else "")
+    members.optional_raw("remotes", array(remotes) if remotes else "")
     return members.done()
 
 
@@ -96,13 +96,13 @@ def _websocket_json(config: WebSocketConfig, port: int) -> str:
     members = Members()
     members.text("host", config.host)
     members.number("port", port)
-    members.some_text("advertise", config.advertise)
+    members.optional_text("advertise", config.advertise)
     if config.handshake_timeout != WebSocketConfig().handshake_timeout:
         members.number("handshake_timeout", config.handshake_timeout)
-    members.some_flag("no_tls", value=config.tls is None)
-    members.some_flag("same_origin", value=config.same_origin)
-    members.some_texts("allowed_origins", list(config.allowed_origins))
-    members.some_flag("compression", value=config.compression)
+    members.optional_flag("no_tls", value=config.tls is None)
+    members.optional_flag("same_origin", value=config.same_origin)
+    members.optional_texts("allowed_origins", list(config.allowed_origins))
+    members.optional_flag("compression", value=config.compression)
     _add_cert_expiry(members, config.tls)
     return members.done()
 
@@ -127,11 +127,11 @@ def _cert_expiry(tls: TlsConfig | None) -> Nanos:
 
 def _cluster_json(config: ClusterConfig, port: int) -> str:
     members = Members()
-    members.some_text("name", config.name)
+    members.optional_text("name", config.name)
     members.text("addr", config.host)
     members.number("cluster_port", port)
     members.number("auth_timeout", config.auth_timeout // SECOND)
-    members.some_texts("urls", [_strip_scheme_and_user(url) for url in config.routes])
+    members.optional_texts("urls", [_strip_scheme_and_user(url) for url in config.routes])
     members.number("tls_timeout", (2 * SECOND if config.tls is None else config.tls.timeout) // SECOND)
-    members.some_number("pool_size", config.pool_size)
+    members.optional_number("pool_size", config.pool_size)
     return members.done()

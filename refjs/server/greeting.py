@@ -10,7 +10,7 @@ from refjs.server.options import CIPHER_NAMES, ServerOptions
 from refjs.server.settings import unsupported
 from refjs.types.log_line import Level
 from refjs.types.profile import DEFAULT
-from refjs.types.sizes import friendly_size
+from refjs.types.sizes import format_size
 
 _PAYLOAD_MAX: Final = 8 << 20
 FEATURE_FLAGS: Final = {
@@ -22,7 +22,7 @@ FEATURE_FLAGS: Final = {
 """The feature flags of the nats-server release that refjs emulates, with their default values (CFG-TOP-012)."""
 
 
-def greetings(options: ServerOptions) -> Iterator[tuple[Level, str]]:
+def startup_notices(options: ServerOptions) -> Iterator[tuple[Level, str]]:
     """Yield the startup log lines about feature flags, plaintext passwords and payload limits."""
     if options.feature_flags:
         yield Level.INFO, "  Feature flags:"
@@ -42,7 +42,7 @@ def greetings(options: ServerOptions) -> Iterator[tuple[Level, str]]:
     if options.not_served:
         yield Level.WARN, unsupported.warning(options.not_served)
     if options.limits.max_payload > _PAYLOAD_MAX:
-        limit = friendly_size(_PAYLOAD_MAX)
+        limit = format_size(_PAYLOAD_MAX)
         yield (
             Level.WARN,
             f"Maximum payloads over {limit} are generally discouraged and could lead to poor performance",
@@ -68,8 +68,8 @@ def jetstream_lines(options: ServerOptions, capacity: Capacity) -> Iterator[str]
     js = options.js
     if js.strict:
         yield "  Strict:          true"
-    yield f"  Max Memory:      {friendly_size(capacity.max_memory(js))}"
-    yield f"  Max Storage:     {friendly_size(capacity.max_storage(js))}"
+    yield f"  Max Memory:      {format_size(capacity.max_memory(js))}"
+    yield f"  Max Storage:     {format_size(capacity.max_storage(js))}"
     yield f'  Store Directory: "{options.jetstream_dir}"'
     if js.domain:
         yield f"  Domain:          {js.domain}"

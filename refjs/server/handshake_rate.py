@@ -22,7 +22,7 @@ class HandshakeRate:
         self._rejected = 0
         self._window_ends = 0.0
 
-    def admits(self, limit: int, log: Log) -> bool:
+    def try_admit(self, limit: int, log: Log) -> bool:
         """Return whether another TLS handshake may start now. A ``limit`` of 0 means unlimited.
 
         The number of rejected connections is logged once per second.

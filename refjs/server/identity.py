@@ -8,7 +8,7 @@ from nacl.exceptions import CryptoError
 from nacl.public import Box, PrivateKey, PublicKey
 from nacl.signing import SigningKey
 
-from refjs.account.claims.nkey import NkeyError, Role, decode_public, encode_public
+from refjs.account.claims.nkey import NkeyError, Role, decode_public_key, encode_public_key
 
 _VERSION: Final = b"xkv1"
 """The version prefix of an encrypted message (a sealed box)."""
@@ -24,8 +24,8 @@ class ServerKeys:
     def __init__(self) -> None:
         self._signing = SigningKey.generate()
         self._curve = PrivateKey.generate()
-        self.public = encode_public(Role.SERVER, bytes(self._signing.verify_key))
-        self.xkey = encode_public(Role.CURVE, bytes(self._curve.public_key))
+        self.public = encode_public_key(Role.SERVER, bytes(self._signing.verify_key))
+        self.xkey = encode_public_key(Role.CURVE, bytes(self._curve.public_key))
 
     def sign(self, message: bytes) -> bytes:
         """Return the server's Ed25519 signature of ``message``."""
@@ -45,7 +45,7 @@ class ServerKeys:
             return None
 
     def _make_box(self, xkey: str) -> Box:
-        role, key = decode_public(xkey)
+        role, key = decode_public_key(xkey)
         if role is not Role.CURVE:
             raise NkeyError("invalid curve key")
         return Box(self._curve, PublicKey(key))

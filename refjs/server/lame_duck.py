@@ -15,14 +15,14 @@ from refjs.types.units import SECOND, Nanos
 _HANDING_OVER: Final[Nanos] = SECOND
 
 
-async def retire(node: EventLoop, announcement: Announcement) -> None:
+async def run_lame_duck_mode(node: EventLoop, announcement: Announcement) -> None:
     """Announce lame duck mode, wait for the grace period, and then close the remaining connections.
 
     In lame duck mode the server accepts no new clients, but JetStream stays available until the last client has
     disconnected. Before it disconnects any clients, a clustered server steps down as the leader of its Raft groups.
     """
     if node.cluster is not None:
-        node.hear(Retiring())
+        node.handle_cluster_event(Retiring())
         await _sleep(_HANDING_OVER)
     node.turn(Announced(announcement))
     if not node.connected():

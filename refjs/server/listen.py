@@ -124,7 +124,7 @@ def addresses(host: str, port: int) -> list[str]:
     return [at(each, port) for each in found if ":" not in each or socket.has_dualstack_ipv6()]
 
 
-def reachable(host: str, port: int) -> tuple[str, ...]:
+def advertised_addresses(host: str, port: int) -> tuple[str, ...]:
     """Return the addresses to advertise for a listener.
 
     A loopback address is advertised only if the listener has no other address.

@@ -22,9 +22,9 @@ from refjs.server.listen import (
     Sockets,
     StartError,
     addresses,
+    advertised_addresses,
     at,
     bound_port,
-    reachable,
     split_address,
 )
 from refjs.server.log.logs import Log
@@ -54,7 +54,7 @@ class ClientListener:
         self.port = bound_port(self._socket)
         self._server: asyncio.Server | None = None
 
-    def endpoint(self) -> Endpoint:
+    def advertised_endpoint(self) -> Endpoint:
         """Return the address and TLS requirements that INFO advertises (PRO-INF-002, PRO-AUT-012)."""
         host, port = self._options.host, self.port
         if self._options.client_advertise:
@@ -74,7 +74,7 @@ class ClientListener:
             client = node.accept()
             if self._tls is None:
                 return client
-            if not self._rate.admits(self._tls.config.connection_rate_limit, log):
+            if not self._rate.try_admit(self._tls.config.connection_rate_limit, log):
                 return Rejected(client)
             return tls_layer.TlsLayer(client, self._tls, self._tls_start(self._tls.config))
 
@@ -104,7 +104,7 @@ class ClientListener:
         options = self._options
         if options.client_advertise:
             return (at(*split_address(options.client_advertise, self.port)),)
-        return reachable(options.host, self.port)
+        return advertised_addresses(options.host, self.port)
 
     def close(self) -> None:
         """Stop accepting connections."""
@@ -133,10 +133,10 @@ class Listeners:
             self.client.close()
             raise
 
-    def announcement(self, *, lame_duck: bool = False) -> Announcement:
+    def advertised_endpoints(self, *, lame_duck: bool = False) -> Announcement:
         """Return the client and WebSocket endpoints that INFO advertises."""
         websocket = self.websocket.endpoint() if self.websocket is not None else Endpoint()
-        return Announcement(self.client.endpoint(), websocket, lame_duck=lame_duck)
+        return Announcement(self.client.advertised_endpoint(), websocket, lame_duck=lame_duck)
 
     async def open(self, node: EventLoop, log: Log) -> None:
         """Start accepting client connections."""
@@ -157,9 +157,9 @@ class Listeners:
     def connect_urls(self) -> tuple[tuple[str, ...], tuple[str, ...]]:
         """Return this server's TCP and WebSocket addresses, which its peers advertise to clients (PRO-INF-007)."""
         urls = self.client.advertised()
-        return urls, () if self.websocket is None else self.websocket.advertised()
+        return urls, () if self.websocket is None else self.websocket.advertised_addresses()
 
-    def ports(self) -> dict[str, list[str]]:
+    def ports_file_urls(self) -> dict[str, list[str]]:
         """Return the listener URLs for the ports file, grouped by listener type."""
         ports = {"nats": self.client.urls()}
         if self.websocket is not None:

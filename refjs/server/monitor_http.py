@@ -69,9 +69,9 @@ async def serve_connection(
     """Serve the requests of one connection until either side closes the connection."""
     conversation = _HttpConnection(answer, reader, writer, mount)
     try:
-        while await conversation.answer_one():
+        while await conversation.serve_next_request():
             pass
-        await conversation.linger()
+        await conversation.lingering_close()
     except TimeoutError:
         writer.transport.abort()
     except OSError:
@@ -94,7 +94,7 @@ class _HttpConnection:
         self._served = False
         self._ended = False
 
-    async def answer_one(self) -> bool:
+    async def serve_next_request(self) -> bool:
         """Serve the next request, and return whether the connection can be reused."""
         request = RequestReader(keeps_body=self._mount is not None)
         if self._served and not self._early:  # An idle connection has no timeout between requests.
@@ -156,9 +156,9 @@ class _HttpConnection:
         mount = self._mount_for(head)
         if _is_body_too_large(request, _BODY_MAX if mount is None else mount.body_max(_decode_headers(head))):
             return False
-        if mount is not None and request.is_withheld:
+        if mount is not None and request.is_awaiting_continue:
             self._writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
-        return mount is not None or not request.is_withheld
+        return mount is not None or not request.is_awaiting_continue
 
     def _build_reply(self, head: h11.Request) -> Reply:
         """Validate the request line and headers, and return the response."""
@@ -181,7 +181,7 @@ class _HttpConnection:
             raise Malformed(HTTPStatus.BAD_REQUEST)
         return self._answer(target.decode("ascii"))
 
-    async def linger(self) -> None:
+    async def lingering_close(self) -> None:
         """Half-close the connection and briefly discard any further data from the client.
 
         Closing a socket with unread data resets the connection, which could make the client lose the response.

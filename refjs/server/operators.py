@@ -9,10 +9,10 @@ from typing import Final
 
 from refjs.account.claims.account_errors import faults
 from refjs.account.claims.claim_fields import ClaimsError
-from refjs.account.claims.claim_token import OperatorClaims, read_account, read_operator, read_user
-from refjs.account.claims.jwt import Verify, is_algorithm_allowed, read_token
-from refjs.account.claims.nkey import Role, is_public
-from refjs.account.claims.trust import Trust, out_of_force
+from refjs.account.claims.claim_token import OperatorClaims, read_account_jwt, read_operator_jwt, read_user_jwt
+from refjs.account.claims.jwt import Verify, decode_jwt, is_algorithm_allowed
+from refjs.account.claims.nkey import Role, is_public_key
+from refjs.account.claims.trust import Trust, validity_period_error
 from refjs.account.config import SYSTEM, SecurityConfig, TrustConfig
 from refjs.account.external_services import ClaimStore, MemoryClaims
 from refjs.server.claim_files import ClaimFiles
@@ -41,7 +41,7 @@ def is_operator_mode(options: ServerOptions) -> bool:
     return bool(options.resolver.operators or options.resolver.trusted_keys)
 
 
-def trusting(options: ServerOptions, verify: Verify) -> SecurityConfig:
+def with_trusted_operators(options: ServerOptions, verify: Verify) -> SecurityConfig:
     """Return the security configuration with the trusted operators added (PRO-AUT-018).
 
     Raise ``StartError`` if the operator settings are invalid.
@@ -56,15 +56,15 @@ def trusting(options: ServerOptions, verify: Verify) -> SecurityConfig:
         default_sentinel=resolver.default_sentinel,
         leaf_accounts=tuple(remote.account for remote in (options.leafnodes.remotes if options.leafnodes else ())),
     )
-    if not all(is_public(account, Role.ACCOUNT) for account in config.leaf_accounts):
+    if not all(is_public_key(account, Role.ACCOUNT) for account in config.leaf_accounts):
         raise StartError(_NO_LEAF_ACCOUNT)
     _reject_conflicts(security, resolver)
     try:
         for token in config.operators:
-            _check_operator(read_operator(token, verify), security)
+            _check_operator(read_operator_jwt(token, verify), security)
         trust = Trust(config, verify)
-        trust.demands(DEFAULT.release)
-        if config.default_sentinel and not read_user(config.default_sentinel, verify).limits.bearer:
+        trust.check_server_version(DEFAULT.release)
+        if config.default_sentinel and not read_user_jwt(config.default_sentinel, verify).limits.bearer:
             raise StartError("default sentinel must be a bearer token")
     except ClaimsError as error:
         raise StartError(str(error)) from error
@@ -73,7 +73,7 @@ def trusting(options: ServerOptions, verify: Verify) -> SecurityConfig:
         system = trust.system_account or SYSTEM
     if resolver.kind in _FILES and system == SYSTEM:
         raise StartError(_NO_SYSTEM)
-    if system != SYSTEM and not is_public(system, Role.ACCOUNT):
+    if system != SYSTEM and not is_public_key(system, Role.ACCOUNT):
         raise StartError("error resolving system account: will only fetch valid account keys")
     return replace(security, trust=config, system_account=system)
 
@@ -84,9 +84,9 @@ def _check_operator(operator: OperatorClaims, security: SecurityConfig) -> None:
     if not is_algorithm_allowed(claims, security.allowed_algorithms):
         raise StartError(f'operator {claims.subject} uses disallowed JWT algorithm "{claims.algorithm}"')
     wrong = [
-        f"{key} is not an operator public key" for key in operator.signing_keys if not is_public(key, Role.OPERATOR)
+        f"{key} is not an operator public key" for key in operator.signing_keys if not is_public_key(key, Role.OPERATOR)
     ]
-    fault = wrong[0] if wrong else out_of_force(claims, time.time_ns())
+    fault = wrong[0] if wrong else validity_period_error(claims, time.time_ns())
     if fault:
         raise StartError(f"operator {claims.subject} is not valid: {fault}")
     if security.system_account != SYSTEM and operator.system_account not in ("", security.system_account):
@@ -110,7 +110,7 @@ def why_not_reloadable(old: ResolverConfig, new: ResolverConfig) -> str:
 
 
 def _parse_operator_jwt(token: str) -> OperatorClaims:
-    return read_operator(token, _accept_signature)
+    return read_operator_jwt(token, _accept_signature)
 
 
 def _accept_signature(_key: bytes, _message: bytes, _signature: bytes) -> bool:
@@ -118,10 +118,10 @@ def _accept_signature(_key: bytes, _message: bytes, _signature: bytes) -> bool:
     return True
 
 
-def reload_store(store: ClaimStore, options: ServerOptions, security: SecurityConfig, log: Log) -> None:
+def reload_claim_store(store: ClaimStore, options: ServerOptions, security: SecurityConfig, log: Log) -> None:
     """Give a running server's JWT store the preloaded JWTs of a new configuration."""
     _warn_of_expiry(security, log)
-    tokens = trusted_preload(options.resolver, security, log)
+    tokens = filter_trusted_preload(options.resolver, security, log)
     if isinstance(store, MemoryClaims):
         store.replace(tokens)
     elif isinstance(store, ClaimFiles):
@@ -131,15 +131,17 @@ def reload_store(store: ClaimStore, options: ServerOptions, security: SecurityCo
             log.write(Level.ERROR, f"Could not store a preloaded account: {error}")
 
 
-def trusted_preload(resolver: ResolverConfig, security: SecurityConfig, log: Log) -> tuple[tuple[str, str], ...]:
+def filter_trusted_preload(resolver: ResolverConfig, security: SecurityConfig, log: Log) -> tuple[tuple[str, str], ...]:
     """Return the preloaded JWTs that a trusted operator has signed, and log a warning for each of the others."""
     if security.trust is None:
         return resolver.preload
     trust = Trust(security.trust, _accept_signature)
     kept: list[tuple[str, str]] = []
     for account, token in resolver.preload:
-        issuer = read_token(token, _accept_signature).issuer
-        if trust.trusts(issuer) or account == security.system_account:  # The system account gets its own error.
+        issuer = decode_jwt(token, _accept_signature).issuer
+        if (
+            trust.is_trusted_issuer(issuer) or account == security.system_account
+        ):  # The system account gets its own error.
             kept.append((account, token))
         else:
             log.write(Level.WARN, f'Skipping preloaded account [{account}]: issuer "{issuer}" is not trusted')
@@ -160,7 +162,7 @@ def _reject_conflicts(security: SecurityConfig, resolver: ResolverConfig) -> Non
         raise StartError("conflicting options for 'TrustedKeys' and 'TrustedOperators'")
 
 
-def claim_store(resolver: ResolverConfig, log: Log, system: str = "") -> ClaimStore:
+def open_claim_store(resolver: ResolverConfig, log: Log, system: str = "") -> ClaimStore:
     """Return the store for account JWTs. ``system`` is the public key of the system account.
 
     Raise ``StartError`` if the store cannot be created.
@@ -208,7 +210,7 @@ def _warn_of_expiry(security: SecurityConfig, log: Log) -> None:
 def _warn_of_jwt_problems(account: str, token: str, verify: Verify, log: Log) -> None:
     """Log a warning for each validation problem in a preloaded account JWT."""
     try:
-        found = faults(read_account(token, verify), verify)
+        found = faults(read_account_jwt(token, verify), verify)
     except ClaimsError:
         return
     if found:

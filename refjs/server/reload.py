@@ -11,11 +11,11 @@ from refjs.account.config import SYSTEM, AccountConfig, CalloutConfig, UserConfi
 from refjs.server.conf.values import ConfigError
 from refjs.server.greeting import FEATURE_FLAGS
 from refjs.server.links import leafnode_reload
-from refjs.server.log.go_text import go_flag, go_seconds
+from refjs.server.log.go_text import go_bool, go_seconds
 from refjs.server.operators import why_not_reloadable
 from refjs.server.options import CIPHER_NAMES, ClusterConfig, JetStreamConfig, ServerOptions, TlsConfig, WebSocketConfig
 from refjs.server.settings.unsupported import warning
-from refjs.types.sizes import friendly_size
+from refjs.types.sizes import format_size
 from refjs.types.time_text import format_duration
 from refjs.types.units import Nanos
 
@@ -68,8 +68,8 @@ _FIXED: Final = (
     _Fixed("LameDuckGracePeriod", lambda o: format_duration(o.limits.lame_duck_grace_period)),
     _Fixed("LogSizeLimit", lambda o: str(o.log_size_limit)),
     _Fixed("LogMaxFiles", lambda o: str(o.log_max_num)),
-    _Fixed("NoHeaderSupport", lambda o: go_flag(o.no_header_support)),
-    _Fixed("AllowNonTLS", lambda o: go_flag(o.allow_non_tls)),
+    _Fixed("NoHeaderSupport", lambda o: go_bool(o.no_header_support)),
+    _Fixed("AllowNonTLS", lambda o: go_bool(o.allow_non_tls)),
     _Fixed("NoAuthUser", lambda o: o.security.no_auth_user),
     _Fixed("SystemAccount", lambda o: "" if o.security.system_account == SYSTEM else o.security.system_account),
     _Fixed("AuthCallout", lambda o: _format_auth_callout(o.security.callout)),
@@ -78,18 +78,18 @@ _FIXED: Final = (
     _Fixed("JetStreamOldKey", lambda o: _key_fingerprint(o.js.prev_key)),
     _Fixed("JetStreamDomain", lambda o: o.js.domain),
     _Fixed("JetStreamUniqueTag", lambda o: o.js.unique_tag),
-    _Fixed("NoJetStreamStrict", lambda o: go_flag(not o.js.strict)),
+    _Fixed("NoJetStreamStrict", lambda o: go_bool(not o.js.strict)),
     _Fixed("SyncInterval", lambda o: format_duration(o.js.sync_interval)),
-    _Fixed("SyncAlways", lambda o: go_flag(o.js.sync_always)),
+    _Fixed("SyncAlways", lambda o: go_bool(o.js.sync_always)),
     _Fixed("JsAccDefaultDomain", lambda o: f"map[{' '.join(map(':'.join, sorted(o.default_js_domains)))}]"),
 )
 _LOGGED_FIRST: Final = (
-    _Reloadable("trace", lambda o: go_flag(o.trace)),
-    _Reloadable("trace_verbose", lambda o: go_flag(o.trace_system)),
-    _Reloadable("trace_headers", lambda o: go_flag(o.trace_headers)),
-    _Reloadable("debug", lambda o: go_flag(o.debug)),
-    _Reloadable("logtime", lambda o: go_flag(o.log_time)),
-    _Reloadable("logtime_utc", lambda o: go_flag(o.log_time_utc)),
+    _Reloadable("trace", lambda o: go_bool(o.trace)),
+    _Reloadable("trace_verbose", lambda o: go_bool(o.trace_system)),
+    _Reloadable("trace_headers", lambda o: go_bool(o.trace_headers)),
+    _Reloadable("debug", lambda o: go_bool(o.debug)),
+    _Reloadable("logtime", lambda o: go_bool(o.log_time)),
+    _Reloadable("logtime_utc", lambda o: go_bool(o.log_time_utc)),
     _Reloadable("max_connections", lambda o: str(o.limits.max_connections)),
 )
 _LOGGED_NEXT: Final = (
@@ -153,13 +153,13 @@ def _describe_flag_changes(old: ServerOptions, new: ServerOptions) -> list[str]:
         return []
     before, after = FEATURE_FLAGS | dict(old.feature_flags), FEATURE_FLAGS | dict(new.feature_flags)
     changed = [name for name in FEATURE_FLAGS if before[name] != after[name]]
-    lines = [f"Reloaded: feature_flags {name} = {go_flag(after[name])}" for name in changed]
+    lines = [f"Reloaded: feature_flags {name} = {go_bool(after[name])}" for name in changed]
     if unknown := sorted(after.keys() - FEATURE_FLAGS.keys()):
         lines.append(f"Reloaded: feature_flags, unsupported: {', '.join(unknown)}")
     return lines or ["Reloaded: feature_flags"]
 
 
-def with_known_records(old: ServerOptions, new: ServerOptions) -> ServerOptions:
+def reuse_unchanged_records(old: ServerOptions, new: ServerOptions) -> ServerOptions:
     """Return the options ``new``, reusing the objects from ``old`` for unchanged accounts and users.
 
     The slow comparison of old and new accounts runs in the worker thread that parses the configuration file. Because
@@ -234,9 +234,9 @@ def _without_timeout(tls: TlsConfig | None) -> TlsConfig | None:
 
 def _describe_limit_changes(old: JetStreamConfig, new: JetStreamConfig) -> Iterator[str]:
     if old.max_memory != new.max_memory:
-        yield f"Reloaded: JetStream max_mem_store = {friendly_size(new.max_memory)}"
+        yield f"Reloaded: JetStream max_mem_store = {format_size(new.max_memory)}"
     if old.max_storage != new.max_storage:
-        yield f"Reloaded: JetStream max_file_store = {friendly_size(new.max_storage)}"
+        yield f"Reloaded: JetStream max_file_store = {format_size(new.max_storage)}"
     if _request_limits(old) != _request_limits(new):
         yield "Reloaded: JetStream limits"
 
@@ -287,7 +287,7 @@ def _find_unsupported_changes(old: ServerOptions, new: ServerOptions) -> Iterato
     ):
         if was != now:
             yield f"{_UNSUPPORTED} cluster {name}: old={was}, new={now}"
-    yield from leafnode_reload.refusals(old.leafnodes, new.leafnodes)
+    yield from leafnode_reload.unsupported_changes(old.leafnodes, new.leafnodes)
     if (old.resolver.kind, old.resolver.url, old.resolver.directory) != (
         new.resolver.kind,
         new.resolver.url,

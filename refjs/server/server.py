@@ -27,23 +27,23 @@ from refjs.engine.leaf_options import LeafOptions
 from refjs.engine.options import BrokerOptions
 from refjs.server import operators
 from refjs.server.conf.values import ConfigError
-from refjs.server.event_loop import EventLoop, Machine, no_file
-from refjs.server.facts import facts_of
-from refjs.server.greeting import greetings, jetstream_lines
+from refjs.server.event_loop import EventLoop, Machine, reject_reload_without_file
+from refjs.server.facts import server_facts
+from refjs.server.greeting import jetstream_lines, startup_notices
 from refjs.server.links.leafnodes import LeafNodes
 from refjs.server.listen import Sockets, StartError, addresses
 from refjs.server.listeners import Listeners
 from refjs.server.log import protocol_trace
 from refjs.server.log.logs import Log
 from refjs.server.machine import encryption
-from refjs.server.machine.capacity import capacity_of
+from refjs.server.machine.capacity import measure_capacity
 from refjs.server.machine.clock import Clock
 from refjs.server.machine.crypto import LibraryCrypto
 from refjs.server.machine.gauges import Gauges
 from refjs.server.machine.zones import KnownZones
 from refjs.server.options import VERSION, ClusterConfig, LeafConfig, ServerOptions
 from refjs.server.server_id import RandomIdentity
-from refjs.server.websocket_listener import own_security
+from refjs.server.websocket_listener import websocket_auth_config
 from refjs.storage.cipher import Keyring, NoKeys, WrongKey
 from refjs.storage.disk import DiskError
 from refjs.storage.memory import MemoryDisk
@@ -124,14 +124,14 @@ class Server:
         self.server_id = self._keys.public
         self.name = options.name or self.server_id
         self.port = 0
-        self.reread: Callable[[], Awaitable[str]] = no_file
+        self.reread: Callable[[], Awaitable[str]] = reject_reload_without_file
         """A callback that reloads the configuration and returns an error message, or an empty string on success."""
         self.met: Callable[[], object] = lambda: None
         """A callback that runs after the first connection is accepted."""
         self._clock = Clock()
         self._started = (harness or self._clock).now()
-        self._capacity = capacity_of(options.jetstream_dir)
-        facts = facts_of(options, self._capacity, started=self._started, loaded=self._started)
+        self._capacity = measure_capacity(options.jetstream_dir)
+        facts = server_facts(options, self._capacity, started=self._started, loaded=self._started)
         self._gauges = Gauges(facts, self._pending, self._stalled_client_count)
         self._node: EventLoop | None = None
         self._disk: FileDisk | None = None
@@ -159,11 +159,11 @@ class Server:
             self._open_store()
         self._listeners = Listeners(self.options, sockets)
         self._leafnodes = LeafNodes(self.options.leafnodes or LeafConfig(), self.options, sockets)
-        self._gauges.remotes = self._leafnodes.views
+        self._gauges.remotes = self._leafnodes.monitoring_views
         self.port = self._listeners.client.port
         if self.options.cluster is not None and self.options.cluster.port:
             self._routes = self._create_routes(self.options.cluster, sockets)
-        machine, member = self._create_core(self._broker_options(self._listeners.announcement(), security))
+        machine, member = self._create_core(self._broker_options(self._listeners.advertised_endpoints(), security))
         self._node = EventLoop(
             machine,
             clock=self._clock,
@@ -184,7 +184,7 @@ class Server:
             await self._leafnodes.open(self._node, self.log)
         if self._routes is not None:
             await self._routes.open(self._node)
-            await self._routes.wait_until_tried()
+            await self._routes.wait_for_first_attempts()
         await self._listeners.open(self._node, self.log)
         self._gauges.closed_listeners = ()
 
@@ -244,7 +244,7 @@ class Server:
                 limits.max_connections,
                 limits.ping_interval,
                 limits.ping_max,
-                self._capacity.bounds(options.js),
+                self._capacity.jetstream_bounds(options.js),
                 options.new_reply_subjects,
             )
         )
@@ -255,7 +255,7 @@ class Server:
         # In operator mode, every reload rereads the JWTs. With an auth callout, the server's tags also matter.
         is_always_due = options.resolver.in_use or options.security.callout is not None
         if is_always_due or before.security != options.security:
-            operators.reload_store(self._outside.claims, options, security, self.log)
+            operators.reload_claim_store(self._outside.claims, options, security, self.log)
             node.turn(SecurityChanged(security))
         reported = (before.client_advertise, before.tls, before.allow_non_tls, before.websocket)
         if reported != (options.client_advertise, options.tls, options.allow_non_tls, options.websocket):
@@ -269,7 +269,7 @@ class Server:
 
     async def retire(self) -> None:
         """Enter lame duck mode, and return after all clients have disconnected (PRO-LIV-003)."""
-        from refjs.server.lame_duck import retire
+        from refjs.server.lame_duck import run_lame_duck_mode
 
         assert self._node is not None, "the server must be started first"
         self.log.note("Entering lame duck mode, stop accepting new clients")
@@ -283,7 +283,7 @@ class Server:
             others = self._routes.retire()
             self._elsewhere = (others.clients, others.websockets, others.leafnodes)
         announcement = self._announcement(lame_duck=True)
-        await retire(self._node, announcement)
+        await run_lame_duck_mode(self._node, announcement)
 
     async def close(self) -> None:
         """Stop listening, close the store and close every connection.
@@ -321,7 +321,7 @@ class Server:
 
     def ports(self) -> dict[str, list[str]]:
         """Return all listener URLs for the ports file, grouped by listener type."""
-        ports = self._listeners.ports() if self._listeners is not None else {}
+        ports = self._listeners.ports_file_urls() if self._listeners is not None else {}
         if self._routes is not None and self.options.cluster is not None:
             ports["cluster"] = [f"nats://{each}" for each in addresses(self.options.cluster.host, self._routes.port)]
         if self._monitor is not None:
@@ -345,7 +345,7 @@ class Server:
         if self._routes is not None:
             ports["cluster"] = self._routes.port
         self._gauges.configure(
-            facts_of(self.options, self._capacity, started=self._started, loaded=loaded, ports=ports)
+            server_facts(self.options, self._capacity, started=self._started, loaded=loaded, ports=ports)
         )
 
     def _pending(self, conn: ConnId) -> int:
@@ -360,7 +360,7 @@ class Server:
         self.log.note(f"  Engine:   refjs {refjs.__version__}, core {CORE}")
         self.log.note(f"  Name:     {self.name}")
         self.log.note(f"  ID:       {self.server_id}")
-        for level, text in greetings(self.options):
+        for level, text in startup_notices(self.options):
             self.log.write(level, text)
 
     def _open_store(self) -> None:
@@ -421,8 +421,8 @@ class Server:
         claims: ClaimStore = MemoryClaims()
         if resolver.in_use:
             operators.greet(security, resolver.preload, self._crypto.signature_matches, self.log)
-            resolver = replace(resolver, preload=operators.trusted_preload(resolver, security, self.log))
-            claims = operators.claim_store(resolver, self.log, security.system_account)
+            resolver = replace(resolver, preload=operators.filter_trusted_preload(resolver, security, self.log))
+            claims = operators.open_claim_store(resolver, self.log, security.system_account)
         self._outside = ExternalServices(claims, self._keys, KnownZones())
         return security
 
@@ -432,7 +432,9 @@ class Server:
         Raise ``StartError`` if the operator settings are invalid.
         """
         in_use = options.resolver.in_use
-        security = operators.trusting(options, self._crypto.signature_matches) if in_use else options.security
+        security = (
+            operators.with_trusted_operators(options, self._crypto.signature_matches) if in_use else options.security
+        )
         return replace(security, server_tags=options.tags) if options.tags else security
 
     def _advertised_addresses(self, config: ClusterConfig) -> tuple[tuple[str, ...], tuple[str, ...]]:
@@ -466,7 +468,7 @@ class Server:
             sockets,
         )
         routes.announce = self._advertise_urls
-        self._gauges.routes = routes.views
+        self._gauges.routes = routes.monitoring_views
         return routes
 
     def _advertise_urls(self, positions: Endpoints) -> None:
@@ -486,7 +488,7 @@ class Server:
 
     def _announcement(self, *, lame_duck: bool = False) -> Announcement:
         """Return the INFO fields with the addresses of this server and its cluster peers."""
-        said = self.listeners.announcement(lame_duck=lame_duck)
+        said = self.listeners.advertised_endpoints(lame_duck=lame_duck)
         urls, ws_urls, leafnode_urls = self._elsewhere
         return replace(said, connect_urls=urls, ws_connect_urls=ws_urls, leafnode_urls=leafnode_urls)
 
@@ -514,14 +516,14 @@ class Server:
             sync_interval=self.options.js.sync_interval,
             sync_always=self.options.js.sync_always,
             profile=self._profile(),
-            bounds=self._capacity.bounds(self.options.js),
+            bounds=self._capacity.jetstream_bounds(self.options.js),
             headers=not self.options.no_header_support,
             passwords_outside=True,
             incremental=True,
             security=security,
             xkey=self._keys.xkey,
             leaf=self._leafnodes.options() if self._leafnodes is not None else LeafOptions(),
-            websocket_security=own_security(self.options),
+            websocket_security=websocket_auth_config(self.options),
             cluster_name=self._cluster_name(),
         )
 
@@ -577,7 +579,7 @@ class Server:
         from refjs.server.monitor_listener import MonitorListener
 
         self._monitor = MonitorListener(self.options)
-        monitor = Monitor(node.look, self._gauges, self.options.monitor.base_path)
+        monitor = Monitor(node.monitoring_page, self._gauges, self.options.monitor.base_path)
         await self._monitor.open(monitor, self.log, sockets, None if self._harness is None else self._harness.mount)
 
     def _on_uncaught_exception(self, _loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 from typing import NoReturn, final
 
-from refjs.account.claims.nkey import KEY_SIZE, Role, encode_public
+from refjs.account.claims.nkey import KEY_SIZE, Role, encode_public_key
 
 
 @final
@@ -16,8 +16,8 @@ class RandomIdentity:
     """An ``Identity`` with well-formed random public keys and no private keys (PRO-INF-002)."""
 
     def __init__(self) -> None:
-        self.public = encode_public(Role.SERVER, os.urandom(KEY_SIZE))
-        self.xkey = encode_public(Role.CURVE, os.urandom(KEY_SIZE))
+        self.public = encode_public_key(Role.SERVER, os.urandom(KEY_SIZE))
+        self.xkey = encode_public_key(Role.CURVE, os.urandom(KEY_SIZE))
 
     def sign(self, message: bytes) -> NoReturn:
         """Raise ``AssertionError``, because this identity has no private key.

@@ -21,9 +21,9 @@ from refjs.server.listen import (
     Sockets,
     StartError,
     addresses,
+    advertised_addresses,
     at,
     bound_port,
-    reachable,
     split_address,
 )
 from refjs.server.log.logs import Log
@@ -34,7 +34,7 @@ from refjs.types.log_line import Level
 _UNSAFE: Final = "Websocket not configured with TLS. DO NOT USE IN PRODUCTION!"
 
 
-def own_security(options: ServerOptions) -> SecurityConfig | None:
+def websocket_auth_config(options: ServerOptions) -> SecurityConfig | None:
     """Return the authentication settings of the ``websocket`` block, or None if the block has none (CFG-WS-005).
 
     For WebSocket clients, the authentication settings in the ``websocket`` block replace the server-wide settings.
@@ -111,11 +111,11 @@ class WebSocketListener:
         """Return the listener's URLs for the file that ``--ports_file_dir`` creates."""
         return [f"{self._scheme}://{address}" for address in addresses(self._config.host, self.port)]
 
-    def advertised(self) -> tuple[str, ...]:
+    def advertised_addresses(self) -> tuple[str, ...]:
         """Return this server's WebSocket addresses, which the other servers in the cluster pass on to their clients."""
         if self._config.advertise:
             return (at(*split_address(self._config.advertise, self.port)),)
-        return reachable(self._config.host, self.port)
+        return advertised_addresses(self._config.host, self.port)
 
     def close(self) -> None:
         """Stop accepting connections, and close the connections that have not been upgraded yet."""

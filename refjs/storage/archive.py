@@ -34,7 +34,7 @@ class ArchiveRecord:
         self.data = data
 
 
-def write_record(name: bytes, ts: Nanos, seq: Seq, header_size: int, body: bytes) -> bytes:
+def encode_record(name: bytes, ts: Nanos, seq: Seq, header_size: int, body: bytes) -> bytes:
     """Encode one record. ``body`` holds ``header_size`` bytes of headers, followed by the data."""
     numbers = (varint(len(name)), varint(zigzag(ts)), varint(seq), varint(header_size), varint(len(body) - header_size))
     return b"%b%b%b%b%b%b%b" % (*numbers, name, body)

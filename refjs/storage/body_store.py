@@ -73,11 +73,11 @@ class BodyStore(ABC):
     def add_stray(self, offset: int) -> None:  # noqa: B027 - only files need a secure delete
         """Record that the record at ``offset`` holds message data that the index does not refer to."""
 
-    def measure_rewrite(self) -> int:
+    def max_rewrite_size(self) -> int:
         """Return the size of the largest file that a secure delete may have to write again."""
         return 0
 
-    def read_combined(self, offset: int, other: int) -> bytes:
+    def merge_damaged_copies(self, offset: int, other: int) -> bytes:
         """Return a blob whose two copies are damaged in different places. Raise ``LostBodyError`` if that fails."""
         raise LostBodyError("both copies of an index page are damaged")
 
@@ -90,7 +90,7 @@ class BodyStore(ABC):
         """Return the blob at ``offset``. Raise ``LostBodyError`` if the disk has lost the blob."""
 
     @abstractmethod
-    def claim(self, offset: int, size: int) -> None:
+    def mark_in_use(self, offset: int, size: int) -> None:
         """Mark as in use the ``size`` bytes at ``offset``, which were already written as part of a log entry."""
 
     @abstractmethod

@@ -36,7 +36,7 @@ class CompactedLog:
         """A reader for each file in the directory. If a file only names a segment, its reader reads that segment."""
 
     @property
-    def stretches(self) -> list[RecordReader]:
+    def record_readers(self) -> list[RecordReader]:
         """The readers of the old log files, oldest first."""
         return list(self._kept.values())
 
@@ -52,7 +52,7 @@ class CompactedLog:
             self._disk.append(name, _REFERENCE + log.keep_as.removeprefix(self._group).encode())
         else:
             self._disk.link(log.name, name)
-        self._kept[name] = log.stretch().up_to(index, log.keep_as or name)
+        self._kept[name] = log.record_reader().reader_up_to(index, log.keep_as or name)
         total = sum([each.size_after(0) for each in self._kept.values()])
         own = sum([each.size_after(0) for file, each in self._kept.items() if each.name == file])
         for file, oldest in list(self._kept.items())[:-1]:
@@ -78,7 +78,7 @@ class CompactedLog:
         """
         if recovery.damage is not None and recovery.damage.at == 0:
             for name in reversed(list(self._kept)):
-                repaired = log.recover_from(name) if self._resolve_reference(name) else None
+                repaired = log.recover_from_old_log(name) if self._resolve_reference(name) else None
                 if repaired is not None:
                     return repaired
         return recovery

@@ -24,12 +24,12 @@ from refjs.storage.disk import Disk
 from refjs.storage.records import (
     FRAME_SIZE,
     OVERHEAD,
-    length,
-    next_record,
-    pack,
+    encode_record,
+    next_record_offset,
+    parse_data_length,
     parse_record,
+    salt_at_offset,
     salt_of,
-    shifted,
 )
 from refjs.storage.write_ahead_log import RECORD
 
@@ -85,7 +85,9 @@ class Compression:
     def add(self, block: bytes, end: int) -> None:
         """Add a block that holds the uncompressed bytes up to offset ``end``."""
         table = self.table
-        record = pack(table.starts[-1] + 1, block, shifted(salt_of(self.name + SUFFIX), table.positions[-1]))
+        record = encode_record(
+            table.starts[-1] + 1, block, salt_at_offset(salt_of(self.name + SUFFIX), table.positions[-1])
+        )
         self.blocks.append(record)
         table.starts.append(end)
         table.positions.append(table.positions[-1] + len(record))
@@ -110,7 +112,7 @@ class CompressedDisk:
 
     # -- compressing --------------------------------------------------------------------------------------------
 
-    def compress(self) -> None:
+    def compress_step(self) -> None:
         """Do one step of ``job``. Raise ``CorruptData`` if the file is damaged, in which case it is left unchanged."""
         job = self.job
         assert job is not None, "a compression must be in progress"
@@ -129,14 +131,14 @@ class CompressedDisk:
         writer.u64(len(job.table.starts))
         writer.column(job.table.starts)
         writer.column(job.table.positions)
-        table = pack(0, writer.done(), shifted(salt, position))
+        table = encode_record(0, writer.done(), salt_at_offset(salt, position))
         self._disk.append(job.name + SUFFIX, table)
-        self._disk.overwrite(job.name + SUFFIX, 0, pack(0, _POINTER.pack(position, len(table)), salt))
+        self._disk.overwrite(job.name + SUFFIX, 0, encode_record(0, _POINTER.pack(position, len(table)), salt))
         self._disk.sync_now()
         self.job, self._tables[job.name] = None, None
         self._disk.remove(job.name)
 
-    def abandon(self) -> None:
+    def abort_compression(self) -> None:
         """Stop the compression that is in progress, and remove its incomplete file."""
         job, self.job = self.job, None
         if job is not None:
@@ -152,8 +154,8 @@ class CompressedDisk:
             self._add_block(job, [_NOT_A_RECORD], [piece], at + begin + len(piece), _DEFLATE)
 
     def _add_records(self, job: Compression, base: int) -> None:
-        salt = shifted(job.salt, base)
-        first_size = length(self._disk.read_part(job.name, base, FRAME_SIZE), salt) + OVERHEAD
+        salt = salt_at_offset(job.salt, base)
+        first_size = parse_data_length(self._disk.read_part(job.name, base, FRAME_SIZE), salt) + OVERHEAD
         data = self._disk.read_part(job.name, base, min(max(_STEP, first_size), job.size - base))
         tags, pieces, begin, at = list[int](), list[bytes](), 0, 0
         while (found := parse_record(data, at, len(data), salt)).size >= 0 and not found.problem:
@@ -248,7 +250,7 @@ class CompressedDisk:
     def _read_record(self, name: str, position: int, size: int, number: int) -> bytes:
         """Return the data of a record of the compressed file, or empty bytes if the record is damaged."""
         data = self._disk.read_part(name + SUFFIX, position, size)
-        found = parse_record(data, 0, len(data), shifted(salt_of(name + SUFFIX), position))
+        found = parse_record(data, 0, len(data), salt_at_offset(salt_of(name + SUFFIX), position))
         is_intact = found.size >= 0 and not found.problem and found.number == number
         return data[FRAME_SIZE : FRAME_SIZE + found.size] if is_intact else b""
 
@@ -266,7 +268,7 @@ class CompressedDisk:
             if tag != _NOT_A_RECORD:
                 number = 0 if tag == 1 else tag - count + position - 1
                 piece = piece if cipher is None else cipher.seal(piece, _cipher_context(segment, at))
-                piece = pack(number, piece, shifted(salt, at))
+                piece = encode_record(number, piece, salt_at_offset(salt, at))
             records.append(piece)
             at += len(piece)
         return b"".join(records)
@@ -303,7 +305,7 @@ class CompressedDisk:
         self._uncompress(name)
         self._disk.overwrite(name, at, data)
 
-    def overwrite_all(self, name: str, patches: _Patches) -> None:
+    def overwrite_ranges(self, name: str, patches: _Patches) -> None:
         """Overwrite several ranges of a file. If the file is compressed, their old data is never written again."""
         if name in self._tables:
             content = bytearray(self.read(name))
@@ -344,7 +346,7 @@ class CompressedDisk:
         if name in self._tables:
             self.replace(name, self.read(name))
         elif self.job is not None and self.job.name == name:
-            self.abandon()
+            self.abort_compression()
 
     def _remove_compressed(self, name: str) -> None:
         if name in self._tables:
@@ -352,12 +354,12 @@ class CompressedDisk:
             self._cached = {}
             self._disk.remove(name + SUFFIX)
         elif self.job is not None and self.job.name == name:
-            self.abandon()
+            self.abort_compression()
 
     def list(self, prefix: str) -> _Names:
         """Return the sorted names of the files that start with ``prefix``, and remove redundant compressed files."""
         if self.job is not None and self.job.name.startswith(prefix):
-            self.abandon()
+            self.abort_compression()
         names = self._disk.list(prefix)
         found = {name for name in names if not name.endswith(".seg" + SUFFIX)}
         for name in [name.removesuffix(SUFFIX) for name in names if name not in found]:
@@ -384,7 +386,7 @@ def _end_of_block(data: bytes, at: int, size: int) -> int:
 
 def _rebuild_table(data: bytes, salt: int) -> _Table:
     """Find the intact blocks of a compressed file. Each damaged range between them is listed as one block."""
-    table, at = _Table([0], [_POINTER_SIZE]), next_record(data, _POINTER_SIZE, len(data), salt)
+    table, at = _Table([0], [_POINTER_SIZE]), next_record_offset(data, _POINTER_SIZE, len(data), salt)
     while at < len(data):
         found = parse_record(data, at, len(data), salt)
         if found.number:
@@ -393,5 +395,5 @@ def _rebuild_table(data: bytes, salt: int) -> _Table:
                 table.positions.append(at)
             table.starts.append(_end_of_block(data, at, found.size))
             table.positions.append(at + found.size + OVERHEAD)
-        at = next_record(data, at + found.size + OVERHEAD, len(data), salt)
+        at = next_record_offset(data, at + found.size + OVERHEAD, len(data), salt)
     return table

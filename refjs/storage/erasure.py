@@ -10,7 +10,15 @@ from __future__ import annotations
 from bisect import bisect_right
 from typing import Final
 
-from refjs.storage.records import FRAME_SIZE, OVERHEAD, UNSALTED, length, next_record, pack, shifted
+from refjs.storage.records import (
+    FRAME_SIZE,
+    OVERHEAD,
+    UNSALTED,
+    encode_record,
+    next_record_offset,
+    parse_data_length,
+    salt_at_offset,
+)
 from refjs.storage.segments import HEADER_SIZE, Segments
 from refjs.storage.write_ahead_log import HEADER_SIZE as LOG_HEADER_SIZE
 
@@ -31,7 +39,7 @@ def erase_range(segments: Segments, number: int, strays: tuple[int, int], live: 
     end = live[stop] if stop < len(live) else segments.usage.size(number)
     data = segments.disk.read_part(segments.name(number), base, max(end - base, 0))
     starts = [each - base for each in live[max(position - 1, 0) : stop]]
-    salt, patches = shifted(salt, base), list[tuple[int, bytes]]()
+    salt, patches = salt_at_offset(salt, base), list[tuple[int, bytes]]()
     for start, limit in zip([-1, *starts], [*starts, len(data)], strict=True):
         at, until = 0 if start < 0 else _record_end(data, start, limit, salt), min(limit, len(data))
         if first < begin and at < min(until, begin - base):
@@ -43,7 +51,7 @@ def erase_range(segments: Segments, number: int, strays: tuple[int, int], live: 
         if at <= last - base < until and _record_size_at(data, last - base, salt) >= 0:
             until = min(until, _record_end(data, last - base, until, salt))
         if at < until and at <= last - base:
-            patches.append((at, _build_zero_records(until - at, shifted(salt, at))))
+            patches.append((at, _build_zero_records(until - at, salt_at_offset(salt, at))))
     changes = [(base + at, zeros) for at, zeros in patches if data[at : at + len(zeros)] != zeros]
     if changes:
         segments.overwrite(number, changes)
@@ -52,14 +60,14 @@ def erase_range(segments: Segments, number: int, strays: tuple[int, int], live: 
 def _record_size_at(data: bytes, at: int, salt: int) -> int:
     """Return the data size of the record at offset ``at``, or -1 if its frame is damaged."""
     frame = data[at : at + FRAME_SIZE]
-    size = length(frame, shifted(salt, at))
-    return size if size >= 0 else length(frame, UNSALTED)
+    size = parse_data_length(frame, salt_at_offset(salt, at))
+    return size if size >= 0 else parse_data_length(frame, UNSALTED)
 
 
 def _record_end(data: bytes, at: int, limit: int, salt: int) -> int:
     """Return the end of the record at offset ``at``. A damaged record extends to the next intact one."""
     size = _record_size_at(data, at, salt)
-    return at + size + OVERHEAD if size >= 0 else next_record(data, at + 1, min(limit, len(data)), salt)
+    return at + size + OVERHEAD if size >= 0 else next_record_offset(data, at + 1, min(limit, len(data)), salt)
 
 
 def _build_zero_records(size: int, salt: int) -> bytes:
@@ -67,6 +75,6 @@ def _build_zero_records(size: int, salt: int) -> bytes:
     records: list[bytes] = []
     while size >= OVERHEAD:
         data_size = size - OVERHEAD if size < 2 * _GAP_MAX else _GAP_MAX
-        records.append(pack(0, bytes(data_size), salt))
-        size, salt = size - data_size - OVERHEAD, shifted(salt, data_size + OVERHEAD)
+        records.append(encode_record(0, bytes(data_size), salt))
+        size, salt = size - data_size - OVERHEAD, salt_at_offset(salt, data_size + OVERHEAD)
     return b"".join(records) + bytes(size)

@@ -91,16 +91,16 @@ class HeadroomDisk:
         self.credit = -1 if self.is_full else min(self.accepted + step, self.free - self.margin)
         if not self.is_low:
             self._alarm_below = _UNLIMITED
-        elif self.room < self._alarm_below:
-            self.alarms, self._alarm_below = self.alarms + 1, self.room // 2
+        elif self.available_bytes < self._alarm_below:
+            self.alarms, self._alarm_below = self.alarms + 1, self.available_bytes // 2
 
     @property
-    def for_writes(self) -> Disk:
+    def disk_for_writes(self) -> Disk:
         """The disk that logs write to. Writes need no tracking if the disk cannot report its free space."""
         return self if self.is_measured else self._disk
 
     @property
-    def room(self) -> int:
+    def available_bytes(self) -> int:
         """The bytes that writes other than new messages can use, including the reserve."""
         return max(0, self.free + max(self._reserve, 0) - _BLOCKS)
 
@@ -118,7 +118,7 @@ class HeadroomDisk:
             return False
         return True
 
-    def note_checkpoint(self, size: int) -> None:
+    def reserve_for_checkpoint(self, size: int) -> None:
         """Widen the margin, if necessary, for a stream whose checkpoints have ``size`` bytes."""
         self._checkpoint_size = max(self._checkpoint_size, size)
 

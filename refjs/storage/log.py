@@ -38,7 +38,7 @@ class Log(ABC, Generic[E]):
     fault: str = ""
     """The reason why the log could not be opened, or an empty string if the log is open."""
     has_journal: bool = False
-    """Whether ``note_applied`` must be called for each entry."""
+    """Whether ``record_applied`` must be called for each entry."""
     hidden: bool = False
     """Whether the log failed to open because its files are inaccessible.
 
@@ -57,11 +57,11 @@ class Log(ABC, Generic[E]):
     def leads(self) -> bool:
         """Return whether this replica may currently propose entries."""
 
-    def takes_row(self, count: int, size: int) -> bool:
+    def can_accept_row(self, count: int, size: int) -> bool:
         """Return whether ``count`` plain publishes may form one entry. They count as at most ``size`` stored bytes."""
         return True
 
-    def limits_rows(self) -> bool:
+    def must_keep_entries_small(self) -> bool:
         """Return whether an entry of consecutive publishes must stay small, because damage loses all of them."""
         return False
 
@@ -72,17 +72,17 @@ class Log(ABC, Generic[E]):
     def erase(self, message: StoredMessage) -> None:
         """Overwrite a removed message on disk before any response is sent (STR-MDEL-001)."""
 
-    def note_applied(self, index: int, before: int, after: int) -> None:
+    def record_applied(self, index: int, before: int, after: int) -> None:
         """Record that the entry ``index`` has changed the stream's last sequence from ``before`` to ``after``."""
 
-    def take_snapshot(self) -> bytes | None:
+    def take_snapshot_to_restore(self) -> bytes | None:
         """Return the snapshot to restore before applying the entries from ``take_committed``, or None.
 
         Each snapshot is returned only once.
         """
         return None
 
-    def is_long(self) -> bool:
+    def needs_compaction(self) -> bool:
         """Return whether the log has grown enough that the state machine should call ``compact``.
 
         A log that manages its own compaction always returns False.
@@ -199,7 +199,7 @@ class DurableLog(Log[E]):
     def leads(self) -> bool:
         return self.damage is None
 
-    def is_long(self) -> bool:
+    def needs_compaction(self) -> bool:
         return self.damage is None and self._wal.size > _LONG + 2 * len(self.snapshot)
 
     def compact(self, snapshot: bytes) -> None:

@@ -77,7 +77,7 @@ class LogSegments:
         """Whether any location refers to the current log file."""
         return self._log is not None
 
-    def abandon(self) -> None:
+    def release_current_log(self) -> None:
         """Let Raft discard the current log file, because the replica that referred to it is being replaced."""
         if self._log is not None:
             self._log.keep_as = ""
@@ -98,8 +98,8 @@ class LogSegments:
         if self._log is None:
             self._log, self._generation = log, log.generation
             log.keep_as = self._name(self.number)
-            usage.add_log(self.number, log.begin, log.salt)
-            usage.note_ids(self.number, self.id_seqs)
+            usage.add_log_segment(self.number, log.begin, log.salt)
+            usage.record_msg_id_range(self.number, self.id_seqs)
         elif log.generation != self._generation:  # A snapshot from the leader is about to replace the replica.
             return 0
         self._end = log.offset_of(index + 1)

@@ -21,13 +21,13 @@ _ROWS_MAX: Final = 64
 _CHECK_SIZE: Final = 4
 
 
-def guard(data: bytes) -> bytes:
+def compute_parity(data: bytes) -> bytes:
     """Return the parity data for ``data``, which is ``guard_size(len(data))`` bytes long."""
     width = _row_width(len(data))
     return b"".join(_block_checksums(data)) + _xor_rows(data, width).to_bytes(width, "little") + bytes(_BLOCK)
 
 
-def guard_size(size: int) -> int:
+def parity_size(size: int) -> int:
     """Return the size of the parity data that protects ``size`` bytes."""
     return _CHECK_SIZE * _block_count(size) + _row_width(size) + _BLOCK
 
@@ -47,7 +47,7 @@ def repair(data: bytes, guarded: bytes) -> bytes:
     return bytes(repaired)
 
 
-def intact_size(data: bytes, guarded: bytes) -> int:
+def intact_prefix_size(data: bytes, guarded: bytes) -> int:
     """Return the length of the longest prefix of ``data`` that is known to be intact."""
     damaged = _find_damaged_blocks(data, guarded)
     return damaged[0] if damaged else len(data)

@@ -13,10 +13,10 @@ from refjs.storage.records import (
     OVERHEAD,
     TORN,
     UNSALTED,
-    length,
+    parse_data_length,
     parse_record,
-    read_intact,
-    shifted,
+    read_intact_record,
+    salt_at_offset,
 )
 
 _WINDOWS_MAX: Final = 8
@@ -51,16 +51,16 @@ class ReadCache:
         """
         try:
             data, begin = self._read_buffer(number, at, OVERHEAD, end)
-            intact = read_intact(data, begin, shifted(salt, at))
+            intact = read_intact_record(data, begin, salt_at_offset(salt, at))
             if intact is not None:
                 return intact
-            found = parse_record(data, begin, len(data), shifted(salt, at - begin))
+            found = parse_record(data, begin, len(data), salt_at_offset(salt, at - begin))
             if found.size == BAD_FRAME:
                 salt, found = UNSALTED, parse_record(data, begin, len(data), UNSALTED)
             if found.size == TORN:  # The record may be complete but longer than the bytes read so far.
-                size = length(data[begin : begin + FRAME_SIZE], shifted(salt, at))
+                size = parse_data_length(data[begin : begin + FRAME_SIZE], salt_at_offset(salt, at))
                 data, begin = self._read_buffer(number, at, max(size, 0) + OVERHEAD, end)
-                found = parse_record(data, begin, len(data), shifted(salt, at - begin))
+                found = parse_record(data, begin, len(data), salt_at_offset(salt, at - begin))
         except Unreadable as error:
             raise LostBodyError(str(error)) from error
         if found.size < 0 or found.problem:

@@ -83,28 +83,28 @@ def salt_of(identity: str) -> int:
     return _crc32(identity.encode("utf-8", "surrogatepass")) + 1
 
 
-def shifted(salt: int, at: int) -> int:
+def salt_at_offset(salt: int, at: int) -> int:
     """Return the salt for a record or buffer that starts at offset ``at`` of a file with the given ``salt``."""
     return salt + at if salt else UNSALTED
 
 
-def pack(number: int, data: bytes, salt: int = UNSALTED) -> bytes:
-    """Encode ``data`` as a record with the given number. ``salt`` must be ``shifted`` to the record's offset."""
+def encode_record(number: int, data: bytes, salt: int = UNSALTED) -> bytes:
+    """Encode ``data`` as a record with the given number. ``salt`` must be ``salt_at_offset`` to the record's offset."""
     head = _pack_frame(len(data), number, _crc32(data))
     return b"%b%b%b%b" % (head, _crc32(head, salt).to_bytes(_CHECK_SIZE, "little"), data, _CLOSE)
 
 
-def pack_loose(pieces: list[bytes], beginning: bytes, salt: int) -> list[bytes]:
+def encode_unnumbered(pieces: list[bytes], beginning: bytes, salt: int) -> list[bytes]:
     """Encode ``pieces`` as consecutive unnumbered records, and prefix the data of each with ``beginning``.
 
-    ``salt`` must be ``shifted`` to the offset of the first record.
+    ``salt`` must be ``salt_at_offset`` to the offset of the first record.
     """
     records: list[bytes] = []
     size, checked = len(beginning), _crc32(beginning)
     for piece in pieces:
         head = _FRAME.pack(size + len(piece), 0, _crc32(piece, checked))
         check = _crc32(head, salt).to_bytes(_CHECK_SIZE, "little")
-        salt = shifted(salt, OVERHEAD + size + len(piece))
+        salt = salt_at_offset(salt, OVERHEAD + size + len(piece))
         records.append(b"%b%b%b%b%b" % (head, check, beginning, piece, _CLOSE))
     return records
 
@@ -119,7 +119,7 @@ def parse_record(data: bytes, at: int, written: int, salt: int) -> ParsedRecord:
     if written <= at + FRAME_SIZE:
         return ParsedRecord(TORN, 0)
     size, number, checksum, frame_checksum = _CHECKED.unpack_from(data, at)
-    if _crc32(data[at : at + _FRAME.size], shifted(salt, at)) != frame_checksum:
+    if _crc32(data[at : at + _FRAME.size], salt_at_offset(salt, at)) != frame_checksum:
         return ParsedRecord(BAD_FRAME, 0, "a record's frame does not check")
     end = at + FRAME_SIZE + size
     if written <= end:
@@ -129,10 +129,10 @@ def parse_record(data: bytes, at: int, written: int, salt: int) -> ParsedRecord:
     return ParsedRecord(size, number)
 
 
-def read_intact(data: bytes, at: int, salt: int) -> tuple[int, bytes] | None:
+def read_intact_record(data: bytes, at: int, salt: int) -> tuple[int, bytes] | None:
     """Return the number and data of the record at offset ``at``, or None unless ``parse_record`` finds it intact.
 
-    ``salt`` must be ``shifted`` to the record's offset.
+    ``salt`` must be ``salt_at_offset`` to the record's offset.
     """
     begin = at + _FRAME_END + _CHECK_SIZE
     if len(data) <= begin:
@@ -147,15 +147,15 @@ def read_intact(data: bytes, at: int, salt: int) -> tuple[int, bytes] | None:
     return (head[1], content) if frame_checksum == head[3] and checksum == head[2] else None
 
 
-def length(head: bytes, salt: int) -> int:
+def parse_data_length(head: bytes, salt: int) -> int:
     """Return the data length from the record header ``head``, or -1 if the header fails its checksum."""
-    if len(head) < FRAME_SIZE or _crc32(head[: _FRAME.size], salt) != number_at(head, _FRAME.size):
+    if len(head) < FRAME_SIZE or _crc32(head[: _FRAME.size], salt) != checksum_at(head, _FRAME.size):
         return -1
     size: int = _FRAME.unpack_from(head)[0]
     return size
 
 
-def combine(head: bytes, one: bytes, other: bytes) -> bytes | None:
+def merge_damaged_copies(head: bytes, one: bytes, other: bytes) -> bytes | None:
     """Return the data for the record header ``head`` from two damaged copies, or None if they differ too much."""
     if len(one) != len(other):
         return None
@@ -169,10 +169,10 @@ def combine(head: bytes, one: bytes, other: bytes) -> bytes | None:
     return None
 
 
-def next_record(data: bytes, at: int, written: int, salt: int) -> int:
+def next_record_offset(data: bytes, at: int, written: int, salt: int) -> int:
     """Return the offset of the next intact record at or after ``at``, or ``written`` if there is none."""
     while at < written:
-        if number_at(data, at + _FRAME.size) == _crc32(data[at : at + _FRAME.size], shifted(salt, at)):
+        if checksum_at(data, at + _FRAME.size) == _crc32(data[at : at + _FRAME.size], salt_at_offset(salt, at)):
             found = parse_record(data, at, written, salt)
             if found.size >= 0 and not found.problem:
                 return at
@@ -196,7 +196,7 @@ def find_record(data: bytes, number: int, at: int, written: int, salt: int) -> i
     return -1
 
 
-def number_at(data: bytes, at: int) -> int:
+def checksum_at(data: bytes, at: int) -> int:
     """Return the 32-bit checksum stored at offset ``at``, or -1 if the data is too short."""
     if at + _CHECK_SIZE > len(data):
         return -1
@@ -222,7 +222,7 @@ class RecordReader:
     def __contains__(self, index: int) -> bool:
         return 0 <= index - self.first_index < len(self._offsets)
 
-    def up_to(self, index: int, name: str) -> RecordReader:
+    def reader_up_to(self, index: int, name: str) -> RecordReader:
         """Return a reader for the records up to ``index`` that uses ``name``, a hard link to the same file."""
         count = max(0, index + 1 - self.first_index)
         end = self._offsets[count] if count < len(self._offsets) else self._end
@@ -233,7 +233,7 @@ class RecordReader:
         at = max(0, index + 1 - self.first_index)
         return self._end - self._offsets[at] if at < len(self._offsets) else 0
 
-    def last_before(self, size: int) -> int:
+    def index_before_tail(self, size: int) -> int:
         """Return the lowest index for which all later records total at most ``size`` bytes."""
         return self.first_index + bisect_left(self._offsets, self._end - size) - 1
 
@@ -254,7 +254,7 @@ class RecordReader:
         records: list[bytes] = []
         for number in range(at, after):
             start = offsets[number] - begin
-            found = parse_record(data, start, len(data), shifted(self._salt, begin))
+            found = parse_record(data, start, len(data), salt_at_offset(self._salt, begin))
             if found.size < 0 or found.problem or found.number != self.first_index + number:
                 break
             records.append(data[start + FRAME_SIZE : start + FRAME_SIZE + found.size])

@@ -7,10 +7,10 @@ from struct import Struct
 from typing import Final, NamedTuple, final
 from zlib import crc32
 
-from refjs.storage.records import FRAME_SIZE, OVERHEAD, pack
+from refjs.storage.records import FRAME_SIZE, OVERHEAD, encode_record
 
 _FRAME: Final = Struct("<IQI")  # data length, number, data checksum
-_CLOSE: Final = pack(0, b"")[-1:]
+_CLOSE: Final = encode_record(0, b"")[-1:]
 _FRAME_START: Final = compile_pattern(rb"(?s)(?=(?!\0{4}).{10}\0\0)")
 """Matches where a record with data can start, because a record's number is below 2^48."""
 

@@ -52,7 +52,7 @@ class SegmentNames:
 
         A number that ``usage`` lists or has marked for deletion is taken, even if its file no longer exists.
         """
-        dead = usage.dead()
+        dead = usage.dead_segments()
         for serial in range(self._newest + 1, self._newest + 1 + NUMBER_MAX):
             number = _number_of(serial)
             if number not in self._serials and number not in usage and number not in dead:

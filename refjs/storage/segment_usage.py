@@ -126,18 +126,18 @@ class SegmentUsage:
         """Record that the stray records of a segment have been overwritten."""
         self._uses[number].strays = NOTHING
 
-    def note_ids(self, number: int, seqs: tuple[int, int]) -> None:
+    def record_msg_id_range(self, number: int, seqs: tuple[int, int]) -> None:
         """Record the first and last sequence of the messages whose IDs are in the checkpoint of a segment."""
         self.claim(number << SEGMENT_SHIFT, 0)
         self._uses[number].id_seqs = seqs
 
-    def note_end(self, number: int, next_index: int, last_seq: int) -> None:
+    def record_end_position(self, number: int, next_index: int, last_seq: int) -> None:
         """Record where the log and the stream stand at the end of a segment."""
         self.claim(number << SEGMENT_SHIFT, 0)
         self._uses[number].end = next_index, last_seq
 
-    def end_of(self, number: int) -> tuple[int, int]:
-        """Return what ``note_end`` has recorded, or zeros."""
+    def end_position(self, number: int) -> tuple[int, int]:
+        """Return what ``record_end_position`` has recorded, or zeros."""
         return self._uses[number].end
 
     def add_strays_everywhere(self) -> None:
@@ -145,7 +145,7 @@ class SegmentUsage:
         for use in self._uses.values():
             use.strays = EVERYTHING
 
-    def condemn_checkpoints(self, first: int, last: int) -> bool:
+    def mark_checkpoints_stray(self, first: int, last: int) -> bool:
         """Mark as stray each checkpoint that may hold the ID of one of these messages. Return whether there is any."""
         numbers = [number for number, use in self._uses.items() if use.id_seqs[0] <= last and first <= use.id_seqs[1]]
         for number in numbers:
@@ -153,7 +153,7 @@ class SegmentUsage:
             self.add_strays(number, 1, 1)
         return len(numbers) > 0
 
-    def add_log(self, number: int, begin: int, salt: int) -> None:
+    def add_log_segment(self, number: int, begin: int, salt: int) -> None:
         """Record that the segment ``number`` is a Raft log file whose records start at offset ``begin``."""
         self.claim(number << SEGMENT_SHIFT, 0)
         self._uses[number].begin, self._uses[number].salt = begin, salt
@@ -187,7 +187,7 @@ class SegmentUsage:
         """Record that more data will be appended to a segment."""
         self._uses[number].size = 0
 
-    def drop_unused(self, kept: int) -> None:
+    def mark_unused_dead(self, kept: int) -> None:
         """Mark every unused segment except ``kept`` for deletion, without waiting for more checkpoints."""
         dead = [number for number in self._uses if self.is_deletable(number) and number != kept]
         for number in dead:
@@ -200,7 +200,7 @@ class SegmentUsage:
         return use is None or use.used == 0
 
     def is_deletable(self, number: int) -> bool:
-        """Return whether ``drop_unused`` may mark the segment ``number`` for deletion."""
+        """Return whether ``mark_unused_dead`` may mark the segment ``number`` for deletion."""
         return self._uses[number].is_dead() and not self._is_pinned
 
     def pin(self) -> None:
@@ -215,7 +215,7 @@ class SegmentUsage:
         """Return whether any segments are marked for deletion."""
         return bool(self._dead)
 
-    def dead(self) -> list[int]:
+    def dead_segments(self) -> list[int]:
         """Return the segments that can be deleted after the newest checkpoint is durable."""
         return list(self._dead)
 
@@ -228,18 +228,18 @@ class SegmentUsage:
         self._dead = [number for number in self._dead if number not in taken]
         return taken
 
-    def in_use(self) -> list[tuple[int, int]]:
+    def live_segments(self) -> list[tuple[int, int]]:
         """Return the number and size of each older segment that still holds live data."""
         return [(number, use.size) for number, use in self._uses.items() if use.used and use.size]
 
-    def sparse(self) -> int:
+    def next_sparse_segment(self) -> int:
         """Return the number of a segment that is worth compacting, or 0 if there is none."""
         for number, use in self._uses.items():
             if use.is_sparse():
                 return number
         return 0
 
-    def all_sparse(self) -> list[int]:
+    def sparse_segments(self) -> list[int]:
         """Return the numbers of all segments that are worth compacting."""
         return [number for number, use in self._uses.items() if use.is_sparse()]
 
@@ -272,7 +272,7 @@ class SegmentUsage:
         self._used_then = sum([use.used for use in uses])
         return waste > max(least, self._used_then // _WASTED)
 
-    def put_up_with_waste(self) -> None:
+    def accept_remaining_waste(self) -> None:
         """Record that compaction has finished, so that space which cannot be reclaimed does not restart it.
 
         For example, compaction cannot reclaim a segment that holds unreadable data. If many messages were removed while

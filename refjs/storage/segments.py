@@ -39,16 +39,16 @@ from refjs.storage.records import (
     OVERHEAD,
     TORN,
     UNSALTED,
-    combine,
+    checksum_at,
+    encode_record,
+    encode_unnumbered,
     find_record,
-    length,
-    next_record,
-    number_at,
-    pack,
-    pack_loose,
+    merge_damaged_copies,
+    next_record_offset,
+    parse_data_length,
     parse_record,
+    salt_at_offset,
     salt_of,
-    shifted,
     written_size,
 )
 from refjs.storage.segment_names import SegmentNames
@@ -158,7 +158,7 @@ class Segments:
         salt = self._salt_of(number)
         if _has_header(data):
             return salt if _HEADER.unpack_from(data)[1] >= _SALTED else UNSALTED
-        return salt if next_record(data, HEADER_SIZE, len(data), salt) < len(data) else UNSALTED
+        return salt if next_record_offset(data, HEADER_SIZE, len(data), salt) < len(data) else UNSALTED
 
     def layout(self, number: int) -> tuple[int, int]:
         """Return the offset of the first record after a segment's checkpoint, and the salt of the records.
@@ -266,7 +266,7 @@ class Segments:
         for number in self._uncompressed:
             self.trim(number)
         self._clear_caches()
-        self.logs.abandon()
+        self.logs.release_current_log()
         self.logs.reserve(0)
         self.number = 0
         self.roll(b"", beside_log=beside_log)
@@ -292,7 +292,7 @@ class Segments:
     def find_damage(self) -> dict[int, str]:
         """Verify the older segments that hold live data. Return the first problem in each damaged segment."""
         damage: dict[int, str] = {}
-        for number, size in self.usage.in_use():
+        for number, size in self.usage.live_segments():
             try:
                 problem = self._check_segment(number, size)
             except Unreadable as error:
@@ -321,14 +321,14 @@ class Segments:
             at += record.size + OVERHEAD
         return ""
 
-    def shortened(self) -> list[tuple[int, str]]:
+    def find_truncated(self) -> list[tuple[int, str]]:
         """Find the completed segment files that hold live data but are truncated or missing.
 
         Return the number of each affected segment and a description of the problem. This check reads only the last byte
         of an intact segment, so its cost does not depend on the size of the segments.
         """
         short: list[tuple[int, str]] = []
-        for number, size in self.usage.in_use():
+        for number, size in self.usage.live_segments():
             name = self.name(number)
             try:
                 if self.disk.read_part(name, size - 1, 1):
@@ -368,7 +368,7 @@ class Segments:
     def _read_records(self, number: int, data: bytes, at: int, found: Opened) -> None:
         name, written, whole = self.name(number), written_size(data), _has_header(data)
         salt = self.salt = self._salt_in(number, data)
-        self.usage.note_ids(number, EVERYTHING)
+        self.usage.record_msg_id_range(number, EVERYTHING)
         if not whole:  # The file header is damaged, so the checkpoint's length is unknown. Scan for the first record.
             at = max(at, find_record(data, self.next_index, at, written, salt))
         while at < len(data):
@@ -378,7 +378,7 @@ class Segments:
             if record.problem or (record.number and record.number < self.next_index):
                 # Skip the whole damaged record if its size is known, because its end marker may be damaged too.
                 after = at + 1 if record.size < 0 else at + record.size + OVERHEAD
-                end = next_record(data, after, written, salt)
+                end = next_record_offset(data, after, written, salt)
                 problem = record.problem or "a record is out of order"
                 found.holes.append(
                     Hole(name, at, end, self.next_index, self._index_at(data, end, written) - 1, problem)
@@ -443,7 +443,7 @@ class Segments:
         """Buffer ``beginning + piece`` as an unnumbered record for each piece, and return the disk locations."""
         if self._cipher is not None:
             return [self._buffer_record(0, beginning + data) for data in pieces]
-        records = pack_loose(pieces, beginning, shifted(self.salt, self.size))
+        records = encode_unnumbered(pieces, beginning, salt_at_offset(self.salt, self.size))
         locations = list(accumulate(map(len, records), initial=(self.number << SEGMENT_SHIFT) | self.size))
         self._gathered += records
         self.size = locations.pop() & _OFFSET
@@ -453,13 +453,13 @@ class Segments:
         at = self.size
         if self._cipher is not None:
             data = self._cipher.seal(data, CONTEXT.pack(self.names.serial(self.number), at))
-        record = pack(index, data, shifted(self.salt, at))
+        record = encode_record(index, data, salt_at_offset(self.salt, at))
         self._gathered.append(record)
         self.size = at + len(record)
         return (self.number << SEGMENT_SHIFT) | at
 
     @property
-    def gathered(self) -> int:
+    def buffered_bytes(self) -> int:
         """The number of buffered bytes that have not been written yet."""
         return self.size - self._written
 
@@ -536,29 +536,29 @@ class Segments:
         content, context = writer.done() + state, CONTEXT.pack(self.names.serial(self.number), 0)
         return content if self._cipher is None else self._cipher.seal(content, context)
 
-    def clean(self, among: list[int] | None = None) -> None:
+    def remove_dead(self, among: list[int] | None = None) -> None:
         """Remove the segment files that are marked for deletion.
 
-        Call ``clean`` only after an fsync has made the newest checkpoint durable. If another checkpoint may have been
-        written during the fsync, set ``among`` to the segments that were marked for deletion when the fsync began.
+        Call ``remove_dead`` only after an fsync has made the newest checkpoint durable. If another checkpoint may have
+        been written during the fsync, set ``among`` to the segments that were marked for deletion when the fsync began.
         """
         for number in self.usage.take_dead(among):
             self._remove_segment(number)
 
     def remove_unused(self) -> None:
         """Delete the unused segment files now. They may still hold copies of moved messages."""
-        self.usage.drop_unused(self.former)
+        self.usage.mark_unused_dead(self.former)
         if self.usage.has_dead():
             self.disk.sync_now()
-            self.clean()
+            self.remove_dead()
 
     # -- compressing --------------------------------------------------------------------------------------------
 
     def has_uncompressed(self) -> bool:
-        """Return whether ``compress`` has work to do."""
+        """Return whether ``compress_step`` has work to do."""
         return len(self._uncompressed) > 0 or self.disk.job is not None
 
-    def compress(self, apart: bytes) -> None:
+    def compress_step(self, apart: bytes) -> None:
         """Do one step of compressing the completed segments. A record that starts with ``apart`` stays uncompressed.
 
         A damaged segment is left as it is. Its damage is reported when a message in it is read.
@@ -569,28 +569,28 @@ class Segments:
                 del self._uncompressed[number]
                 self.disk.job = self._plan_compression(number, apart)
             if self.disk.job is not None:
-                self.disk.compress()
+                self.disk.compress_step()
         except (CorruptData, Unreadable, DiskFull):
-            self.disk.abandon()
+            self.disk.abort_compression()
 
     def compress_now(self, number: int, apart: bytes) -> None:
-        """Compress the segment ``number`` in one call. ``compress`` must not be working on the same segment."""
+        """Compress the segment ``number`` in one call. ``compress_step`` must not be working on the same segment."""
         paused, self.disk.job = self.disk.job, None
         try:
             self.disk.job = self._plan_compression(number, apart)
             while self.disk.job is not None:
-                self.disk.compress()
+                self.disk.compress_step()
         except (CorruptData, Unreadable, DiskFull):
-            self.disk.abandon()
+            self.disk.abort_compression()
         self.disk.job = paused
 
-    def measure_compressed(self, numbers: list[int]) -> int:
+    def max_uncompressed_size(self, numbers: list[int]) -> int:
         """Return the uncompressed size of the largest compressed segment among ``numbers``, or 0."""
         return max([self.usage.size(each) for each in numbers if self.disk.is_compressed(self.name(each))], default=0)
 
-    def abandon_compression(self) -> None:
+    def abort_compression(self) -> None:
         """Remove the partly compressed file, if there is one. Its segment stays uncompressed until the next start."""
-        self.disk.abandon()
+        self.disk.abort_compression()
 
     def _plan_compression(self, number: int, apart: bytes) -> Compression | None:
         """Return the job that compresses a segment, or None if the segment is not worth compressing."""
@@ -617,12 +617,12 @@ class Segments:
             index, data = self._windows.record(number, at, self._salt_of(number))
             return index, self._decrypt_record(data, number, at)
         data = self._find_buffered_record(at)
-        record = parse_record(data, 0, len(data), shifted(self.salt, at))
+        record = parse_record(data, 0, len(data), salt_at_offset(self.salt, at))
         if record.size < 0 or record.problem:
             raise LostBodyError(f"{self.name(number)} is damaged at byte {at}")
         return record.number, self._decrypt_record(data[FRAME_SIZE : FRAME_SIZE + record.size], number, at)
 
-    def read_combined(self, location: int, other: int) -> bytes:
+    def read_merged_copies(self, location: int, other: int) -> bytes:
         """Return the data of two loose records that were equal, by taking each differing byte from one of them.
 
         Raise ``LostBodyError`` if no choice matches the checksum. Encrypted records are never equal.
@@ -631,11 +631,11 @@ class Segments:
         with suppress(Unreadable):
             for number, at in positions if self._cipher is None else ():
                 frame = self.disk.read_part(self.name(number), at, FRAME_SIZE)
-                size = length(frame, shifted(self._salt_of(number), at))
+                size = parse_data_length(frame, salt_at_offset(self._salt_of(number), at))
                 copies = [
                     self.disk.read_part(self.name(each), begin + FRAME_SIZE, max(size, 0)) for each, begin in positions
                 ]
-                data = combine(frame, copies[0], copies[1]) if size > 0 else None
+                data = merge_damaged_copies(frame, copies[0], copies[1]) if size > 0 else None
                 if data is not None:
                     return data
         raise LostBodyError(f"{self.name(positions[0][0])} is damaged at byte {positions[0][1]}, and so is its copy")
@@ -664,7 +664,7 @@ class Segments:
             return []
         found: list[tuple[int, int, bytes]] = []
         is_log = self.usage.log_layout(number)[0] > 0
-        while (at := next_record(data, at, len(data), salt)) < len(data):
+        while (at := next_record_offset(data, at, len(data), salt)) < len(data):
             record = parse_record(data, at, len(data), salt)
             content = data[at + FRAME_SIZE : at + FRAME_SIZE + record.size]
             with suppress(WrongKey):
@@ -698,11 +698,11 @@ class Segments:
     def overwrite(self, number: int, patches: list[tuple[int, bytes]]) -> None:
         """Overwrite ranges of a completed segment. Each patch has a file offset and the new data."""
         assert number != self.number, "the newest segment cannot be overwritten, because a restart replays it"
-        self.disk.overwrite_all(self.name(number), patches)
+        self.disk.overwrite_ranges(self.name(number), patches)
         self._uncompressed[number] = None
         self._clear_caches()
 
 
 def _has_header(data: bytes) -> bool:
     """Return whether ``data`` begins with an intact segment header."""
-    return len(data) >= HEADER_SIZE and crc32(data[: _HEADER.size]) == number_at(data, _HEADER.size)
+    return len(data) >= HEADER_SIZE and crc32(data[: _HEADER.size]) == checksum_at(data, _HEADER.size)

@@ -55,7 +55,7 @@ def _is_legacy_log(name: str) -> bool:
     return "/" not in name and name.endswith(".log")
 
 
-def standalone_meta(disk: Disk, keys: Keyring) -> tuple[str, Cipher | None]:
+def open_standalone_meta_log(disk: Disk, keys: Keyring) -> tuple[str, Cipher | None]:
     """Return the file name and the cipher of a standalone server's metadata log, after migrating an earlier format.
 
     Raise ``WrongKey``, without changing any file, if the store needs another key or a later version.

@@ -35,7 +35,7 @@ from zlib import crc32
 from refjs.lazy_dataclass import dataclass
 from refjs.storage.cipher import Cipher, WrongKey
 from refjs.storage.disk import Disk, DiskError, Unreadable
-from refjs.storage.parity import guard, guard_size, intact_size, repair
+from refjs.storage.parity import compute_parity, intact_prefix_size, parity_size, repair
 from refjs.storage.records import (
     FRAME_SIZE,
     OVERHEAD,
@@ -43,12 +43,12 @@ from refjs.storage.records import (
     UNSALTED,
     Damage,
     RecordReader,
-    next_record,
-    number_at,
-    pack,
+    checksum_at,
+    encode_record,
+    next_record_offset,
     parse_record,
+    salt_at_offset,
     salt_of,
-    shifted,
     written_size,
 )
 
@@ -110,14 +110,14 @@ def _parse_header(data: bytes, log: str) -> _Head | str:
 
     Raise ``WrongKey`` if the file has a later format, so that the file is not mistaken for a damaged one.
     """
-    if len(data) < HEADER_SIZE or crc32(data[: _HEADER.size]) != number_at(data, _HEADER.size):
+    if len(data) < HEADER_SIZE or crc32(data[: _HEADER.size]) != checksum_at(data, _HEADER.size):
         return "the header does not check"
     magic, version, first_index, length, checksum = _HEADER.unpack_from(data)
     if magic not in {_MAGIC, _MAGIC_APART} or version < _UNGUARDED:
         return f"not a log of format version {VERSION}"
     if version > VERSION:
         raise WrongKey(f"{log} was written by a later version (format {version}, supported: {VERSION})")
-    guarded = guard_size(length) if length and version > _UNGUARDED else 0
+    guarded = parity_size(length) if length and version > _UNGUARDED else 0
     salt = _salt(log, first_index) if version == VERSION else UNSALTED
     return _Head(first_index, HEADER_SIZE + guarded, length, checksum, salt, magic == _MAGIC_APART)
 
@@ -259,7 +259,7 @@ class Wal:
             self._disk.truncate(self.name, at)
         return Recovery(self.first_index, checkpoint, records, None, torn, missing=False, repaired=self._repaired)
 
-    def recover_from(self, former: str) -> Recovery | None:
+    def recover_from_old_log(self, former: str) -> Recovery | None:
         """Recover a log whose checkpoint is lost, using the file ``former``, which holds the log before compaction.
 
         Return None if ``former`` does not hold the records that immediately precede this log.
@@ -277,13 +277,13 @@ class Wal:
         self.first_index, self._size, self.salt = head.first_index, head.begin + head.length, head.salt
         return self._recover_after(data, (before.first_index, before.checkpoint, known), "the previous log file")
 
-    def recover_with(self, first_index: int, checkpoint: bytes) -> Recovery | None:
+    def recover_with_checkpoint(self, first_index: int, checkpoint: bytes) -> Recovery | None:
         """Recover a log whose header or checkpoint is lost, given a copy of them.
 
         Return None if the file belongs to another checkpoint, as far as that can be told.
         """
-        data, salt = self._read_or_empty(self.name), self.salt_for(first_index)
-        head, at = _parse_header(data, self._log), next_record(data, 0, written_size(data), salt)
+        data, salt = self._read_or_empty(self.name), self.salt_for_first_index(first_index)
+        head, at = _parse_header(data, self._log), next_record_offset(data, 0, written_size(data), salt)
         is_found = at < written_size(data)
         if (not is_found and not checkpoint) if isinstance(head, str) else head.salt != salt:
             return None
@@ -310,7 +310,7 @@ class Wal:
             first_index, checkpoint, records, after.damage, after.torn_bytes, missing=False, repaired=repaired
         )
 
-    def salt_for(self, first_index: int) -> int:
+    def salt_for_first_index(self, first_index: int) -> int:
         """Return the salt of the version of this log's file that starts at ``first_index``."""
         return _salt(self._log, first_index)
 
@@ -376,7 +376,7 @@ class Wal:
         self.damage = Damage(self.name, at, index, reason)
         return Recovery(self.first_index, checkpoint, records, self.damage, 0, missing=False, repaired=self._repaired)
 
-    def stretch(self) -> RecordReader:
+    def record_reader(self) -> RecordReader:
         """Return a reader for the records in the file. The reader is valid until a record is removed."""
         return RecordReader(self.name, self.first_index, self._offsets, self._size, self.salt)
 
@@ -384,7 +384,7 @@ class Wal:
         """Read and decrypt records from this log or an earlier version of its file. See ``RecordReader.read``."""
         return [self._decrypt(data, RECORD) for data in stretch.read(disk, first, size)]
 
-    def salt_in(self, data: bytes) -> int:
+    def salt_from_content(self, data: bytes) -> int:
         """Return the salt of the records in ``data``, which is the content of a file of this log.
 
         If the header is damaged, the salt is found only if the damage has spared the first index.
@@ -393,18 +393,18 @@ class Wal:
         if not isinstance(head, str):
             return head.salt
         salt = _salt(self._log, _HEADER.unpack_from(data.ljust(_HEADER.size, b"\0"))[2])
-        return salt if next_record(data, HEADER_SIZE, len(data), salt) < len(data) else UNSALTED
+        return salt if next_record_offset(data, HEADER_SIZE, len(data), salt) < len(data) else UNSALTED
 
-    def last_found(self) -> int:
+    def highest_known_index(self) -> int:
         """Return the highest record index in this log or in the preserved copy of its damaged file."""
         data, last = self._read_or_empty(f"{self.name}{_ASIDE}"), self.next_index - 1
         written = written_size(data)
-        salt = self.salt_in(data)
-        at = next_record(data, 0, written, salt)
+        salt = self.salt_from_content(data)
+        at = next_record_offset(data, 0, written, salt)
         while at < written:
             found = parse_record(data, at, written, salt)
             last = max(last, found.number)
-            at = next_record(data, at + found.size + OVERHEAD, written, salt)
+            at = next_record_offset(data, at + found.size + OVERHEAD, written, salt)
         return last
 
     def read_damaged_copy(self) -> tuple[dict[int, bytes], int, bool, int]:
@@ -417,7 +417,7 @@ class Wal:
         head, written = _parse_header(data, self._log), written_size(data)
         end, salt = (0, self.salt) if isinstance(head, str) else (head.begin + head.length, head.salt)
         damaged = 0
-        while (at := next_record(data, end, written, salt)) < written:
+        while (at := next_record_offset(data, end, written, salt)) < written:
             found = parse_record(data, at, written, salt)
             with suppress(WrongKey):  # The copy is not rewritten when the key changes.
                 records[found.number] = self._decrypt(data[at + FRAME_SIZE : at + FRAME_SIZE + found.size], RECORD)
@@ -430,7 +430,7 @@ class Wal:
         if self._disk.list(f"{self.name}{_ASIDE}"):
             self._disk.remove(f"{self.name}{_ASIDE}")
 
-    def remains(self) -> tuple[bytes, list[bytes]]:
+    def read_intact_parts(self) -> tuple[bytes, list[bytes]]:
         """Return the intact prefix of a damaged checkpoint, and the readable records that follow the checkpoint.
 
         The checkpoint and the records are read from the saved copy of the damaged log file. Nothing can be salvaged
@@ -450,7 +450,7 @@ class Wal:
                 break
             records.append(data[end + FRAME_SIZE : end + FRAME_SIZE + found.size])
             end += found.size + OVERHEAD
-        return checkpoint[: intact_size(checkpoint, guarded)], records
+        return checkpoint[: intact_prefix_size(checkpoint, guarded)], records
 
     def append(self, index: int, data: bytes) -> None:
         """Append and write one record. ``index`` must equal ``next_index``."""
@@ -463,7 +463,7 @@ class Wal:
         assert index == self.next_index, f"{self.name}: record {index} cannot follow {self.next_index - 1}"
         if self._size == 0:
             self.reset(*self._beginning)
-        frame = pack(index, self._encrypt(data, RECORD), shifted(self.salt, self._size))
+        frame = encode_record(index, self._encrypt(data, RECORD), salt_at_offset(self.salt, self._size))
         self._gathered.append(frame)
         self._offsets.append(self._size)
         self._size += len(frame)
@@ -521,11 +521,11 @@ class Wal:
             checkpoint = file.encode("utf-8", "surrogatepass")
         kept = self._encrypt(checkpoint, _CHECKPOINT) if checkpoint else b""
         head = _HEADER.pack(_MAGIC_APART if file else _MAGIC, VERSION, first_index, len(kept), crc32(kept, salt))
-        parts = [head, _CHECK.pack(crc32(head)), guard(kept) if kept else b"", kept]
+        parts = [head, _CHECK.pack(crc32(head)), compute_parity(kept) if kept else b"", kept]
         size = begin = sum(map(len, parts))
         offsets: list[int] = []
         for number, data in enumerate(records):
-            frame = pack(first_index + number, self._encrypt(data, RECORD), shifted(salt, size))
+            frame = encode_record(first_index + number, self._encrypt(data, RECORD), salt_at_offset(salt, size))
             parts.append(frame)
             offsets.append(size)
             size += len(frame)

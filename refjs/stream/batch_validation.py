@@ -46,8 +46,8 @@ def check_replacing_schedule(stream: Stream, messages: list[Publish]) -> ApiErro
         return None
     written: set[Subject] = set()
     for index, message in enumerate(messages):
-        if message.subject in written and schedules.gets_rollup(message.body[: message.header_size]):
-            rollup = schedules.rolled_up(message, Conditions([]))
+        if message.subject in written and schedules.needs_rollup_header(message.body[: message.header_size]):
+            rollup = schedules.with_rollup_header(message, Conditions([]))
             return check_batch(stream, [*messages[:index], rollup])
         written.add(message.subject)
     return None
@@ -61,12 +61,12 @@ def check_cancellations(stream: Stream, messages: list[Publish]) -> ApiError | N
     is_schedule: dict[Subject, bool] = {}
     for index, message in enumerate(messages if stream.config.allow_msg_schedules else []):
         block = message.body[: message.header_size]
-        if not is_schedule.get(schedules.ended_by(block), True):
+        if not is_schedule.get(schedules.cancelled_subject(block), True):
             own = check_batch(stream, messages[: index + 1])
             if own is None or own.code in _AFTER_SCHEDULES:
                 own = table.MESSAGE_SCHEDULES_SCHEDULER_INVALID
             return check_batch(stream, messages[:index]) or own
-        is_schedule[message.subject] = schedules.has_pattern(block)
+        is_schedule[message.subject] = schedules.has_schedule_pattern(block)
     return None
 
 
@@ -77,12 +77,12 @@ def check_counters(stream: Stream, messages: list[Publish]) -> ApiError | None:
     """
     for index, message in enumerate(messages if stream.config.allow_msg_counter else []):
         last = stream.last_of(message.subject)
-        if last is not None and (last.find_loss() is not None or counter.value_of(last) is None):
+        if last is not None and (last.find_loss() is not None or counter.value_from_message(last) is None):
             return check_batch(stream, messages[: index + 1]) or table.MESSAGE_COUNTER_BROKEN
     return None
 
 
-def choose_fast_outcome(stream: Stream, message: Publish, outcome: Refused | Duplicate) -> Refused | Duplicate:
+def fast_batch_outcome(stream: Stream, message: Publish, outcome: Refused | Duplicate) -> Refused | Duplicate:
     """Return the outcome to report for a fast batch message that ``stream`` has just declined with ``outcome``.
 
     If there are several reasons, the order of an atomic batch's checks decides (STR-FST-007).
@@ -97,7 +97,7 @@ def choose_fast_outcome(stream: Stream, message: Publish, outcome: Refused | Dup
     return Duplicate(stream.window.find(conditions.msg_id, message.timestamp))
 
 
-def check_terms(stream: Stream, message: Publish) -> ApiError | None:
+def check_headers_allowed(stream: Stream, message: Publish) -> ApiError | None:
     """Return an error if a batch message's headers contradict the stream's configuration, whatever the stream holds."""
     conditions = read_conditions(message.body[: message.header_size])
     return None if conditions is None else _check_stream_and_ttl(stream, conditions)

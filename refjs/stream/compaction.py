@@ -10,7 +10,7 @@ from typing import Final
 
 from refjs.storage.body_store import LostBodyError
 from refjs.storage.segment_usage import SegmentUsage
-from refjs.stream.index_rebuild import label_of
+from refjs.stream.index_rebuild import body_label
 from refjs.stream.message_index import ROWS
 from refjs.stream.store import MessageStore
 from refjs.types.message import StoredMessage
@@ -25,7 +25,7 @@ def seqs_in_segment(store: MessageStore, segment: int) -> list[Seq]:
     pages = store.pages
     if pages is None:
         return []
-    return [seq for number in pages.around(segment) for seq in pages.inside(segment, number)]
+    return [seq for number in pages.around(segment) for seq in pages.page_seqs_in_segment(segment, number)]
 
 
 def empty_segment(store: MessageStore, segment: int, start: Seq = 0, most: int = 1 << 60) -> Seq:
@@ -41,14 +41,14 @@ def empty_segment(store: MessageStore, segment: int, start: Seq = 0, most: int =
         if most <= 0:
             return max(number * ROWS, 1)
         most -= _PAGE_COST
-        for seq in pages.inside(segment, number):
+        for seq in pages.page_seqs_in_segment(segment, number):
             if seq < start:
                 continue
             if most <= 0:
                 return seq
             most -= 1
             move_body(store, seq)
-        pages.narrow(number)
+        pages.tighten_segment_bounds(number)
     return 0 if pages.forget_segment(segment, max(most // _PAGE_COST, 1)) else max(pages.end, 1)
 
 
@@ -63,7 +63,7 @@ def move_body(store: MessageStore, seq: Seq) -> bool:
     body_store, message = store.body_store, store.must_get(seq)
     assert body_store is not None
     try:
-        location = body_store.copy(message.location, label_of(message, body_store))
+        location = body_store.copy(message.location, body_label(message, body_store))
     except LostBodyError:
         if message.size:
             return False
@@ -77,7 +77,7 @@ def replace_body(store: MessageStore, seq: Seq, body: bytes | None) -> None:
     """Store ``body`` in place of the unreadable body of a message on disk. None marks the body as missing."""
     body_store, message = store.body_store, store.must_get(seq)
     assert body_store is not None
-    _relocate_message(store, message, 0 if body is None else body_store.put(body, 0, label_of(message, body_store)))
+    _relocate_message(store, message, 0 if body is None else body_store.put(body, 0, body_label(message, body_store)))
 
 
 def _relocate_message(store: MessageStore, message: StoredMessage, location: int) -> None:

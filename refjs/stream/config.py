@@ -22,10 +22,10 @@ from refjs.errors.table import (
 )
 from refjs.stream.function_rules import (
     check_counter,
-    check_functions,
+    check_features,
     check_transform,
     check_update,
-    fill_republish,
+    normalize_republish,
     required_api_level,
 )
 from refjs.stream.origin_rules import check_cycle, check_mirror, check_sources
@@ -90,7 +90,7 @@ def with_defaults(
         _check_first_seq(filled) or _check_max_age(filled) or _fill_duplicate_window(filled, profile, pedantic=pedantic)
     )
     refused = refused or _check_rollup(filled) or check_counter(filled) or _check_discard(filled)
-    refused = refused or check_functions(filled, profile, pedantic=pedantic)
+    refused = refused or check_features(filled, profile, pedantic=pedantic)
     refused = refused or check_mirror(filled, others, pedantic=pedantic) or check_sources(filled, others, profile)
     refused = refused or check_cycle(filled, others) or _check_subjects(filled)
     refused = refused or _check_transform_and_republish(filled, pedantic=pedantic) or _check_placement(filled)
@@ -107,7 +107,7 @@ def _check_transform_and_republish(config: StreamConfig, *, pedantic: bool) -> A
     """Check the stream's subject transform and its republish configuration."""
     refused = None if config.subject_transform is None else check_transform(config.subject_transform)
     if refused is None and config.republish is not None:
-        refused = fill_republish(config.republish, config.subjects, config.subject_transform, pedantic=pedantic)
+        refused = normalize_republish(config.republish, config.subjects, config.subject_transform, pedantic=pedantic)
     return refused
 
 

@@ -12,7 +12,7 @@ from typing import Final, final
 
 from refjs.storage.codec import Reader, Writer
 from refjs.stream.entries import Publish
-from refjs.stream.origins import read_origin
+from refjs.stream.origins import parse_source_header
 from refjs.types.message import StoredMessage
 from refjs.types.units import Nanos, Seq, Subject
 
@@ -85,7 +85,7 @@ class Positions:
         """Return how far the origin stream ``key`` has been copied, or None if no message has been copied yet."""
         return self._known.get(key)
 
-    def follows(self, entry: Copied) -> bool:
+    def is_next_to_copy(self, entry: Copied) -> bool:
         """Return whether ``entry`` holds the next message to copy from its origin stream.
 
         If the origin stream was deleted and recreated, the first message of the new stream is accepted as the next
@@ -100,18 +100,18 @@ class Positions:
         """Record that the message in ``entry`` is the last message copied from its origin stream."""
         self._known[entry.key] = Position(entry.seq, entry.identity)
 
-    def recall(self, messages: list[StoredMessage]) -> None:
+    def rebuild_from_headers(self, messages: list[StoredMessage]) -> None:
         """Rebuild the last copied sequence of each source from ``Nats-Stream-Source`` headers (STR-SRC-007).
 
         ``messages`` must be sorted by sequence.
         """
         for message in messages:
-            origin = read_origin(message.headers()) if message.header_size else None
+            origin = parse_source_header(message.headers()) if message.header_size else None
             if origin is not None:
                 key, seq, identity = origin
                 self._known[key] = Position(seq, identity)
 
-    def recall_mirror(self, last_seq: Seq) -> None:
+    def set_mirror_position(self, last_seq: Seq) -> None:
         """Record that a mirror has copied its origin up to ``last_seq``."""
         self._known[MIRROR] = Position(last_seq, b"")
 

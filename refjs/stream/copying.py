@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from refjs.errors import table
 from refjs.errors.table import ApiError
-from refjs.stream.counter_sources import count_copy
+from refjs.stream.counter_sources import sourced_increment
 from refjs.stream.entries import Duplicate, Publish, PublishOutcome, Refused, Stored
 from refjs.stream.publish_headers import Conditions, read_conditions
 from refjs.stream.stream import Stream
@@ -43,7 +43,7 @@ def copy(stream: Stream, entry: Publish, seq: Seq, *, wanted: bool) -> PublishOu
     if error is not None:
         return Refused(error)
     if stream.config.allow_msg_counter and wanted:
-        counted = count_copy(stream.last_of(entry.subject), entry)
+        counted = sourced_increment(stream.last_of(entry.subject), entry)
         if isinstance(counted, ApiError):
             return Refused(counted)
         entry = counted
@@ -79,7 +79,7 @@ def _check_copied_message(stream: Stream, entry: Publish, rollup: bytes, *, mirr
     if 0 <= config.max_msg_size < len(entry.body):
         return table.STREAM_MESSAGE_EXCEEDS_MAXIMUM
     if config.allow_msg_counter and not mirrored:
-        counted = count_copy(stream.last_of(entry.subject), entry)
+        counted = sourced_increment(stream.last_of(entry.subject), entry)
         if isinstance(counted, ApiError):
             return counted
     refused = stream.check_room(entry, rolls_up=rollup != b"")

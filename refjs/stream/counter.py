@@ -35,30 +35,30 @@ def add(last: StoredMessage | None, increment: bytes) -> bytes | None:
     """Return the payload of the counter's next message, or None if ``last`` holds no counter value (STR-CTR-001)."""
     total = 0
     if last is not None:
-        value = value_of(last)
+        value = value_from_message(last)
         if value is None:
             return None
-        total = read_integer(value)
-    return b'{"val":"%b"}' % write_integer(total + read_integer(increment))
+        total = parse_integer(value)
+    return b'{"val":"%b"}' % format_integer(total + parse_integer(increment))
 
 
-def value_of(message: StoredMessage) -> bytes | None:
+def value_from_message(message: StoredMessage) -> bytes | None:
     """Return the counter value in ``message`` as decimal text, or None if the message holds no counter value."""
-    return value_in(message.payload())
+    return value_from_payload(message.payload())
 
 
-def value_in(payload: bytes) -> bytes | None:
+def value_from_payload(payload: bytes) -> bytes | None:
     """Return the counter value in ``payload`` as decimal text, or None if the payload holds no counter value."""
     found = _VALUE.fullmatch(payload)
     return None if found is None else found[1]
 
 
 def is_integer(text: str) -> bool:
-    """Return whether ``text`` is an integer that ``read_integer`` can parse."""
+    """Return whether ``text`` is an integer that ``parse_integer`` can parse."""
     return text.isascii() and _INTEGER.fullmatch(text.encode()) is not None
 
 
-def read_integer(text: bytes) -> int:
+def parse_integer(text: bytes) -> int:
     """Parse an integer that has an optional sign and any number of digits."""
     digits = text.lstrip(b"+-")
     total = 0
@@ -68,7 +68,7 @@ def read_integer(text: bytes) -> int:
     return -total if text.startswith(b"-") else total
 
 
-def write_integer(value: int) -> bytes:
+def format_integer(value: int) -> bytes:
     """Format ``value`` as a decimal integer, with no limit on the number of digits."""
     rest, parts = abs(value), list[bytes]()
     base = 10**_DIGITS_AT_ONCE

@@ -13,8 +13,8 @@ from typing import Final, TypeAlias
 from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.stream import counter
-from refjs.stream.entries import Publish, made_from
-from refjs.types.json_syntax import clean
+from refjs.stream.entries import Publish, with_body
+from refjs.types.json_syntax import normalize_surrogates
 from refjs.types.json_text import quote
 from refjs.types.message import StoredMessage
 from refjs.wire import headers
@@ -27,7 +27,7 @@ _SUBJECT_AT: Final = 4
 _Sums: TypeAlias = dict[str, dict[str, str]]
 
 
-def count_copy(last: StoredMessage | None, entry: Publish) -> Publish | ApiError:
+def sourced_increment(last: StoredMessage | None, entry: Publish) -> Publish | ApiError:
     """Return the message that adds a sourced counter value to the local total, or an error if that is not possible.
 
     ``last`` is the last stored message on the counter's subject.
@@ -35,23 +35,23 @@ def count_copy(last: StoredMessage | None, entry: Publish) -> Publish | ApiError
     block = entry.body[: entry.header_size]
     if not headers.get(block, _INCREMENT):
         return table.MESSAGE_INCR_MISSING
-    value = counter.value_in(entry.body[entry.header_size :])
+    value = counter.value_from_payload(entry.body[entry.header_size :])
     origin = (headers.get(block, _ORIGIN) or b"").decode(errors="replace").split(" ")
     if value is None or len(origin) <= _SUBJECT_AT or (last is not None and last.find_loss() is not None):
         return table.MESSAGE_COUNTER_BROKEN
     sums = {} if last is None else _parse_sources(last.headers())
     of_origin = sums.setdefault(origin[0], {})
-    before = counter.read_integer(of_origin.get(origin[_SUBJECT_AT], "0").encode())
-    increment = counter.write_integer(counter.read_integer(value) - before)
+    before = counter.parse_integer(of_origin.get(origin[_SUBJECT_AT], "0").encode())
+    increment = counter.format_integer(counter.parse_integer(value) - before)
     payload = counter.add(last, increment)
     if payload is None:
         return table.MESSAGE_COUNTER_BROKEN
     of_origin[origin[_SUBJECT_AT]] = value.decode()
-    block = _with_sources_header(headers.replaced(block, _INCREMENT, increment), _encode_sources(sums))
-    return made_from(entry, len(block), block + payload)
+    block = _with_sources_header(headers.replace_value(block, _INCREMENT, increment), _encode_sources(sums))
+    return with_body(entry, len(block), block + payload)
 
 
-def carry_over(last: StoredMessage | None, block: bytes) -> bytes:
+def with_sources_header(last: StoredMessage | None, block: bytes) -> bytes:
     """Return the headers of a client's increment, with the ``Nats-Counter-Sources`` header of ``last`` added."""
     known = None if last is None else headers.get(last.headers(), HEADER)
     return block if known is None else _with_sources_header(block, known)
@@ -59,7 +59,7 @@ def carry_over(last: StoredMessage | None, block: bytes) -> bytes:
 
 def _with_sources_header(block: bytes, text: bytes) -> bytes:
     if headers.has(block, HEADER):
-        return headers.replaced(block, HEADER, text)
+        return headers.replace_value(block, HEADER, text)
     return headers.with_headers(block, [(HEADER, text)])
 
 
@@ -77,8 +77,8 @@ def _parse_sources(block: bytes) -> _Sums:
     if not isinstance(found, dict):
         return {}
     return {
-        clean(name): {
-            clean(subject): value
+        normalize_surrogates(name): {
+            normalize_surrogates(subject): value
             for subject, value in sums.items()
             if isinstance(value, str) and counter.is_integer(value)
         }

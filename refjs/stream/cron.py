@@ -37,7 +37,7 @@ _PREDEFINED: Final = {
 }
 
 
-def utc(_time: Nanos) -> int:
+def utc_offset(_time: Nanos) -> int:
     """Return the offset of the UTC time zone, which is always 0."""
     return 0
 

@@ -44,15 +44,15 @@ class DuplicateWindow:
         """
         timestamp, seq = self._known.get(msg_id, _NEVER)
         if self._concealed_at and now - self._concealed_at < self.window:
-            timestamp, seq = max((timestamp, seq), self._known.get(concealed(msg_id), _NEVER))
+            timestamp, seq = max((timestamp, seq), self._known.get(hash_msg_id(msg_id), _NEVER))
         return seq if now - timestamp < self.window else 0
 
-    def conceal(self, seq: Seq) -> bytes:
+    def replace_id_with_hash(self, seq: Seq) -> bytes:
         """Replace the ID of the message at ``seq`` with its hash. Return the ID, or empty bytes if it is not known."""
         msg_id = next((each for each, known in self._known.items() if known[1] == seq), b"")
-        if not msg_id or is_concealed(msg_id):
+        if not msg_id or is_hashed_msg_id(msg_id):
             return b""
-        hashed = concealed(msg_id)
+        hashed = hash_msg_id(msg_id)
         if hashed in self._known:  # A longer window can keep an earlier use of the same ID.
             self.ages.remove(hashed)
         self._known[hashed] = self._known.pop(msg_id)
@@ -112,7 +112,7 @@ class DuplicateWindow:
             window.remember(msg_id, seq, timestamp)
             window._is_monotonic = window._is_monotonic and seq > last
             last = seq
-            if is_concealed(msg_id):
+            if is_hashed_msg_id(msg_id):
                 window._concealed_at = max(window._concealed_at, timestamp)
         return window
 
@@ -123,11 +123,11 @@ class DuplicateWindow:
         assert timestamps == sorted(timestamps) or not self._is_ordered
 
 
-def concealed(msg_id: bytes) -> bytes:
+def hash_msg_id(msg_id: bytes) -> bytes:
     """Return the hash that stands for the ID of an erased message."""
     return _CONCEALED + digest(msg_id)
 
 
-def is_concealed(msg_id: bytes) -> bool:
-    """Return whether ``msg_id`` is a result of ``concealed``."""
+def is_hashed_msg_id(msg_id: bytes) -> bool:
+    """Return whether ``msg_id`` is a result of ``hash_msg_id``."""
     return msg_id.startswith(_CONCEALED)

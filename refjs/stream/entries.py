@@ -33,7 +33,7 @@ class Publish:
         self.location = 0
 
 
-def made_from(entry: Publish, header_size: int, body: bytes) -> Publish:
+def with_body(entry: Publish, header_size: int, body: bytes) -> Publish:
     """Return a copy of ``entry`` with a different body."""
     made = Publish(entry.subject, header_size, body, entry.timestamp)
     made.location = -abs(entry.location)

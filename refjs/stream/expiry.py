@@ -11,7 +11,7 @@ from typing import Final, final
 
 from refjs.storage.codec import I64_MAX, Reader, Writer
 from refjs.stream.store import MessageStore
-from refjs.types.digits import read_u64
+from refjs.types.digits import parse_u64
 from refjs.types.message import StoredMessage
 from refjs.types.time_text import parse_duration
 from refjs.types.units import SECOND, Nanos, Seq
@@ -33,7 +33,7 @@ def parse_ttl(value: bytes | None) -> Nanos:
     if value.lower() == b"never":
         return FOREVER
     if value.isdigit():
-        ttl = (read_u64(value) or 0) * SECOND
+        ttl = (parse_u64(value) or 0) * SECOND
     else:
         ttl = (parse_duration(value.decode("utf-8", "replace")) or 0) // SECOND * SECOND
     return ttl if 0 < ttl <= _TTL_MAX else INVALID

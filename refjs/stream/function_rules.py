@@ -44,7 +44,7 @@ def required_api_level(config: StreamConfig) -> int:
     return 1 if config.allow_msg_ttl or config.subject_delete_marker_ttl else 0
 
 
-def check_functions(config: StreamConfig, profile: Profile, *, pedantic: bool) -> ApiError | None:
+def check_features(config: StreamConfig, profile: Profile, *, pedantic: bool) -> ApiError | None:
     """Check delete markers, schedules and the persist mode, in that order (STR-CFG-030, STR-CFG-034, STR-CFG-035)."""
     return (
         _fill_delete_marker(config, profile, pedantic=pedantic)
@@ -124,11 +124,11 @@ def check_transform(transform: SubjectTransform) -> ApiError | None:
     """Check the subject transform of a stream (STR-CFG-023)."""
     if transform.src and not is_valid_config_subject(transform.src.encode()):
         return STREAM_TRANSFORM_INVALID_SOURCE.filled(f"invalid subject {transform.src}")
-    fault = transform_fault(transform)
+    fault = transform_error(transform)
     return STREAM_TRANSFORM_INVALID_DESTINATION.filled(fault) if fault else None
 
 
-def transform_fault(transform: SubjectTransform) -> str:
+def transform_error(transform: SubjectTransform) -> str:
     """Return why a subject transform is invalid, or an empty string if the transform is valid.
 
     The caller must already have checked that the transform's source is a valid subject pattern.
@@ -139,7 +139,7 @@ def transform_fault(transform: SubjectTransform) -> str:
     return parsed if isinstance(parsed, str) else ""
 
 
-def fill_republish(
+def normalize_republish(
     republish: Republish, subjects: list[str], transform: SubjectTransform | None, *, pedantic: bool
 ) -> ApiError | None:
     """Validate a stream's republish settings, and default the source subject to ``>`` (STR-CFG-024)."""

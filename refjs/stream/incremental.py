@@ -67,7 +67,7 @@ def count_step(store: MessageStore, tally: Tally) -> bool:
     return end < tally.end
 
 
-def keep_tally(store: MessageStore, tally: Tally) -> None:
+def register_tally(store: MessageStore, tally: Tally) -> None:
     """Register an incremental message count with the store, so that removed messages are subtracted from it.
 
     The store keeps the count up to date until ``take_tally`` collects the count.
@@ -141,7 +141,7 @@ def _next_page_seqs(store: MessageStore, removals: Removals) -> list[Seq]:
     deleted messages at the end of the stream.
     """
     number, end = removals.next // ROWS, removals.end
-    stored, removed = stored_in(store, number), removals.pages.pop(number, None)
+    stored, removed = seqs_in_page(store, number), removals.pages.pop(number, None)
     if removed is not None:
         stored = sorted(stored + removed)
     page_end = (number + 1) * ROWS
@@ -153,10 +153,10 @@ def _next_page_seqs(store: MessageStore, removals: Removals) -> list[Seq]:
     return stored if page_end < end else [*stored[: bisect_left(stored, end)], end]
 
 
-def stored_in(store: MessageStore, number: int) -> list[Seq]:
+def seqs_in_page(store: MessageStore, number: int) -> list[Seq]:
     """Return the sequences of the messages in page ``number``, whether they are on disk or cached."""
     start, pages = number * ROWS, store.pages
-    found = [] if pages is None else pages.stored_in(number)
+    found = [] if pages is None else pages.seqs_in_page(number)
     if pages is None or start + ROWS > pages.end:
         found += filter(store.cached.__contains__, range(start, start + ROWS))
     return found

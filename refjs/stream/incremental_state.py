@@ -109,6 +109,6 @@ class Discarded(Generic[T]):
         elif self._messages:
             self._messages.pop()
         elif self._subjects:
-            self._subjects[-1].take_apart(max(count // _SUBJECT_COST, 1))
+            self._subjects[-1].free_subjects(max(count // _SUBJECT_COST, 1))
             if not self._subjects[-1]:
                 self._subjects.pop()

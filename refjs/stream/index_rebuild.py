@@ -10,12 +10,12 @@ from zlib import crc32
 
 from refjs.storage.body_store import LABEL, BodyStore, Survivor
 from refjs.stream.message_index import ROWS, UNKNOWN, LostPage, MessageIndex
-from refjs.stream.store import MessageStore, SubjectChain, size_of
+from refjs.stream.store import MessageStore, SubjectChain, stored_size_for_length
 from refjs.types.message import StoredMessage
 from refjs.types.units import Seq
 
 
-def label_of(message: StoredMessage, body_store: BodyStore) -> bytes:
+def body_label(message: StoredMessage, body_store: BodyStore) -> bytes:
     """Return the label to store with a copy of the message's body, or empty bytes if ``body_store`` needs none."""
     if not body_store.needs_labels:
         return b""
@@ -63,7 +63,7 @@ def rebuild_pages(store: MessageStore, lost: list[LostPage], *, derives: bool) -
     locations = pages.locations()  # Reading all pages moves some, which must be counted before the release.
     body_store.release_all()
     for location, size in locations:
-        body_store.claim(location, size)
+        body_store.mark_in_use(location, size)
 
 
 def _find_subject_chain(
@@ -103,11 +103,11 @@ def _rebuild_subject_chains(store: MessageStore, pages: MessageIndex) -> None:
         chain.oldest_seq = chain.oldest_seq or seq
         chain.newest_seq, ahead[chain] = seq, row.newer
         chain.count += 1
-        store.bytes += size_of(store.storage, chain.subject, row.header_size, row.size)
+        store.bytes += stored_size_for_length(store.storage, chain.subject, row.header_size, row.size)
     for chain, newer in ahead.items():
         if newer:
             pages.link(chain.newest_seq, newer=0)
     for chain in chains:
         if chain is not None and chain.count == 0:
-            store.end_chain(chain)
-    store.find_first()
+            store.remove_empty_chain(chain)
+    store.update_first_seq()

@@ -71,7 +71,7 @@ class IndexRow:
 
 @final
 class LostPage(NamedTuple):
-    """What a checkpoint says about a page that cannot be read. ``present`` is a bitmap of its stored messages."""
+    """What a checkpoint says about a page that cannot be read. ``presence_bitmap`` marks its stored messages."""
 
     number: int
     present: int
@@ -121,11 +121,11 @@ class _Page:
             self.lowest = min(self.lowest, segment) if self.lowest else segment
             self.highest = max(self.highest, segment)
 
-    def present(self) -> int:
+    def presence_bitmap(self) -> int:
         """Return one bit for each row that has a message."""
         return ((1 << (self.count + self.absent.bit_count())) - 1) ^ self.absent
 
-    def survey(self) -> None:
+    def recompute_summary(self) -> None:
         """Recompute ``absent`` and the bounds from the loaded rows."""
         chains, ends = _subject_ids_in(self.rows, 0), _location_high_bits_in(self.rows)
         self.absent = int("".join(["0" if chain else "1" for chain in reversed(chains)]), 2)
@@ -250,7 +250,7 @@ class MessageIndex:
         _LINK.pack_into(self._load_rows(seq // ROWS, page), seq % ROWS * _ROW_SIZE + field, value)
         page.changes += 1
 
-    def next_from(self, seq: Seq) -> Seq:
+    def next_seq_from(self, seq: Seq) -> Seq:
         """Return the first sequence at or after ``seq`` that has a row, or 0."""
         while seq < self.end:
             number = seq // ROWS
@@ -274,7 +274,7 @@ class MessageIndex:
     def count_between(self, start: Seq, end: Seq, chains: set[int]) -> int:
         """Return the number of indexed messages in ``[start, end)`` whose subject ID is in ``chains``."""
         count = 0
-        for first, numbers in self.chains_from(start, end):
+        for first, numbers in self.subject_ids_from(start, end):
             count += sum(map(chains.__contains__, numbers[: end - first]))
         return count
 
@@ -289,7 +289,7 @@ class MessageIndex:
             else count + len(list(filter(None, _subject_ids_in(self._load_rows(first, page), seq % ROWS))))
         )
 
-    def chains_from(self, seq: Seq, end: Seq = 0) -> Iterator[tuple[Seq, list[int]]]:
+    def subject_ids_from(self, seq: Seq, end: Seq = 0) -> Iterator[tuple[Seq, list[int]]]:
         """Yield the numeric subject IDs of the messages at or after ``seq``, one index page at a time.
 
         Each yielded pair holds a starting sequence and a list with one subject ID per sequence, up to the end of the
@@ -301,7 +301,7 @@ class MessageIndex:
             first = max(seq, number * ROWS)
             yield first, _subject_ids_in(self._load_rows(number, self._pages[number]), first % ROWS)
 
-    def stored_in(self, number: int) -> list[Seq]:
+    def seqs_in_page(self, number: int) -> list[Seq]:
         """Return the sequences of the messages in the index page ``number``.
 
         If an index page has no deleted messages, its sequences are computed without reading the page from disk.
@@ -313,9 +313,9 @@ class MessageIndex:
             return list(range(start, start + ROWS))
         return [seq for seq, chain in enumerate(_subject_ids_in(self._load_rows(number, page), 0), start) if chain]
 
-    def chains_between(self, start: Seq, end: Seq) -> Iterator[tuple[Seq, int]]:
+    def subject_ids_between(self, start: Seq, end: Seq) -> Iterator[tuple[Seq, int]]:
         """Yield the sequence and the numeric subject ID of each indexed message in ``[start, end)``."""
-        for first, numbers in self.chains_from(start, end):
+        for first, numbers in self.subject_ids_from(start, end):
             for seq, chain in enumerate(numbers[: end - first], first):
                 if chain:
                     yield seq, chain
@@ -341,7 +341,7 @@ class MessageIndex:
             number for number, page in self._pages.items() if page.lowest <= segment <= page.highest and number >= first
         ]
 
-    def inside(self, segment: int, number: int) -> list[Seq]:
+    def page_seqs_in_segment(self, segment: int, number: int) -> list[Seq]:
         """Return the sequences of the messages in index page ``number`` whose bodies are in the file ``segment``."""
         rows = self._load_rows(number, self._pages[number])
         locations, shift = _location_high_bits_in(rows), SEGMENT_SHIFT - 32
@@ -351,7 +351,7 @@ class MessageIndex:
         chains = _subject_ids_in(rows, 0)
         return [number * ROWS + at for at, each in enumerate(locations) if each >> shift == segment and chains[at]]
 
-    def rows_in(self, segment: int, *, trusts_bounds: bool = True) -> list[tuple[Seq, int, int]]:
+    def rows_in_segment(self, segment: int, *, trusts_bounds: bool = True) -> list[tuple[Seq, int, int]]:
         """Return the sequence, the location and the size of each message whose body is in the file ``segment``."""
         found: list[tuple[Seq, int, int]] = []
         for number in self.around(segment) if trusts_bounds else list(self._pages):
@@ -359,14 +359,14 @@ class MessageIndex:
             found += [(seq, row[4], row[2]) for seq, row in rows if row[0] and row[4] >> SEGMENT_SHIFT == segment]
         return found
 
-    def copies_in(self, segment: int) -> list[tuple[int, int]]:
+    def page_copies_in_segment(self, segment: int) -> list[tuple[int, int]]:
         """Return the location and the size of each copy of an index page in the file ``segment``."""
         return [each for each in self._page_copy_locations() if each[0] >> SEGMENT_SHIFT == segment]
 
-    def presence(self, start: Seq, end: Seq, most: int) -> dict[int, int]:
+    def presence_bitmaps(self, start: Seq, end: Seq, most: int) -> dict[int, int]:
         """Return up to ``most`` pages that overlap ``[start, end)``, each as a bitmap of its stored messages."""
         numbers = [number for number in self._pages if start // ROWS <= number and number * ROWS < end]
-        return {number: self._pages[number].present() for number in numbers[:most]}
+        return {number: self._pages[number].presence_bitmap() for number in numbers[:most]}
 
     def all(self) -> Iterator[tuple[Seq, IndexRow]]:
         """Yield all index rows with their sequences. The caller may update rows with ``link`` while iterating."""
@@ -387,12 +387,12 @@ class MessageIndex:
         else:
             self.missing[seq] = None
 
-    def narrow(self, number: int) -> None:
+    def tighten_segment_bounds(self, number: int) -> None:
         """Make the segment bounds of the page ``number`` exact, after bodies have moved."""
         self._load_rows(number, self._pages[number])
-        self._pages[number].survey()
+        self._pages[number].recompute_summary()
 
-    def take_lost(self, *, is_old: bool) -> list[LostPage]:
+    def take_lost_pages(self, *, is_old: bool) -> list[LostPage]:
         """Read every page, and remove and return the pages whose copies are both unreadable.
 
         ``is_old`` means that an earlier format saved the index. It lacks ``absent``, and 0.3.0 wrote wrong bounds.
@@ -403,12 +403,14 @@ class MessageIndex:
                 self._read(page)
                 self._check_twin(page)
                 if is_old:
-                    self.narrow(number)
+                    self.tighten_segment_bounds(number)
                 elif page.changes:  # Only a loaded page is written again.
                     self._load_rows(number, page)
             except LostBodyError:
                 lost.append(
-                    LostPage(number, UNKNOWN if is_old else page.present(), page.lowest * (not is_old), page.highest)
+                    LostPage(
+                        number, UNKNOWN if is_old else page.presence_bitmap(), page.lowest * (not is_old), page.highest
+                    )
                 )
                 self.count -= self._pages.pop(number).count
         return lost
@@ -523,7 +525,7 @@ class MessageIndex:
         try:
             return self._read_copy(page, page.twin)
         except LostBodyError:
-            return self._body_store.read_combined(page.location, page.twin)
+            return self._body_store.merge_damaged_copies(page.location, page.twin)
 
     def _read_copy(self, page: _Page, location: int) -> bytes:
         data = self._body_store.read(location)

@@ -12,7 +12,7 @@ from typing import Final
 
 from refjs.errors import table
 from refjs.errors.table import ApiError
-from refjs.stream.function_rules import transform_fault
+from refjs.stream.function_rules import transform_error
 from refjs.stream.origins import source_key
 from refjs.subject.grammar import collides, is_subset, is_valid_config_subject, is_valid_literal
 from refjs.subject.interest import Interest
@@ -68,7 +68,7 @@ def _check_mirror_filters(config: StreamConfig, mirror: StreamSource) -> ApiErro
     for transform in mirror.subject_transforms:
         if not _is_valid_filter(transform.src):
             return table.MIRROR_INVALID_SUBJECT_FILTER.filled(f"invalid subject {transform.src}")
-        if fault := transform_fault(transform):
+        if fault := transform_error(transform):
             return table.MIRROR_INVALID_TRANSFORM_DESTINATION.filled(fault)
     return (
         table.MIRROR_OVERLAPPING_SUBJECT_FILTERS
@@ -118,7 +118,7 @@ def _check_source(source: StreamSource, profile: Profile) -> ApiError | None:
     for transform in source.subject_transforms:
         if not _is_valid_filter(transform.src):
             return table.SOURCE_INVALID_SUBJECT_FILTER.filled(f"invalid subject {transform.src}")
-        if fault := transform_fault(transform):
+        if fault := transform_error(transform):
             return table.SOURCE_INVALID_TRANSFORM_DESTINATION.filled(fault)
     return (
         table.SOURCE_OVERLAPPING_SUBJECT_FILTERS

@@ -6,7 +6,7 @@ from typing import Final
 
 from refjs.subject.account_hash import short_hash
 from refjs.types.config import StreamSource
-from refjs.types.digits import read_u64
+from refjs.types.digits import parse_u64
 from refjs.types.units import Seq, Subject
 from refjs.wire import headers
 
@@ -40,7 +40,7 @@ def filters_of(source: StreamSource) -> list[str]:
     return [source.filter_subject] if source.filter_subject else []
 
 
-def as_copied(header_size: int, body: bytes) -> tuple[int, bytes]:
+def without_origin_headers(header_size: int, body: bytes) -> tuple[int, bytes]:
     """Return the header size and body of a message, without the headers that apply only to the origin stream."""
     if header_size == 0 or body.find(b"\r\nNats-", 0, header_size) < 0:
         return header_size, body
@@ -49,7 +49,7 @@ def as_copied(header_size: int, body: bytes) -> tuple[int, bytes]:
     return len(block), block + body[header_size:]
 
 
-def as_sourced(
+def with_source_header(
     key: str, seq: Seq, subject: Subject, identity: bytes, header_size: int, body: bytes
 ) -> tuple[int, bytes]:
     """Return the header size and body of a sourced message, with ``Nats-Stream-Source`` added (STR-SRC-003).
@@ -58,20 +58,20 @@ def as_sourced(
     """
     name, _, taken = key.encode().partition(b" ")
     value = b" ".join([name, b"%d" % seq, taken, *([subject] if subject else []), *([identity] if identity else [])])
-    header_size, body = as_copied(header_size, body)
+    header_size, body = without_origin_headers(header_size, body)
     block = headers.without(body[:header_size], [SOURCE_HEADER]) if header_size else b""
     block = headers.with_headers(block, [(SOURCE_HEADER, value)])
     return len(block), block + body[header_size:]
 
 
-def read_origin(block: bytes) -> tuple[str, Seq, bytes] | None:
+def parse_source_header(block: bytes) -> tuple[str, Seq, bytes] | None:
     """Parse the ``Nats-Stream-Source`` header, or return None if the header is missing or invalid.
 
     The result holds the key of the source, the message's sequence in the origin stream, and the unique ID of the origin
     stream.
     """
     parts = (headers.get(block, SOURCE_HEADER) or b"").decode(errors="replace").split(" ")
-    seq = read_u64(parts[1].encode()) if len(parts) >= _PARTS_MIN else None
+    seq = parse_u64(parts[1].encode()) if len(parts) >= _PARTS_MIN else None
     if seq is None:
         return None
     identity = parts[_IDENTITY].encode() if len(parts) > _IDENTITY else b""

@@ -13,7 +13,7 @@ from typing import Final, TypeAlias
 from refjs.storage.body_store import BodyStore
 from refjs.storage.codec import CorruptData, Reader, Writer
 from refjs.stream.gaps import LONG_GAP
-from refjs.stream.index_rebuild import label_of, rebuild_pages
+from refjs.stream.index_rebuild import body_label, rebuild_pages
 from refjs.stream.message_index import VERSION
 from refjs.stream.store import CACHED_BYTES_MAX, CACHED_MAX, MessageStore, SubjectChain
 from refjs.types.message import StoredMessage
@@ -68,9 +68,9 @@ def _store_bodies(body_store: BodyStore, messages: list[StoredMessage]) -> None:
     needs_labels = body_store.needs_labels
     for message in messages:
         if message.location > 0:
-            body_store.claim(message.location, message.size)
+            body_store.mark_in_use(message.location, message.size)
         elif message.location or needs_labels:
-            message.location = body_store.put(message.body, -message.location, label_of(message, body_store))
+            message.location = body_store.put(message.body, -message.location, body_label(message, body_store))
         else:
             unwritten.append(message)
     locations = body_store.put_all([message.body for message in unwritten])
@@ -97,7 +97,7 @@ def save_all(store: MessageStore) -> None:
         store.pages.save_all()
 
 
-def measure_index(store: MessageStore) -> int:
+def save_and_measure_index(store: MessageStore) -> int:
     """Call ``save_all``, and return an estimate of the disk space that ``write_index`` then needs."""
     save_all(store)
     subjects = sum([len(chain.subject) + _CHAIN_SIZE for chain in store.chains if chain is not None])
@@ -143,7 +143,7 @@ def read_index(store: MessageStore, reader: Reader, *, version: int = VERSION, d
     if pages.count and store.last_seq - pages.end > LONG_GAP:
         store.gaps.add(pages.end, store.last_seq + 1, store.first_seq)
     _load_chains(store, _read_chains(reader) if version > 1 else _read_chains_of_version_1(reader))
-    lost = pages.take_lost(is_old=version < VERSION)
+    lost = pages.take_lost_pages(is_old=version < VERSION)
     if lost:
         rebuild_pages(store, lost, derives=derives)
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final, final
 
 from refjs.stream.expiry import NO_TTL, parse_ttl
-from refjs.types.digits import U64_MAX, read_u64
+from refjs.types.digits import U64_MAX, parse_u64
 from refjs.types.units import Nanos, Seq, Subject
 from refjs.wire.headers import CRLF
 
@@ -91,7 +91,7 @@ class Conditions:
             self.scheduled = True
 
 
-def only_id(block: bytes) -> bytes | None:
+def msg_id_if_only_header(block: bytes) -> bytes | None:
     """Return the message ID if it is the only header in ``block``, which is the usual case, or else None."""
     if not block.startswith(_ID_FIRST) or not block.endswith(_BLOCK_END):
         return None
@@ -103,7 +103,7 @@ def only_id(block: bytes) -> bytes | None:
 
 def read_conditions(block: bytes) -> Conditions | None:
     """Return the conditions in the header ``block``, or None if the block has no ``Nats-*`` header."""
-    msg_id = only_id(block)
+    msg_id = msg_id_if_only_header(block)
     if msg_id is not None:
         conditions = Conditions([])
         conditions.msg_id = msg_id
@@ -115,5 +115,5 @@ def read_conditions(block: bytes) -> Conditions | None:
 def _parse_sequence(value: bytes) -> Seq:
     if not value:
         return ABSENT
-    seq = read_u64(value)
+    seq = parse_u64(value)
     return IMPOSSIBLE if seq is None else seq

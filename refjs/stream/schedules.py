@@ -12,8 +12,8 @@ from typing import Final, final
 from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.storage.codec import Reader, Writer
-from refjs.stream.cron import Cron, Offset, parse_cron, utc
-from refjs.stream.entries import Fire, Publish, made_from
+from refjs.stream.cron import Cron, Offset, parse_cron, utc_offset
+from refjs.stream.entries import Fire, Publish, with_body
 from refjs.stream.expiry import INVALID, NO_TTL, parse_ttl
 from refjs.stream.publish_headers import Conditions
 from refjs.stream.store import MessageStore
@@ -97,12 +97,12 @@ def pattern_of(block: bytes) -> Pattern | None:
     return parse_pattern(text.decode("utf-8", "replace"), zoned=has(block, ZONE)) if text else None
 
 
-def target_of(schedule: StoredMessage) -> Subject:
+def target_subject(schedule: StoredMessage) -> Subject:
     """Return the subject on which a schedule publishes its messages."""
     return get(schedule.headers(), _TARGET) or b""
 
 
-def zone_of(block: bytes) -> str:
+def time_zone_name(block: bytes) -> str:
     """Return the name of a schedule's time zone, or an empty string for UTC."""
     return (get(block, ZONE) or b"").decode("utf-8", "replace")
 
@@ -139,7 +139,7 @@ def _check_schedule(config: StreamConfig, entry: Publish, block: bytes) -> ApiEr
     if not get(block, _PATTERN):
         return None
     pattern = pattern_of(block)
-    if pattern is None or pattern.first_after(entry.timestamp, utc) is None:
+    if pattern is None or pattern.first_after(entry.timestamp, utc_offset) is None:
         return table.MESSAGE_SCHEDULES_PATTERN_INVALID
     ttl = parse_ttl(get(block, _TTL))
     if ttl == INVALID:
@@ -187,20 +187,20 @@ def _is_schedule(store: MessageStore, scheduler: Subject) -> bool:
     Also return True if the subject has no messages or if its last message cannot be read from disk.
     """
     chain = store.subjects.get(scheduler)
-    return chain is None or chain.newest.find_loss() is not None or has_pattern(chain.newest.headers())
+    return chain is None or chain.newest.find_loss() is not None or has_schedule_pattern(chain.newest.headers())
 
 
-def has_pattern(block: bytes) -> bool:
+def has_schedule_pattern(block: bytes) -> bool:
     """Return whether a message with these headers is a schedule."""
     return bool(get(block, _PATTERN))
 
 
-def gets_rollup(block: bytes) -> bool:
+def needs_rollup_header(block: bytes) -> bool:
     """Return whether a message with these headers is a schedule to which the stream adds a rollup header."""
-    return has_pattern(block) and not has(block, _ROLLS_UP)
+    return has_schedule_pattern(block) and not has(block, _ROLLS_UP)
 
 
-def rolled_up(entry: Publish, conditions: Conditions) -> Publish:
+def with_rollup_header(entry: Publish, conditions: Conditions) -> Publish:
     """Add a rollup header to a schedule, so that it replaces all other messages on its subject (STR-SCH-004)."""
     block = entry.body[: entry.header_size]
     if not get(block, _PATTERN):
@@ -210,10 +210,10 @@ def rolled_up(entry: Publish, conditions: Conditions) -> Publish:
     if not has(block, _ROLLS_UP):
         conditions.rollup = b"sub"
     block = with_headers(block, [(_ROLLS_UP, b"sub")])
-    return made_from(entry, len(block), block + entry.body[entry.header_size :])
+    return with_body(entry, len(block), block + entry.body[entry.header_size :])
 
 
-def ended_by(block: bytes) -> Subject:
+def cancelled_subject(block: bytes) -> Subject:
     """Return the subject whose schedule a stored message cancels, or an empty string if it cancels no schedule."""
     return get(block, _SCHEDULER) or b"" if get(block, _NEXT) == ONCE else b""
 
@@ -221,7 +221,7 @@ def ended_by(block: bytes) -> Subject:
 # -- firing -----------------------------------------------------------------------------------------------------------
 
 
-def next_text(time: Nanos | None, offset: int) -> bytes:
+def format_schedule_next(time: Nanos | None, offset: int) -> bytes:
     """Format the ``Nats-Schedule-Next`` value for ``time``, in a time zone that is ``offset`` seconds ahead of UTC."""
     if time is None:
         return ONCE
@@ -255,7 +255,7 @@ def fired(store: MessageStore, schedule: StoredMessage, entry: Fire) -> Publish:
     if rollup:
         pairs.append((_ROLLS_UP, rollup))
     made = with_headers(kept, pairs)
-    return Publish(entry.target or target_of(schedule), len(made), made + origin.payload(), entry.timestamp)
+    return Publish(entry.target or target_subject(schedule), len(made), made + origin.payload(), entry.timestamp)
 
 
 def _is_omitted_header(name: bytes) -> bool:

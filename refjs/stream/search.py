@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from refjs.stream.incremental import keep_tally, take_tally
+from refjs.stream.incremental import register_tally, take_tally
 from refjs.stream.incremental_state import Tally
 from refjs.stream.store import MessageStore, SubjectChain
-from refjs.subject.grammar import ANY_REST, has_wildcards, is_concrete, matches
+from refjs.subject.grammar import ANY_REST, has_no_empty_tokens, has_wildcards, matches
 from refjs.types.message import StoredMessage
 from refjs.types.units import Nanos, Seq, Subject
 
@@ -27,7 +27,7 @@ def next_matching(store: MessageStore, patterns: list[Subject], seq: Seq) -> Sto
         return store.next_from(seq)
     if len(patterns) == 1 and not has_wildcards(patterns[0]):
         return _find_next_on_subject(store, patterns[0], seq)
-    beginning = common_beginning(patterns[0]) if len(patterns) == 1 else b""
+    beginning = literal_prefix(patterns[0]) if len(patterns) == 1 else b""
 
     def is_wanted(subject: Subject) -> bool:
         return subject.startswith(beginning) and any(matches(pattern, subject) for pattern in patterns)
@@ -53,10 +53,10 @@ def _find_next_matching(store: MessageStore, is_wanted: Callable[[Subject], bool
         if message is None or is_wanted(message.subject):
             return message
         message = store.next_from(message.seq + 1)
-    return None if message is None else store.next_wanted(message.seq, is_wanted)
+    return None if message is None else store.next_matching(message.seq, is_wanted)
 
 
-def common_beginning(pattern: Subject) -> bytes:
+def literal_prefix(pattern: Subject) -> bytes:
     """Return the literal prefix of ``pattern``, which quickly rules out most subjects that do not match."""
     ends = [at for at in (pattern.find(b"*"), pattern.find(b">")) if at >= 0]
     return pattern[: min(ends)] if ends else pattern
@@ -95,8 +95,8 @@ def select(
     if last_of:
         return last_matching(store, last_of)
     if next_of:
-        return next_matching(store, [next_of], seq if since is None else seq_at(store, since))
-    return store.get(seq) if since is None else store.next_from(seq_at(store, since))
+        return next_matching(store, [next_of], seq if since is None else seq_at_time(store, since))
+    return store.get(seq) if since is None else store.next_from(seq_at_time(store, since))
 
 
 def last_per_subject(store: MessageStore, patterns: list[Subject]) -> list[Seq]:
@@ -116,10 +116,10 @@ def _find_matching_chains(store: MessageStore, patterns: list[Subject]) -> list[
     found = [subject for each in patterns for subject in store.subjects.subjects_matching(each)]
     if len(patterns) > 1:
         found = list(dict.fromkeys(found))
-    return [values[subject] for subject in (filter(is_concrete, found) if store.subjects.odd else found)]
+    return [values[subject] for subject in (filter(has_no_empty_tokens, found) if store.subjects.odd else found)]
 
 
-def seq_at(store: MessageStore, ts: Nanos) -> Seq:
+def seq_at_time(store: MessageStore, ts: Nanos) -> Seq:
     """Return the sequence of the first message stored at or after ``ts``, or ``last_seq + 1`` if there is none."""
     low, high = store.first_seq, store.last_seq + 1
     while low < high:
@@ -136,8 +136,8 @@ def seq_at(store: MessageStore, ts: Nanos) -> Seq:
 def count_from(store: MessageStore, patterns: list[Subject], seq: Seq, *, use_tally: bool = True) -> int:
     """Return the number of messages at or after ``seq`` that match one of ``patterns``.
 
-    An empty list of patterns matches every subject. If ``begin_tally`` has started counting the same messages in
-    advance, the partial count is reused and then discarded, unless ``use_tally`` is false.
+    An empty list of patterns matches every subject. If ``start_registered_tally`` has started counting the same
+    messages in advance, the partial count is reused and then discarded, unless ``use_tally`` is false.
     """
     if not patterns or any(store.subjects.is_covered_by(pattern) for pattern in patterns):
         return store.count_from(seq)
@@ -145,11 +145,11 @@ def count_from(store: MessageStore, patterns: list[Subject], seq: Seq, *, use_ta
         tally = take_tally(store, patterns, seq) if use_tally else None
         chains = _find_matching_chains(store, patterns)
         return store.count_from(seq, chains) if tally is None else tally.count + store.count_from(tally.next, chains)
-    others = [chain for subject, chain in store.subjects.values.items() if not is_concrete(subject)]
+    others = [chain for subject, chain in store.subjects.values.items() if not has_no_empty_tokens(subject)]
     return store.count_from(seq) - store.count_from(seq, others)
 
 
-def is_much_to_count(store: MessageStore, patterns: list[Subject], seq: Seq) -> bool:
+def is_count_expensive(store: MessageStore, patterns: list[Subject], seq: Seq) -> bool:
     """Return whether ``count_from`` may have to scan a very large number of messages."""
     if not patterns or ANY_REST in patterns or not store.first_seq < seq < store.last_seq - _MANY:
         return False
@@ -169,11 +169,11 @@ def new_tally(store: MessageStore, patterns: list[Subject], seq: Seq) -> Tally:
     )
 
 
-def begin_tally(store: MessageStore, patterns: list[Subject], seq: Seq) -> Tally:
+def start_registered_tally(store: MessageStore, patterns: list[Subject], seq: Seq) -> Tally:
     """Start an incremental message count that the store adjusts whenever a message is removed.
 
     A later call of ``count_from`` reuses the partial count and examines only the remaining messages.
     """
     tally = new_tally(store, patterns, seq)
-    keep_tally(store, tally)
+    register_tally(store, tally)
     return tally

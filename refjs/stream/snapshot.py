@@ -23,7 +23,7 @@ def write_stream(writer: Writer, stream: Stream) -> None:
         write_message(writer, message)
 
 
-def write_outline(writer: Writer, stream: Stream) -> None:
+def write_without_bodies(writer: Writer, stream: Stream) -> None:
     """Encode a stream like ``write_stream``, but with the size of each message body instead of its content.
 
     Encoding only the sizes avoids reading any message body from disk.
@@ -70,7 +70,7 @@ def read_stream(reader: Reader, profile: Profile, body_store: BodyStore | None =
     return stream
 
 
-def read_remains(reader: Reader, profile: Profile) -> tuple[Stream, Seq]:
+def read_truncated_stream(reader: Reader, profile: Profile) -> tuple[Stream, Seq]:
     """Decode as much as possible of a truncated ``write_stream`` encoding.
 
     Return the partially decoded stream and the sequence of the first message that was lost. Raise ``CorruptData`` if

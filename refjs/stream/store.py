@@ -39,10 +39,10 @@ _ERASED: Final = "its record has been erased"
 
 def stored_size(storage: StorageKind, subject: Subject, header_size: int, body: bytes) -> int:
     """Return the number of bytes that a message counts towards the stream's limits (STR-INF-007)."""
-    return size_of(storage, subject, header_size, len(body))
+    return stored_size_for_length(storage, subject, header_size, len(body))
 
 
-def size_of(storage: StorageKind, subject: Subject, header_size: int, size: int) -> int:
+def stored_size_for_length(storage: StorageKind, subject: Subject, header_size: int, size: int) -> int:
     """Return the number of bytes that a message with a body of ``size`` bytes counts towards limits (STR-INF-007)."""
     if storage is StorageKind.MEMORY:
         return _MEMORY_OVERHEAD + len(subject) + size
@@ -160,7 +160,7 @@ class MessageStore(Home):
         self.cached_bytes += message.size
         if self.pages is not None and (len(self.cached) > CACHED_MAX or self.cached_bytes > CACHED_BYTES_MAX):
             self.must_spill = True
-        self.bytes += size_of(self.storage, message.subject, message.header_size, message.size)
+        self.bytes += stored_size_for_length(self.storage, message.subject, message.header_size, message.size)
         chain = self.subjects.values.get(message.subject)
         if chain is None:
             self._begin_chain(message.subject, seq)
@@ -218,8 +218,8 @@ class MessageStore(Home):
     def remove(self, message: StoredMessage, *, more: bool = False) -> None:
         """Remove a stored message, and advance the stream's first sequence if necessary.
 
-        If ``more`` is true, the store's first sequence is not updated, and the caller must call ``find_first`` after
-        removing the last of its messages.
+        If ``more`` is true, the store's first sequence is not updated, and the caller must call ``update_first_seq``
+        after removing the last of its messages.
         """
         seq = message.seq
         cached = self.cached.pop(seq, None)
@@ -232,20 +232,20 @@ class MessageStore(Home):
             self.pages.remove(seq)
             self._release_body(row.location, row.size)
             self._unlink_from_subject(message.subject, row.older, row.newer)
-        self.bytes -= size_of(self.storage, message.subject, message.header_size, message.size)
+        self.bytes -= stored_size_for_length(self.storage, message.subject, message.header_size, message.size)
         for tally in self.tallies:
             tally.removed(seq, message.subject)
         for removals in self.removals:
             removals.add(seq)
         if seq == self.first_seq and not more:
-            self.find_first()
+            self.update_first_seq()
 
     def _unlink_from_subject(self, subject: Subject, older: Seq, newer: Seq) -> None:
         chain = self.subjects.get(subject)
         assert chain is not None
         chain.count -= 1
         if chain.count == 0:
-            self.end_chain(chain)
+            self.remove_empty_chain(chain)
             return
         if older:
             self._set_subject_link(older, newer=newer)
@@ -256,7 +256,7 @@ class MessageStore(Home):
         else:
             chain.newest_seq = older
 
-    def end_chain(self, chain: SubjectChain) -> None:
+    def remove_empty_chain(self, chain: SubjectChain) -> None:
         """Forget a subject that has no messages left, and make its numeric ID available for reuse."""
         self.subjects.delete(chain.subject)
         self.chains[chain.number] = None
@@ -271,7 +271,7 @@ class MessageStore(Home):
         if location and self.body_store is not None:
             self.body_store.add_stray(abs(location))
 
-    def find_first(self) -> None:
+    def update_first_seq(self) -> None:
         """Set the store's first sequence and timestamp from its oldest message."""
         first = self.next_from(self.first_seq)
         self.first_seq = self.last_seq + 1 if first is None else first.seq
@@ -282,7 +282,7 @@ class MessageStore(Home):
 
         If ``next_seq`` is beyond the last sequence, the next message gets the sequence ``next_seq`` (STR-PRG-005).
         """
-        self.finish_removals()
+        self.finish_deleted_scans()
         count, self.tallies = len(self), []
         if self.pages is not None and self.body_store is not None:
             self.pages.clear()
@@ -306,7 +306,7 @@ class MessageStore(Home):
         self.is_gone = True
         self._discard_all_messages()
 
-    def finish_removals(self) -> None:
+    def finish_deleted_scans(self) -> None:
         """Complete every ongoing scan for deleted sequences, before the store's messages are dropped."""
         for removals in self.removals:
             removals.finish()
@@ -397,7 +397,7 @@ class MessageStore(Home):
         seq = max(seq, self.first_seq)
         pages, cached = self.pages, self.cached
         if pages is not None and seq < pages.end:
-            found = pages.next_from(seq) if pages.count else 0
+            found = pages.next_seq_from(seq) if pages.count else 0
             if found:
                 return self.get(found)
             seq = pages.end
@@ -408,14 +408,14 @@ class MessageStore(Home):
             seq = self.gaps.land(seq + 1)
         return None
 
-    def next_wanted(self, seq: Seq, is_wanted: Callable[[Subject], bool]) -> StoredMessage | None:
+    def next_matching(self, seq: Seq, is_wanted: Callable[[Subject], bool]) -> StoredMessage | None:
         """Return the first message at or after ``seq`` whose subject satisfies ``is_wanted``.
 
         The result of ``is_wanted`` is cached for each subject during the scan.
         """
         if self.pages is not None and seq < self.pages.end:
             known, wanted = {0}, set[int]()
-            for first, numbers in self.pages.chains_from(seq):
+            for first, numbers in self.pages.subject_ids_from(seq):
                 new = set(numbers) - known
                 known |= new
                 wanted |= {each for each in new if (chain := self.chains[each]) and is_wanted(chain.subject)}
@@ -438,7 +438,7 @@ class MessageStore(Home):
         """Return the messages in ``[start, end)`` whose subject satisfies ``is_wanted``."""
         found: list[StoredMessage] = []
         if self.pages is not None and start < self.pages.end:
-            for seq, number in self.pages.chains_between(start, min(end, self.pages.end)):
+            for seq, number in self.pages.subject_ids_between(start, min(end, self.pages.end)):
                 chain = self.chains[number]
                 if chain is not None and is_wanted(chain.subject):
                     found.append(self.must_get(seq))
@@ -450,11 +450,11 @@ class MessageStore(Home):
             message = self.next_from(message.seq + 1)
         return found
 
-    def chains_of(self, start: Seq, end: Seq) -> list[SubjectChain]:
+    def subject_chains_between(self, start: Seq, end: Seq) -> list[SubjectChain]:
         """Return, for each message in ``[start, end)`` in sequence order, the message list of its subject."""
         found: list[SubjectChain] = []
         if self.pages is not None and start < self.pages.end:
-            numbers = self.pages.chains_between(start, min(end, self.pages.end))
+            numbers = self.pages.subject_ids_between(start, min(end, self.pages.end))
             found = [chain for _, number in numbers if (chain := self.chains[number]) is not None]
             start = self.pages.end
         message = self.next_from(start)
@@ -523,7 +523,9 @@ class MessageStore(Home):
         messages = list(self.messages())
         assert len(messages) == len(self)
         assert [m.seq for m in messages] == sorted(m.seq for m in messages)
-        assert self.bytes == sum(size_of(self.storage, m.subject, m.header_size, m.size) for m in messages)
+        assert self.bytes == sum(
+            stored_size_for_length(self.storage, m.subject, m.header_size, m.size) for m in messages
+        )
         assert all(self.first_seq <= m.seq <= self.last_seq for m in messages)
         assert not messages or messages[0].seq == self.first_seq
         assert messages or self.first_seq == self.last_seq + 1 or self.last_seq == 0

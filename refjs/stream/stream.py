@@ -16,8 +16,8 @@ from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.storage.body_store import BodyStore
 from refjs.stream import counter, schedules
-from refjs.stream.counter_sources import carry_over
-from refjs.stream.duplicate_window import DuplicateWindow, concealed, is_concealed
+from refjs.stream.counter_sources import with_sources_header
+from refjs.stream.duplicate_window import DuplicateWindow, hash_msg_id, is_hashed_msg_id
 from refjs.stream.entries import (
     Configure,
     DeleteMessage,
@@ -37,15 +37,15 @@ from refjs.stream.entries import (
     StreamEntry,
     TrimPerSubject,
     TrimRange,
-    made_from,
+    with_body,
 )
 from refjs.stream.expiry import INVALID, NO_TTL, Expiry
 from refjs.stream.limits import ENFORCEMENT_ORDER, Limit, is_enforced
 from refjs.stream.publish_headers import ABSENT, Conditions, read_conditions
 from refjs.stream.schedules import Schedules
-from refjs.stream.search import common_beginning, last_matching
+from refjs.stream.search import last_matching, literal_prefix
 from refjs.stream.sequence_limits import LAST_START, START_TOO_FAR
-from refjs.stream.store import MessageStore, size_of, stored_size
+from refjs.stream.store import MessageStore, stored_size, stored_size_for_length
 from refjs.subject.grammar import has_wildcards, matches
 from refjs.types.config import Discard, StorageKind, StreamConfig
 from refjs.types.message import StoredMessage
@@ -184,9 +184,9 @@ class Stream:
 
     def _check_erased_id(self, expected: bytes) -> Refused | None:
         """Reject an expected last message ID that differs from ``last_msg_id``, unless it is that ID in plain form."""
-        if concealed(expected) == self.last_msg_id:
+        if hash_msg_id(expected) == self.last_msg_id:
             return None
-        shown = self._erased_last_id if is_concealed(self.last_msg_id) else self.last_msg_id
+        shown = self._erased_last_id if is_hashed_msg_id(self.last_msg_id) else self.last_msg_id
         return Refused(table.STREAM_WRONG_LAST_MSG_ID.filled(shown.decode(errors="replace")))
 
     def check_sequences(self, entry: Publish, wanted: Conditions) -> Refused | None:
@@ -307,7 +307,7 @@ class Stream:
         rollup = b"" if conditions is None else conditions.rollup
         self.enforce_limits(message, rollup)
         if conditions is not None and conditions.scheduled and self.config.allow_msg_schedules:
-            self._remove_schedule(schedules.ended_by(message.headers()))
+            self._remove_schedule(schedules.cancelled_subject(message.headers()))
         return Stored(message, rollup, previous)
 
     def enforce_limits(self, message: StoredMessage, rollup: bytes) -> None:
@@ -359,7 +359,7 @@ class Stream:
         if conditions.increment and self.profile.counters:
             return self._apply_counter_increment(entry, conditions.increment)
         if conditions.scheduled and self.config.allow_msg_schedules and not conditions.rollup:
-            entry = schedules.rolled_up(entry, conditions)
+            entry = schedules.with_rollup_header(entry, conditions)
         marker_ttl = self.config.subject_delete_marker_ttl
         if 0 < conditions.ttl < marker_ttl and self.config.max_msgs_per_subject != 1:
             return _with_header(entry, b"Nats-TTL", b"%d" % (marker_ttl // SECOND))
@@ -370,8 +370,8 @@ class Stream:
         payload = counter.add(last, increment) if last is None or last.find_loss() is None else None
         if payload is None:
             return Refused(table.MESSAGE_COUNTER_BROKEN)
-        block = carry_over(last, entry.body[: entry.header_size])
-        return made_from(entry, len(block), block + payload)
+        block = with_sources_header(last, entry.body[: entry.header_size])
+        return with_body(entry, len(block), block + payload)
 
     def _remember(self, conditions: Conditions | None, seq: Seq, timestamp: Nanos) -> None:
         self.last_msg_id = b"" if conditions is None else conditions.msg_id
@@ -494,7 +494,7 @@ class Stream:
     def _trim_per_subject(self, entry: TrimPerSubject) -> Removed:
         self.timestamp = max(self.timestamp, entry.timestamp)
         count = 0
-        for chain in self.store.chains_of(entry.start, entry.end):
+        for chain in self.store.subject_chains_between(entry.start, entry.end):
             if chain.count > entry.limit:
                 self._remove_message(chain.oldest)
                 count += 1
@@ -509,14 +509,14 @@ class Stream:
         for message in messages:
             self._remove_message(message, more=True)
         if is_first_among:
-            self.store.find_first()
+            self.store.update_first_seq()
         return Removed(len(messages))
 
     def _messages_in_range(self, start: Seq, end: Seq, pattern: Subject) -> list[StoredMessage]:
         """Return the messages in ``[start, end)`` whose subject matches ``pattern``. An empty pattern matches all."""
         if pattern in _EVERY_SUBJECT:
             return self.store.between(start, end, lambda _subject: True)
-        beginning = common_beginning(pattern)
+        beginning = literal_prefix(pattern)
         return self.store.between(
             start, end, lambda subject: subject.startswith(beginning) and matches(pattern, subject)
         )
@@ -559,9 +559,9 @@ class Stream:
 
     def _hash_erased_msg_id(self, seq: Seq) -> None:
         """Replace the ID of an erased message with its hash, which still detects duplicates (STR-MDEL-001)."""
-        msg_id, last = self.window.conceal(seq), self.last_msg_id
-        if last and not is_concealed(last) and (last == msg_id or seq == self.store.last_seq):
-            self.last_msg_id, self._erased_last_id = concealed(last), last
+        msg_id, last = self.window.replace_id_with_hash(seq), self.last_msg_id
+        if last and not is_hashed_msg_id(last) and (last == msg_id or seq == self.store.last_seq):
+            self.last_msg_id, self._erased_last_id = hash_msg_id(last), last
 
     def id_seqs(self) -> tuple[Seq, Seq]:
         """Return bounds on the sequences of the messages whose IDs are part of the stream's state, or zeros."""
@@ -708,7 +708,7 @@ def _is_delete_marker(block: bytes) -> bool:
 def _with_header(entry: Publish, name: bytes, value: bytes) -> Publish:
     """Return ``entry`` with the header ``name`` set to ``value``."""
     block = with_headers(without(entry.body[: entry.header_size], [name]), [(name, value)])
-    return made_from(entry, len(block), block + entry.body[entry.header_size :])
+    return with_body(entry, len(block), block + entry.body[entry.header_size :])
 
 
 def _seq_of(message: StoredMessage) -> Seq:
@@ -734,7 +734,9 @@ def find_limit_error(
     if 0 < config.max_msgs <= len(store) and yields is None:
         return Refused(table.STREAM_STORE_FAILED.filled("maximum messages exceeded"))
     size = stored_size(config.storage, entry.subject, entry.header_size, entry.body)
-    freed = 0 if yields is None else size_of(config.storage, yields.subject, yields.header_size, yields.size)
+    freed = (
+        0 if yields is None else stored_size_for_length(config.storage, yields.subject, yields.header_size, yields.size)
+    )
     if 0 < config.max_bytes < store.bytes + size and freed < size:
         return Refused(table.STREAM_STORE_FAILED.filled("maximum bytes exceeded"))
     return crowded

@@ -83,7 +83,7 @@ class WildcardPositions:
         self._wild = bool(self._of_index) or source[-1] == b">"
 
     @property
-    def wild(self) -> bool:
+    def has_wildcards(self) -> bool:
         """Whether the source subject contains a ``*`` or ``>`` wildcard."""
         return self._wild
 
@@ -115,7 +115,7 @@ def _read_partition(arguments: list[bytes], positions: WildcardPositions) -> Par
     if len(known) < len(numbers) or known[0] > _INT32_MAX:
         return BAD_ARGUMENT
     found: list[int] = []
-    for index in known[1:] if positions.wild else []:
+    for index in known[1:] if positions.has_wildcards else []:
         position = positions.find(index)
         if isinstance(position, Fault):
             return position
@@ -212,7 +212,7 @@ def is_call(token: bytes) -> bool:
     return token.startswith(b"{{") and token.endswith(b"}}") and token != b"{{}}"
 
 
-def find_call(token: bytes) -> Call | None:
+def parse_call(token: bytes) -> Call | None:
     """Parse the function call in ``token``. Return None if the token names no known function."""
     for function in _FUNCTIONS:
         found = function.pattern.search(token)

@@ -53,7 +53,7 @@ def is_valid_pattern(subject: Subject) -> bool:
     return b"" not in parts and ANY_REST not in parts[:-1]
 
 
-def is_concrete(subject: Subject) -> bool:
+def has_no_empty_tokens(subject: Subject) -> bool:
     """Return whether ``subject`` has no empty token, treating ``*`` and ``>`` as ordinary tokens (PRO-SUB-003)."""
     return subject != b"" and not subject.startswith(DOT) and not subject.endswith(DOT) and subject.find(b"..") < 0
 
@@ -61,7 +61,7 @@ def is_concrete(subject: Subject) -> bool:
 def is_valid_literal(subject: Subject) -> bool:
     """Return whether ``subject`` is a valid literal, with no empty tokens and no wildcards (PRO-SUB-003)."""
     if _STAR not in subject and _ANGLE not in subject:
-        return is_concrete(subject)
+        return has_no_empty_tokens(subject)
     parts = subject.split(DOT)
     return b"" not in parts and ANY_TOKEN not in parts and ANY_REST not in parts
 

@@ -100,19 +100,19 @@ def _parse_wildcard_reference(token: bytes) -> int:
     return int(digits.lstrip(b"0")[:_DIGITS_MAX] or b"0")
 
 
-def prefixed(prefix: Subject, subject: Subject) -> Subject:
+def with_prefix(prefix: Subject, subject: Subject) -> Subject:
     """Return ``subject`` with an import's ``prefix`` prepended."""
     return prefix + subject if prefix.endswith(b".") else prefix + b"." + subject
 
 
-def imported_as(subject: Subject, to: Subject, prefix: Subject) -> Subject:
+def importer_subject(subject: Subject, to: Subject, prefix: Subject) -> Subject:
     """Return the subject on which an importer receives a stream, given the import's options (CFG-TOP-006)."""
     if prefix:
-        return prefixed(prefix, subject)
+        return with_prefix(prefix, subject)
     return to or subject
 
 
-def interest_there(subject: Subject, to: Subject, wanted: Subject) -> Subject:
+def exporter_subject(subject: Subject, to: Subject, wanted: Subject) -> Subject:
     """Return the subject in the exporting account that corresponds to an importer's subscription to ``wanted``.
 
     The import maps the exporting account's ``subject`` to the importing account's subject ``to``. The patterns

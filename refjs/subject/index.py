@@ -109,7 +109,7 @@ class SubjectTree(Generic[V]):
                 break
             del path[depth - 1].branches[parts[depth - 1]]
 
-    def take_apart(self, count: int) -> int:
+    def free_subjects(self, count: int) -> int:
         """Free about ``count`` subjects from a subject tree that is no longer in use.
 
         If the tree becomes empty before the work budget ``count`` is used up, return the remaining budget.

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from typing import Final, Generic, TypeVar, final
 
-from refjs.subject.grammar import ANY_REST, ANY_TOKEN, DOT, has_wildcards, is_concrete
+from refjs.subject.grammar import ANY_REST, ANY_TOKEN, DOT, has_no_empty_tokens, has_wildcards
 from refjs.types.units import Subject
 
 T = TypeVar("T")
@@ -72,20 +72,20 @@ class _Node(Generic[T]):
         else:
             del self.literals[token]
 
-    def is_bare(self) -> bool:
+    def is_empty(self) -> bool:
         """Return whether this node has no items and no children."""
         return not self.items and not self.literals and self.any_token is None and self.any_rest is None
 
-    def forks(self) -> bool:
+    def is_needed_without_child(self) -> bool:
         """Return whether this node would still be needed after one of its children is removed."""
         following = len(self.literals) + (self.any_token is not None) + (self.any_rest is not None)
         return following > 1 or len(self.items) > 0
 
-    def is_end(self) -> bool:
+    def is_terminal(self) -> bool:
         """Return whether this node has no literal or ``*`` child, so that later tokens cannot affect a match."""
         return not self.literals and self.any_token is None
 
-    def followers(self) -> list[_Node[T]]:
+    def child_nodes(self) -> list[_Node[T]]:
         """Return the child nodes: literal tokens in insertion order, then ``*``, then ``>``."""
         nodes = list(self.literals.values())
         if self.any_token is not None:
@@ -144,7 +144,7 @@ class Interest(Generic[T]):
         self._size -= 1
         if not node.items:
             del self._ends[pattern]
-            if node.is_bare():
+            if node.is_empty():
                 self._prune_branch(pattern)
         self._invalidate_cache(pattern)
         return True
@@ -155,7 +155,7 @@ class Interest(Generic[T]):
         node = last_fork = self._root
         branch = parts[0]
         for token in parts:
-            if node.forks():
+            if node.is_needed_without_child():
                 last_fork, branch = node, token
             found = node.child(token)
             assert found is not None, "every stored pattern must have a path in the trie"
@@ -212,7 +212,7 @@ class Interest(Generic[T]):
         every valid literal subject with that prefix matches the same items. A prefix length of 0 means that the result
         applies only to ``literal``.
         """
-        if not is_concrete(literal):
+        if not has_no_empty_tokens(literal):
             return (), 0
         found: list[T] = []
         decided = 0
@@ -229,14 +229,14 @@ class Interest(Generic[T]):
                 if node.any_token is not None:
                     following.append(node.any_token)
             if not following:
-                return tuple(found), decided if all(node.is_end() for node in level) else 0
+                return tuple(found), decided if all(node.is_terminal() for node in level) else 0
             level = following
             decided += len(token) + 1
         for node in level:
             found += node.items
         return tuple(found), 0
 
-    def ends_alike(self, literal: Subject) -> bool:
+    def is_last_token_irrelevant(self, literal: Subject) -> bool:
         """Return whether all subjects that differ from ``literal`` only in their last token match the same patterns."""
         level: list[_Node[T]] = [self._root]
         for token in literal.split(DOT)[:-1]:
@@ -272,7 +272,7 @@ def _patterns_below(level: list[_Node[T]]) -> list[Subject]:
     while level:
         following: list[_Node[T]] = []
         for node in level:
-            following.extend(node.followers())
+            following.extend(node.child_nodes())
         found.extend(node.pattern for node in following if node.items)
         level = following
     return found

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, final
 
-from refjs.subject.functions import Fault, WildcardPositions, find_call, is_call, parse_integer
+from refjs.subject.functions import Fault, WildcardPositions, is_call, parse_call, parse_integer
 from refjs.subject.grammar import ANY_REST, ANY_TOKEN, is_valid_pattern, matches
 from refjs.subject.parts import Literal, Part, Rest, Wildcard
 from refjs.types.rng import Rng
@@ -76,7 +76,7 @@ def _find_syntax_error(parts: list[bytes]) -> str:
         if position and parts[position - 1] == ANY_REST:
             return _MISPLACED.text(token)
         if is_call(token):
-            if find_call(token) is None:
+            if parse_call(token) is None:
                 return _UNKNOWN.text(token)
         elif any(blank in token for blank in _BLANKS):
             return _MISPLACED.reason
@@ -85,7 +85,7 @@ def _find_syntax_error(parts: list[bytes]) -> str:
 
 def _resolve_token(token: bytes, positions: WildcardPositions) -> Part | Fault:
     if is_call(token):
-        call = find_call(token)
+        call = parse_call(token)
         assert call is not None, "a well-formed call must name a known function"
         return call.resolve(positions)
     index = parse_integer(token[1:]) if token.startswith(b"$") else None

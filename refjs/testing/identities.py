@@ -13,8 +13,8 @@ from typing import Final, final
 
 from nacl.signing import SigningKey
 
-from refjs.account.claims.jwt import encode_part, write_token
-from refjs.account.claims.nkey import Role, encode_public, encode_seed
+from refjs.account.claims.jwt import encode_base64url, encode_jwt
+from refjs.account.claims.nkey import Role, encode_public_key, encode_seed
 
 UNLIMITED: Final[dict[str, object]] = {
     "subs": -1,
@@ -43,7 +43,7 @@ class Key:
 
     def __init__(self, role: Role, seed: bytes | None = None) -> None:
         self._key = SigningKey.generate() if seed is None else SigningKey(seed)
-        self.public: Final = encode_public(role, bytes(self._key.verify_key))
+        self.public: Final = encode_public_key(role, bytes(self._key.verify_key))
         """The public key, encoded as an nkey string."""
         self.seed: Final = encode_seed(role, bytes(self._key))
         """The seed, encoded as an nkey string."""
@@ -86,7 +86,7 @@ def token(kind: str, subject: str, signer: Key, body: dict[str, object]) -> str:
         **claims,
         "nats": {**inner, "type": kind, "version": 2},
     }
-    return write_token(json.dumps(payload).encode(), signer.sign)
+    return encode_jwt(json.dumps(payload).encode(), signer.sign)
 
 
 def first_version_token(kind: str, subject: str, signer: Key, body: dict[str, object], **beside: object) -> str:
@@ -95,9 +95,9 @@ def first_version_token(kind: str, subject: str, signer: Key, body: dict[str, ob
     Pass top-level claims such as ``name``, ``tags`` and ``issuer_account`` as keyword arguments.
     """
     payload = {"iat": int(time.time()), "iss": signer.public, "sub": subject, "type": kind, **beside, "nats": body}
-    signed = encode_part(json.dumps(payload).encode())
-    header = encode_part(b'{"typ":"jwt","alg":"ed25519"}')
-    return f"{header}.{signed}.{encode_part(signer.sign(signed.encode()))}"
+    signed = encode_base64url(json.dumps(payload).encode())
+    header = encode_base64url(b'{"typ":"jwt","alg":"ed25519"}')
+    return f"{header}.{signed}.{encode_base64url(signer.sign(signed.encode()))}"
 
 
 def operator_token(operator: Key, **body: object) -> str:

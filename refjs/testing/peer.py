@@ -249,7 +249,7 @@ class ServerProcess(ABC):
             process.kill()
             return process.wait()
         finally:
-            supervisor.release(process)
+            supervisor.unwatch(process)
 
 
 def _kill_if_running(process: supervisor.Process) -> None:

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from refjs.lazy_names import missing_extra
+from refjs.lazy_names import missing_extra_message
 
 if TYPE_CHECKING:
     from refjs.control.client import AsyncControl, Control
@@ -48,7 +48,7 @@ def _require_server_extra(fixture: str) -> Iterator[None]:
         missing = error.name or ""
         if missing.partition(".")[0] == "refjs":
             raise  # The missing module is part of refjs, so suggesting a pip extra would not help.
-        message = missing_extra(f"the fixture {fixture}", "server", missing)
+        message = missing_extra_message(f"the fixture {fixture}", "server", missing)
         raise pytest.fail.Exception(message, pytrace=False) from None
 
 

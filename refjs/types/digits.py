@@ -12,7 +12,7 @@ _ZERO: Final = 48
 _NINE: Final = 57
 
 
-def read_u64(digits: bytes) -> int | None:
+def parse_u64(digits: bytes) -> int | None:
     """Parse ``digits`` as an unsigned integer. Return None if the input is not numeric or exceeds 64 bits."""
     if len(digits) <= _DIGITS_SAFE:
         return _parse_short_number(digits)
@@ -25,9 +25,9 @@ def read_u64(digits: bytes) -> int | None:
     return value if value <= U64_MAX else None
 
 
-def u64_of(text: str) -> int | None:
+def parse_u64_text(text: str) -> int | None:
     """Parse arbitrary ``text`` as an unsigned 64-bit integer, or return None if it is not one."""
-    return read_u64(text.encode("utf-8", "replace"))
+    return parse_u64(text.encode("utf-8", "replace"))
 
 
 def _parse_short_number(digits: bytes) -> int | None:

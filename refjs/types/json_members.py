@@ -45,32 +45,32 @@ class Members:
         """Add a timestamp field, given in nanoseconds since the Unix epoch."""
         self.raw(name, f'"{format_time(value)}"')
 
-    def some_raw(self, name: str, text: str) -> None:
+    def optional_raw(self, name: str, text: str) -> None:
         """Add a field whose value is already encoded as JSON, unless ``text`` is empty."""
         if text:
             self.raw(name, text)
 
-    def some_text(self, name: str, value: str) -> None:
+    def optional_text(self, name: str, value: str) -> None:
         """Add a string field unless the string is empty."""
         if value:
             self.text(name, value)
 
-    def some_texts(self, name: str, values: list[str]) -> None:
+    def optional_texts(self, name: str, values: list[str]) -> None:
         """Add an array of strings unless the array is empty."""
         if values:
             self.raw(name, string_array(values))
 
-    def some_number(self, name: str, value: int) -> None:
+    def optional_number(self, name: str, value: int) -> None:
         """Add an integer field unless the value is 0."""
         if value:
             self.number(name, value)
 
-    def some_flag(self, name: str, *, value: bool) -> None:
+    def optional_flag(self, name: str, *, value: bool) -> None:
         """Add a boolean field only if the value is true."""
         if value:
             self.flag(name, value=True)
 
-    def some_map(self, name: str, values: dict[str, str]) -> None:
+    def optional_map(self, name: str, values: dict[str, str]) -> None:
         """Add an object with string values unless the object is empty."""
         if values:
             self.raw(name, string_map(values))
@@ -85,7 +85,7 @@ def array(items: list[str]) -> str:
     return "[" + ",".join(items) + "]"
 
 
-def laid_out(text: str, step: str = "  ") -> str:
+def indent_json(text: str, step: str = "  ") -> str:
     """Pretty-print compact JSON, indenting each level by ``step`` (EVT-MON-001).
 
     Empty objects and arrays stay on one line.

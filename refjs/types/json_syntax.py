@@ -235,7 +235,7 @@ class _Reader:
             found = self._current_byte()
             if found == ord('"'):
                 self.position += 1
-                return clean("".join(parts))
+                return normalize_surrogates("".join(parts))
             if found != ord("\\"):
                 raise self.unexpected("in string")
             parts.append(self._read_escape())
@@ -295,7 +295,7 @@ class _Reader:
         return JsonSyntaxError(f"invalid character {shown} {where}", self.position + 1)
 
 
-def clean(text: str) -> str:
+def normalize_surrogates(text: str) -> str:
     """Combine each surrogate pair in ``text`` into one character, and replace lone surrogates with U+FFFD."""
     return text if text.isascii() else _SURROGATES.sub("\ufffd", _PAIRS.sub(_combine_surrogates, text))
 

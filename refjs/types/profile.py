@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import Final, TypeAlias, final
 
 from refjs.lazy_dataclass import dataclass
-from refjs.types.digits import read_u64
+from refjs.types.digits import parse_u64
 
 Version: TypeAlias = tuple[int, int, int]
 
@@ -105,7 +105,7 @@ class Profile:
         if not self.checks_required_api_level:
             return False
         is_signed = demanded.startswith((b"+", b"-"))
-        level = read_u64(demanded[1:] if is_signed else demanded)
+        level = parse_u64(demanded[1:] if is_signed else demanded)
         return level is None or (level > self.api_level and not demanded.startswith(b"-"))
 
 

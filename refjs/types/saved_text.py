@@ -24,7 +24,7 @@ _ZEROS: Final = (  # which of the first four bytes are zero if the text starts w
 )
 
 
-def encoding_of(data: bytes) -> str:
+def detect_encoding(data: bytes) -> str:
     """Detect a file's encoding and return its Python codec name."""
     for mark, name in _MARKS:
         if data.startswith(mark):
@@ -42,5 +42,5 @@ def encoding_of(data: bytes) -> str:
 
 def as_utf8(data: bytes) -> bytes:
     """Convert a file's contents to UTF-8 without a BOM. Undecodable bytes become U+FFFD."""
-    encoding = encoding_of(data)
+    encoding = detect_encoding(data)
     return data if encoding == "utf-8" else data.decode(encoding, "replace").encode()

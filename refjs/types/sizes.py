@@ -7,7 +7,7 @@ from typing import Final
 _UNITS: Final = ("B", "KB", "MB", "GB", "TB", "PB")
 
 
-def friendly_size(size: int) -> str:
+def format_size(size: int) -> str:
     """Format a size with two decimals in the largest unit that keeps the value at least 1. Bytes have no decimals."""
     power = 0
     while size >> 10 * (power + 1) and power + 1 < len(_UNITS):

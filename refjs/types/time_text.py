@@ -11,7 +11,7 @@ import re
 from functools import lru_cache
 from typing import Final, final
 
-from refjs.types.digits import read_u64
+from refjs.types.digits import parse_u64
 from refjs.types.units import HOUR, MICROSECOND, MILLISECOND, MINUTE, SECOND, Nanos
 
 _LAYOUT: Final = "2006-01-02T15:04:05Z07:00"
@@ -83,21 +83,21 @@ def parse_time(text: str) -> Nanos:
     """Parse an RFC 3339 timestamp with any UTC offset. Raise ``TimeTextError`` if ``text`` is invalid."""
     reader = _TimeReader(text)
     year = reader.number(4, "2006")
-    reader.literal("-")
+    reader.expect_literal("-")
     month = reader.number(2, "01", within=(1, 12), name="month")
-    reader.literal("-")
+    reader.expect_literal("-")
     day = reader.number(2, "02")
-    reader.literal("T")
+    reader.expect_literal("T")
     hour = reader.number(2, "15", within=(0, 23), name="hour", shorter=True)
-    reader.literal(":")
+    reader.expect_literal(":")
     minute = reader.number(2, "04", within=(0, 59), name="minute")
-    reader.literal(":")
+    reader.expect_literal(":")
     second = reader.number(2, "05", within=(0, 59), name="second")
-    nanos = reader.fraction()
+    nanos = reader.read_fraction()
     offset = reader.zone()
     reader.end()
     if not 1 <= day <= _days_in_month(year, month):
-        raise reader.out_of_range("day")
+        raise reader.range_error("day")
     days = days_from_civil(year, month, day)
     return (((days * 24 + hour) * 60 + minute) * 60 + second - offset) * SECOND + nanos
 
@@ -113,7 +113,7 @@ def parse_duration(text: str) -> Nanos | None:
         if part is None or not (part[1] or part[2]):
             return None
         unit = _UNITS[part[3]]
-        whole = read_u64((part[1] or "0").encode())
+        whole = parse_u64((part[1] or "0").encode())
         if whole is None:
             return None
         fraction = (part[2] or "")[:_FRACTION_DIGITS_MAX]
@@ -176,16 +176,16 @@ class _TimeReader:
         self.position += len(digits)
         value = int(digits)
         if within is not None and not within[0] <= value <= within[1]:
-            raise self.out_of_range(name)
+            raise self.range_error(name)
         return value
 
-    def literal(self, char: str) -> None:
+    def expect_literal(self, char: str) -> None:
         """Consume the literal character ``char``."""
         if self.text[self.position : self.position + 1] != char:
             raise self._parse_error(char)
         self.position += 1
 
-    def fraction(self) -> Nanos:
+    def read_fraction(self) -> Nanos:
         """Consume the fractional seconds, if present. Digits beyond the ninth are ignored."""
         digits = self._digits_at(self.position + 1, len(self.text))
         if self.text[self.position : self.position + 1] not in (".", ",") or not digits:
@@ -204,9 +204,9 @@ class _TimeReader:
         if sign not in ("+", "-") or len(hours + minutes) != len("0000") or self.text[start + 3] != ":":
             raise self._parse_error("Z07:00")
         if int(hours) > 24:  # noqa: PLR2004 - nats-server accepts up to 24
-            raise self.out_of_range("time zone offset hour")
+            raise self.range_error("time zone offset hour")
         if int(minutes) > 60:  # noqa: PLR2004 - nats-server accepts up to 60
-            raise self.out_of_range("time zone offset minute")
+            raise self.range_error("time zone offset minute")
         self.position += len("+00:00")
         offset = int(hours) * 3_600 + int(minutes) * 60
         return -offset if sign == "-" else offset
@@ -216,7 +216,7 @@ class _TimeReader:
         if self.position < len(self.text):
             raise TimeTextError(f'parsing time "{self.text}": extra text: "{self.text[self.position :]}"')
 
-    def out_of_range(self, name: str) -> TimeTextError:
+    def range_error(self, name: str) -> TimeTextError:
         """Return the error for a timestamp element whose value is out of range."""
         return TimeTextError(f'parsing time "{self.text}": {name} out of range')
 

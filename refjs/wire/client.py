@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final, TypeAlias, final
 
-from refjs.types.digits import read_u64
+from refjs.types.digits import parse_u64
 from refjs.types.units import Subject
 
 PING: Final = b"PING\r\n"
@@ -198,7 +198,7 @@ def _parse_event(line: bytes) -> ServerEvent:
 
 
 def _size(digits: bytes, line: bytes) -> int:
-    size = read_u64(digits)
+    size = parse_u64(digits)
     if size is None:
         raise ProtocolError(f"the server sent an invalid message size: {line!r}")
     return size

@@ -10,7 +10,7 @@ from __future__ import annotations
 import json
 from typing import Final, TypeAlias, final
 
-from refjs.wire.record import Record, refuse_constant
+from refjs.wire.record import Record, reject_non_finite
 
 _Json: TypeAlias = "dict[str, object]"
 
@@ -128,5 +128,5 @@ def _pairs_to_dict(pairs: list[tuple[str, object]]) -> _Json:
     return members
 
 
-_DECODER: Final = json.JSONDecoder(parse_constant=refuse_constant, object_pairs_hook=_pairs_to_dict)
+_DECODER: Final = json.JSONDecoder(parse_constant=reject_non_finite, object_pairs_hook=_pairs_to_dict)
 """A shared JSON decoder, because creating a decoder takes longer than parsing a typical CONNECT."""

@@ -39,7 +39,7 @@ def size_line(size: int) -> bytes:
     return SIZE_LINES[size] if size < SIZE_LINES_KEPT else b"%d\r\n" % size
 
 
-def msg_after(head: bytes, reply: Subject, payload: bytes) -> bytes:
+def msg_with_head(head: bytes, reply: Subject, payload: bytes) -> bytes:
     """Return the ``MSG`` frame that begins with ``head``. An empty ``reply`` omits the reply subject."""
     line_end = size_line(len(payload))
     if reply:
@@ -49,12 +49,12 @@ def msg_after(head: bytes, reply: Subject, payload: bytes) -> bytes:
 
 def tail(reply: Subject, payload: bytes) -> bytes:
     """Return the part of a ``MSG`` frame after ``head``, which is the same for all receivers of the message."""
-    return msg_after(b"", reply, payload)
+    return msg_with_head(b"", reply, payload)
 
 
 def msg(subject: Subject, sid: bytes, reply: Subject, payload: bytes) -> bytes:
     """Encode a message without headers as ``MSG``. An empty ``reply`` omits the reply subject."""
-    return msg_after(head(subject, sid), reply, payload)
+    return msg_with_head(head(subject, sid), reply, payload)
 
 
 def hmsg(subject: Subject, sid: bytes, reply: Subject, header_size: int, body: bytes) -> bytes:

@@ -85,7 +85,7 @@ def with_headers(block: bytes, pairs: Pairs) -> bytes:
     return block.removesuffix(CRLF) + lines + CRLF
 
 
-def replaced(block: bytes, name: bytes, value: bytes) -> bytes:
+def replace_value(block: bytes, name: bytes, value: bytes) -> bytes:
     """Replace the first value of the header ``name``, which must be present in ``block``."""
     key = b"\r\n%b:" % name
     start = block.index(key) + len(key)

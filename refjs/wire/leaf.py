@@ -270,22 +270,22 @@ def connect(record: bytes) -> bytes:
     return b"CONNECT %b\r\n" % record
 
 
-def interest_began(subject: Subject, queue: bytes, weight: int) -> bytes:
+def encode_subscribe(subject: Subject, queue: bytes, weight: int) -> bytes:
     """Encode ``LS+``, including the member count for a queue group."""
     return b"LS+ %b %b %d\r\n" % (subject, queue, weight) if queue else b"LS+ %b\r\n" % subject
 
 
-def interest_ended(subject: Subject, queue: bytes) -> bytes:
+def encode_unsubscribe(subject: Subject, queue: bytes) -> bytes:
     """Encode ``LS-``, which withdraws a subscription."""
     return b"LS- %b %b\r\n" % (subject, queue) if queue else b"LS- %b\r\n" % subject
 
 
 def message(subject: Subject, reply: Subject, queues: list[bytes], header_size: int, body: bytes) -> bytes:
     """Encode ``LMSG``, or ``HMSG`` if the message has headers. An empty ``reply`` omits the reply subject."""
-    return b"%b\r\n%b\r\n" % (message_line(LeafMessage(subject, reply, queues, header_size, body)), body)
+    return b"%b\r\n%b\r\n" % (message_control_line(LeafMessage(subject, reply, queues, header_size, body)), body)
 
 
-def message_line(message: LeafMessage) -> bytes:
+def message_control_line(message: LeafMessage) -> bytes:
     """Return the control line of ``message``, without the CRLF."""
     subject, reply, queues, size = message.subject, message.reply, message.queues, len(message.body)
     if queues:

@@ -106,7 +106,7 @@ _SIZES: Final[dict[bytes, int]] = {b"%d" % size: size for size in range(1024)}
 _FIRST_LETTERS: Final = frozenset(name[:1] for name in _VERBS)
 
 
-def size_bound(limit: int) -> int:
+def max_body_size(limit: int) -> int:
     """Return the maximum body size for a configured ``limit``. A negative limit means unlimited (CFG-TOP-002)."""
     return limit if limit >= 0 else _UNBOUNDED
 

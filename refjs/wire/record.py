@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 from typing import final
 
-from refjs.types.json_syntax import clean
+from refjs.types.json_syntax import normalize_surrogates
 
 
 @final
@@ -30,7 +30,7 @@ class Record:
         """Return the string at ``key``, or ``default`` if the key is absent."""
         value = self._given.get(key)
         if isinstance(value, str):
-            return clean(value)
+            return normalize_surrogates(value)
         self.failed = self.failed or value is not None
         return default
 
@@ -58,7 +58,7 @@ class Record:
         if not isinstance(value, list):
             self.failed = True
             return []
-        texts = [clean(each) for each in value if isinstance(each, str)]
+        texts = [normalize_surrogates(each) for each in value if isinstance(each, str)]
         self.failed = self.failed or len(texts) != len(value)
         return texts
 
@@ -75,7 +75,7 @@ def read_record(text: bytes) -> Record | None:
     """Parse ``text`` as a JSON object. Return None if ``text`` is not a JSON object."""
     try:
         value: object = json.loads(
-            text.decode("utf-8", "replace"), parse_constant=refuse_constant, object_pairs_hook=_lowercase_keys
+            text.decode("utf-8", "replace"), parse_constant=reject_non_finite, object_pairs_hook=_lowercase_keys
         )
     except (ValueError, RecursionError):
         return None
@@ -86,6 +86,6 @@ def _lowercase_keys(pairs: list[tuple[str, object]]) -> dict[str, object]:
     return {key.lower(): value for key, value in pairs}
 
 
-def refuse_constant(constant: str) -> object:
+def reject_non_finite(constant: str) -> object:
     """Reject NaN and the infinities, which Python accepts even though they are not valid JSON."""
     raise ValueError(constant)

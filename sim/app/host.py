@@ -43,7 +43,7 @@ class NotSimulatedError(BadPlanError):
     """The application used something that the simulator cannot provide. The error message is one sentence."""
 
 
-def urls_of(servers: tuple[str, ...]) -> list[str]:
+def server_urls(servers: tuple[str, ...]) -> list[str]:
     """Return the URLs under which an application reaches the simulated servers."""
     return [f"nats://{name}:{PORT}" for name in servers]
 
@@ -98,7 +98,7 @@ class AppHost:
 
     def _start_main(self) -> None:
         async def call() -> None:
-            await self._load()(urls_of(self._servers))
+            await self._load()(server_urls(self._servers))
 
         self._main = self._loop.create_task(call(), name="main")
         self._main.add_done_callback(self._on_main_done)

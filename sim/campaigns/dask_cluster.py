@@ -31,7 +31,7 @@ Child loggers are listed individually, because some Dask loggers set their own l
 """
 
 
-def on_cluster(play: Callable[[int], Row], seeds: Sequence[int], address: str) -> Iterator[Row]:
+def run_on_cluster(play: Callable[[int], Row], seeds: Sequence[int], address: str) -> Iterator[Row]:
     """Call ``play`` for every seed on the Dask cluster, and yield the result of each run as it completes.
 
     Raises ``ConnectionError`` if the scheduler is unreachable, disconnects, or has no workers with refjs installed.

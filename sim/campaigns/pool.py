@@ -60,7 +60,7 @@ class Pool(Generic[Result]):
 
 
 @contextmanager
-def termination_interrupts() -> Iterator[None]:
+def sigterm_as_interrupt() -> Iterator[None]:
     """Treat SIGTERM like Ctrl-C, and ignore both after the first one, so that a command can save its results."""
     received: list[int] = []
 

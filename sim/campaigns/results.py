@@ -18,13 +18,13 @@ import msgspec
 
 import refjs
 import sim
-from refjs.lazy_names import missing_extra
+from refjs.lazy_names import missing_extra_message
 from refjs.types.units import Nanos
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import Kind
 from sim.limits import INT64_MAX
 from sim.plans.plan import Plan
-from sim.scenarios.custom import file_of
+from sim.scenarios.custom import scenario_file
 from sim.world.releases import Release
 
 PARQUET: Final = ".parquet"
@@ -86,9 +86,9 @@ def code_digest() -> str:
     return state.hexdigest()[:_DIGEST_LENGTH]
 
 
-def code_of(scenario: str) -> str:
+def scenario_code_digest(scenario: str) -> str:
     """Return a digest of the code that a scenario depends on, including a user's scenario file."""
-    file = file_of(scenario)
+    file = scenario_file(scenario)
     if file is None:
         return code_digest()
     return sha256(code_digest().encode() + file.read_bytes()).hexdigest()[:_DIGEST_LENGTH]
@@ -127,7 +127,7 @@ class Results:
         self, scenario: str, seeds: range, profile: Release | None = None, plan: Plan | None = None
     ) -> dict[int, Row]:
         """Return the stored runs that used the current code, the same release and the same plan, keyed by seed."""
-        wanted = scenario, profile, plan_digest(plan), code_of(scenario)
+        wanted = scenario, profile, plan_digest(plan), scenario_code_digest(scenario)
         found = (row for row in self._rows.values() if (row.scenario, row.profile, row.plan, row.code) == wanted)
         return {row.seed: row for row in sorted(found, key=lambda row: row.seed) if row.seed in seeds}
 
@@ -192,5 +192,5 @@ def _import_parquet() -> ModuleType:
     try:
         module = import_module("sim.campaigns.parquet")
     except ModuleNotFoundError as error:
-        raise BadResultsError(missing_extra("Parquet", "campaign")) from error
+        raise BadResultsError(missing_extra_message("Parquet", "campaign")) from error
     return module

@@ -12,11 +12,11 @@ from importlib import import_module
 from itertools import islice
 from typing import Final
 
-from refjs.lazy_names import missing_extra
+from refjs.lazy_names import missing_extra_message
 from sim.analysis.waits import waits
 from sim.bad_input import BadInputError
 from sim.campaigns.pool import Pool
-from sim.campaigns.results import Row, code_of, plan_digest
+from sim.campaigns.results import Row, plan_digest, scenario_code_digest
 from sim.plans.plan import Plan
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import collect_garbage, complete, generate_plan, infrequent_gc, run, with_profile
@@ -52,7 +52,7 @@ def play(name: str, seed: int, profile: Release | None = None, plan: Plan | None
         operations=len(outcome.history.records),
         simulated_ns=outcome.simulated_ns,
         cpu_seconds=outcome.cpu_seconds,
-        code=code_of(name),
+        code=scenario_code_digest(name),
         waited_ns=waited.client_ns,
         leaderless_ns=waited.leaderless_ns,
         plan=plan_digest(plan),
@@ -79,7 +79,7 @@ def campaign(
         try:
             cluster = import_module("sim.campaigns.dask_cluster")
         except ModuleNotFoundError as error:
-            raise NoClusterError(missing_extra("a Dask cluster", "campaign")) from error
+            raise NoClusterError(missing_extra_message("a Dask cluster", "campaign")) from error
         try:
             yield from cluster.on_cluster(play_seed, seeds, scheduler)
         except ConnectionError as error:

@@ -13,7 +13,7 @@ GRACE_NS: Final[Nanos] = 8 * SECOND
 """The time that all servers have to apply a confirmed change, counted from the end of the faults at the earliest."""
 
 
-def account_changes(evidence: Evidence) -> Verdict:
+def check_account_changes(evidence: Evidence) -> Verdict:
     """Check each login against the changes to its account that the server may or must have seen.
 
     A server must enforce a change that it confirmed itself, or a later one, even during faults and after a restart. It

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from sim.checkers.evidence import Evidence
-from sim.checkers.leadership import leader_due
+from sim.checkers.leadership import election_deadline
 from sim.checkers.verdict import Finding, Verdict, conclude, violation
 from sim.histories.records import Reanswered, VectorPlayed
 from sim.wording import listed
@@ -15,7 +15,7 @@ M7: Final = "each request gets only one response"
 M8: Final = "a request that was refused never takes effect"
 
 
-def answered_as_written(evidence: Evidence) -> Verdict:
+def check_conformance(evidence: Evidence) -> Verdict:
     """M5: check that servers pass the conformance vectors after the deadline for electing leaders.
 
     The check is skipped if any server clock was skewed, because message expiry and lookups by time depend on the clock.
@@ -24,7 +24,7 @@ def answered_as_written(evidence: Evidence) -> Verdict:
         return conclude("M5", M5, [], examined=0)
     findings: list[Finding] = []
     examined = 0
-    stable_at = leader_due(evidence)
+    stable_at = election_deadline(evidence)
     for talk in evidence.of(VectorPlayed):
         if talk.since < stable_at:
             continue
@@ -42,7 +42,7 @@ def answered_as_written(evidence: Evidence) -> Verdict:
     return conclude("M5", M5, findings, examined=examined)
 
 
-def answered_once(evidence: Evidence) -> Verdict:
+def check_single_response(evidence: Evidence) -> Verdict:
     """M7: check that no request gets a second response before the first fault occurs."""
     findings = [
         violation(
@@ -57,7 +57,7 @@ def answered_once(evidence: Evidence) -> Verdict:
     return conclude("M7", M7, findings, examined=len(evidence.requests))
 
 
-def refusals_hold(evidence: Evidence) -> Verdict:
+def check_refusals_final(evidence: Evidence) -> Verdict:
     """M8: check that no server carries out an API request for which the client has received a definite error."""
     findings = [
         violation(

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple, final
 
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 from sim.checkers.evidence import Evidence
-from sim.checkers.leadership import ENDS_LEAD, is_moved, may_refuse
+from sim.checkers.leadership import ENDS_LEAD, had_discard_new_limit, was_move_requested
 from sim.checkers.verdict import Finding, Kind, Verdict, conclude, seconds, violation
 from sim.faults import Bridge, Partition
 from sim.histories.records import Action, Logged, Mark, Marked
@@ -121,7 +121,7 @@ class _Cluster:
         sides = [whole | {each for each in healthy if self._sides.get(each) is side} for side in (True, False)]
         return tuple(dict.fromkeys(frozenset(side) for side in sides if 2 * len(side) > len(self._servers)))
 
-    def leaders(self) -> dict[str, frozenset[str]]:
+    def leaders_with_quorum(self) -> dict[str, frozenset[str]]:
         """Return the leaders of each group that can reach a majority of its voters."""
         return {
             group: frozenset(each for each in leaders if self._has_quorum(each, self._voters[group]))
@@ -141,7 +141,7 @@ class _Cluster:
         return not self._are_cuts_real or (self._cuts[one] > 0) == (self._cuts[other] > 0)
 
 
-def majority_serves(evidence: Evidence) -> Verdict:
+def check_majority_available(evidence: Evidence) -> Verdict:
     """L6: check that a connected majority has a leader, and acknowledges publishes, before faults are healed.
 
     A group may be without a working leader for twice the election deadline, because a restarted server first waits for
@@ -179,7 +179,9 @@ def _stable_voters(evidence: Evidence) -> dict[str, frozenset[str]]:
         if logged.voters:
             seen.setdefault(logged.group, set()).add(frozenset(logged.voters))
     changes = evidence.asked(Action.DELETE_STREAM, Action.REMOVE_PEER, Action.MOVE, Action.CANCEL_MOVE)
-    changes += [each for each in evidence.asked(Action.UPDATE_STREAM) if is_moved(evidence, each.record.target)]
+    changes += [
+        each for each in evidence.asked(Action.UPDATE_STREAM) if was_move_requested(evidence, each.record.target)
+    ]
     changed = {request.record.target for request in changes}
     left = {mark.group for mark in evidence.marks if mark.mark is Mark.LEFT}
     return {
@@ -198,7 +200,7 @@ def _split_into_periods(evidence: Evidence, voters: dict[str, frozenset[str]]) -
         if cluster.is_unknown:
             return
         is_interrupted = any(mark.detail.startswith(_STEP_DOWNS) for mark in marks)
-        state = cluster.connected(), cluster.leaders(), frozenset(cluster.down)
+        state = cluster.connected(), cluster.leaders_with_quorum(), frozenset(cluster.down)
         yield _Period(marks[0].at, until, len(evidence.servers), *state, is_interrupted)
 
 
@@ -240,7 +242,7 @@ def _find_stalled_publishes(
         since, until = span[0].since, span[-1].until
         for stream, publishes in evidence.publishes.items() if up and until - since > limit else ():
             groups = [members for group, members in voters.items() if f"/{stream}-" in group]
-            if len(groups) != 1 or 2 * len(groups[0] & up) <= len(groups[0]) or may_refuse(evidence, stream):
+            if len(groups) != 1 or 2 * len(groups[0] & up) <= len(groups[0]) or had_discard_new_limit(evidence, stream):
                 continue
             findings += [
                 violation(

@@ -5,108 +5,128 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final, TypeAlias
 
-from sim.checkers.api_responses import answered_as_written, answered_once, refusals_hold
-from sim.checkers.availability import majority_serves
-from sim.checkers.client_guarantees import ack_wait_respected, configs_converge, delivered_in_time
-from sim.checkers.consumer_acks import at_least_once, double_acks_final, floors_monotone
-from sim.checkers.consumer_limits import bounds_kept, silent_while_paused
-from sim.checkers.consumer_state import deliveries_accounted_for
+from sim.checkers.api_responses import check_conformance, check_refusals_final, check_single_response
+from sim.checkers.availability import check_majority_available
+from sim.checkers.client_guarantees import check_ack_wait, check_configs_converge, check_timely_delivery
+from sim.checkers.consumer_acks import check_ack_floors, check_at_least_once, check_double_acks_final
+from sim.checkers.consumer_limits import check_consumer_limits, check_no_paused_delivery
+from sim.checkers.consumer_state import check_consumer_state
 from sim.checkers.copies import copied
-from sim.checkers.delivery_order import counted_exactly, exact_order, in_stream_order, start_as_asked
+from sim.checkers.delivery_order import (
+    check_deliver_policy,
+    check_delivery_counts,
+    check_ordered_consumers,
+    check_stream_order,
+)
 from sim.checkers.evidence import Bounds, Evidence, collect
-from sim.checkers.leadership import answered_after_heal, elections_end, leader_in_time, one_leader_a_term
+from sim.checkers.leadership import (
+    check_answers_after_heal,
+    check_election_safety,
+    check_leader_elected,
+    check_stable_leadership,
+)
 from sim.checkers.lost_messages import (
     caught_up,
-    consumers_within_streams,
-    converged,
-    no_phantoms,
-    nothing_lost,
-    recovered,
+    check_consumer_positions,
+    check_no_lost_messages,
+    check_no_phantoms,
+    check_replicas_converge,
+    check_servers_caught_up,
 )
-from sim.checkers.metadata import deletions_persist, nothing_vanishes, one_creation_wins, placed_as_asked
-from sim.checkers.publish_acks import deduplicated, linearizable, sequences
-from sim.checkers.publish_order import batches_whole, conditions_met, ordered_by_connection
+from sim.checkers.metadata import (
+    check_creations_agree,
+    check_creations_persist,
+    check_deletions_persist,
+    check_placement,
+)
+from sim.checkers.publish_acks import check_deduplication, check_linearizability, check_unique_sequences
+from sim.checkers.publish_order import check_batch_atomicity, check_connection_order, check_expected_last_seq
 from sim.checkers.raft_logs import (
-    commits_agree,
-    commits_persist,
-    leader_appends,
-    leaders_complete,
-    logs_match,
-    majorities_meet,
-    promises_kept,
-    snapshots_equal_logs,
-    stored_by_majority,
-    votes_once,
+    check_applied_states,
+    check_commit_quorum,
+    check_commits_agree,
+    check_commits_persist,
+    check_leader_append_only,
+    check_leader_completeness,
+    check_log_matching,
+    check_one_vote_per_term,
+    check_quorum_overlap,
+    check_sync_before_reply,
 )
-from sim.checkers.reported_counts import consumer_counts_true, stream_counts_true, times_rise
-from sim.checkers.retention import interest_keeps, no_ghosts, queue_keeps
-from sim.checkers.stale_reads import reads_recent
-from sim.checkers.stream_limits import counts_add_up, limits_hold, removals_persist, space_given_back
+from sim.checkers.reported_counts import check_pending_counts, check_stream_counts, check_timestamp_order
+from sim.checkers.retention import check_acked_are_removed, check_interest_retention, check_work_queue
+from sim.checkers.stale_reads import check_no_stale_reads
+from sim.checkers.stream_limits import (
+    check_removals_persist,
+    check_replica_counts,
+    check_space_reclaimed,
+    check_stream_limits,
+)
 from sim.checkers.verdict import CheckResult, Verdict
 from sim.histories.history import History
 
 Checker: TypeAlias = Callable[[Evidence], Verdict]
 
 PROPERTY_IDS: Final[Mapping[str, Checker]] = {
-    "P1": linearizable,
-    "P2": sequences,
-    "P3": nothing_lost,
-    "P4": no_phantoms,
-    "P5": ordered_by_connection,
-    "P6": deduplicated,
-    "P7": conditions_met,
-    "P8": limits_hold,
-    "P9": counts_add_up,
-    "P10": batches_whole,
-    "P11": removals_persist,
+    "P1": check_linearizability,
+    "P2": check_unique_sequences,
+    "P3": check_no_lost_messages,
+    "P4": check_no_phantoms,
+    "P5": check_connection_order,
+    "P6": check_deduplication,
+    "P7": check_expected_last_seq,
+    "P8": check_stream_limits,
+    "P9": check_replica_counts,
+    "P10": check_batch_atomicity,
+    "P11": check_removals_persist,
     "P12": copied,
-    "P13": times_rise,
-    "P14": stream_counts_true,
-    "P15": reads_recent,
-    "P16": space_given_back,
-    "C1": in_stream_order,
-    "C2": counted_exactly,
-    "C3": floors_monotone,
-    "C4": at_least_once,
-    "C5": bounds_kept,
-    "C6": double_acks_final,
-    "C7": exact_order,
-    "C8": start_as_asked,
-    "C9": silent_while_paused,
-    "C10": consumer_counts_true,
-    "C11": ack_wait_respected,
-    "C12": deliveries_accounted_for,
-    "C13": delivered_in_time,
-    "W1": queue_keeps,
-    "W2": interest_keeps,
-    "W3": no_ghosts,
-    "R1": one_leader_a_term,
-    "R2": leader_appends,
-    "R3": logs_match,
-    "R4": leaders_complete,
-    "R5": commits_agree,
-    "R6": votes_once,
-    "R7": commits_persist,
-    "R8": stored_by_majority,
-    "R9": majorities_meet,
-    "R10": snapshots_equal_logs,
-    "R11": converged,
-    "R12": consumers_within_streams,
-    "R13": promises_kept,
-    "M1": nothing_vanishes,
-    "M2": one_creation_wins,
-    "M3": placed_as_asked,
-    "M4": configs_converge,
-    "M5": answered_as_written,
-    "M6": deletions_persist,
-    "M7": answered_once,
-    "M8": refusals_hold,
-    "L1": leader_in_time,
+    "P13": check_timestamp_order,
+    "P14": check_stream_counts,
+    "P15": check_no_stale_reads,
+    "P16": check_space_reclaimed,
+    "C1": check_stream_order,
+    "C2": check_delivery_counts,
+    "C3": check_ack_floors,
+    "C4": check_at_least_once,
+    "C5": check_consumer_limits,
+    "C6": check_double_acks_final,
+    "C7": check_ordered_consumers,
+    "C8": check_deliver_policy,
+    "C9": check_no_paused_delivery,
+    "C10": check_pending_counts,
+    "C11": check_ack_wait,
+    "C12": check_consumer_state,
+    "C13": check_timely_delivery,
+    "W1": check_work_queue,
+    "W2": check_interest_retention,
+    "W3": check_acked_are_removed,
+    "R1": check_election_safety,
+    "R2": check_leader_append_only,
+    "R3": check_log_matching,
+    "R4": check_leader_completeness,
+    "R5": check_commits_agree,
+    "R6": check_one_vote_per_term,
+    "R7": check_commits_persist,
+    "R8": check_commit_quorum,
+    "R9": check_quorum_overlap,
+    "R10": check_applied_states,
+    "R11": check_replicas_converge,
+    "R12": check_consumer_positions,
+    "R13": check_sync_before_reply,
+    "M1": check_creations_persist,
+    "M2": check_creations_agree,
+    "M3": check_placement,
+    "M4": check_configs_converge,
+    "M5": check_conformance,
+    "M6": check_deletions_persist,
+    "M7": check_single_response,
+    "M8": check_refusals_final,
+    "L1": check_leader_elected,
     "L2": caught_up,
-    "L3": answered_after_heal,
-    "L4": elections_end,
-    "L5": recovered,
-    "L6": majority_serves,
+    "L3": check_answers_after_heal,
+    "L4": check_stable_leadership,
+    "L5": check_servers_caught_up,
+    "L6": check_majority_available,
 }
 """Maps each property ID to its checker, in the order in which reports list the properties."""
 

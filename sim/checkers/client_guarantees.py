@@ -9,12 +9,12 @@ from typing import Final
 from msgspec.structs import asdict, replace
 
 from refjs.types.units import Nanos, Seq
-from sim.checkers.consumer_acks import first_answers
-from sim.checkers.consumer_limits import pauses_of
-from sim.checkers.delivery_order import by_consumer
-from sim.checkers.evidence import Evidence, delivery_of, info_request, reported_by
+from sim.checkers.consumer_acks import first_ack_times
+from sim.checkers.consumer_limits import pause_intervals
+from sim.checkers.delivery_order import deliveries_by_consumer
+from sim.checkers.evidence import Evidence, describe_delivery, describe_info_request, describe_reported_value
 from sim.checkers.expectations import Interest, Removals
-from sim.checkers.leadership import leader_due
+from sim.checkers.leadership import election_deadline
 from sim.checkers.verdict import Finding, Verdict, conclude, seconds, violation
 from sim.histories.records import (
     Acked,
@@ -42,7 +42,7 @@ _RAN_OUT: Final = "408"
 """The status code that a server sends when a pull request expires."""
 
 
-def ack_wait_respected(evidence: Evidence) -> Verdict:
+def check_ack_wait(evidence: Evidence) -> Verdict:
     """C11: check that a message is redelivered only after its ack wait or its NAK delay has elapsed.
 
     Each in-progress ack restarts the ack wait. The check is skipped if any server clock was skewed.
@@ -54,7 +54,7 @@ def ack_wait_respected(evidence: Evidence) -> Verdict:
     terms = evidence.consumer_terms()
     pulled = {(pull.client, pull.pull): pull.at for pull in evidence.of(Pulled)}
     heard = _collect_naks_and_progress(evidence)
-    for consumer, deliveries in by_consumer(evidence).items():
+    for consumer, deliveries in deliveries_by_consumer(evidence).items():
         limits = terms.get(consumer, ConsumerTerms())
         if limits.ack_policy != "explicit":
             continue
@@ -71,11 +71,11 @@ def ack_wait_respected(evidence: Evidence) -> Verdict:
             if delivered.at < due - evidence.bounds.clock_ns:
                 expected = f"no redelivery before {seconds(due)} after the delivery at {seconds(before.at)}"
                 actual = "the message was delivered again"
-                findings.append(violation(delivered.at, delivery_of(delivered), expected=expected, actual=actual))
+                findings.append(violation(delivered.at, describe_delivery(delivered), expected=expected, actual=actual))
     return conclude("C11", C11, findings, examined=examined)
 
 
-def delivered_in_time(evidence: Evidence) -> Verdict:
+def check_timely_delivery(evidence: Evidence) -> Verdict:
     """C13: check that no pull request expires while a new or overdue message has long been available.
 
     Timely delivery is required only before the first fault and after the deadline for electing leaders.
@@ -110,12 +110,12 @@ def _find_delivery_waits(evidence: Evidence, consumer: str) -> Iterator[tuple[st
     """
     stream = consumer.partition("/")[0]
     interest, removals = Interest(evidence, consumer), Removals(evidence, stream)
-    terms, answered = interest.terms, first_answers(evidence).get(consumer, {})
-    stable_at, slack = leader_due(evidence), evidence.bounds.clock_ns
+    terms, answered = interest.terms, first_ack_times(evidence).get(consumer, {})
+    stable_at, slack = election_deadline(evidence), evidence.bounds.clock_ns
     troubled = min([mark.at for mark in evidence.marks if mark.mark is not Mark.LED or mark.term > 1], default=NEVER)
     said = {each.seq for each in evidence.of(Acked) if each.consumer == consumer and each.kind in {"nak", "progress"}}
     given: dict[Seq, list[Delivered]] = {}
-    for delivered in by_consumer(evidence).get(consumer, []):
+    for delivered in deliveries_by_consumer(evidence).get(consumer, []):
         given.setdefault(delivered.seq, []).append(delivered)
     # A consumer that has reached ``max_ack_pending`` may hold back new messages.
     is_full = 0 < terms.max_ack_pending <= _peak_unacked_count(given, answered)
@@ -126,7 +126,7 @@ def _find_delivery_waits(evidence: Evidence, consumer: str) -> Iterator[tuple[st
             and actual - publish.completed > slack
             and not publish.duplicate
             and interest.covers(publish)
-            and removals.stayed(publish.seq)
+            and removals.was_never_removed(publish.seq)
         ):
             if publish.completed >= stable_at:
                 yield f"{publish} was available", publish.completed, actual
@@ -135,7 +135,7 @@ def _find_delivery_waits(evidence: Evidence, consumer: str) -> Iterator[tuple[st
     if terms.ack_policy != "explicit":
         return
     for seq, deliveries in given.items():
-        if seq in said or not removals.stayed(seq):
+        if seq in said or not removals.was_never_removed(seq):
             continue
         for one, following in pairwise([*deliveries, None]):
             assert one is not None
@@ -184,7 +184,7 @@ def _ack_sent_at(answer: Heard | Acked) -> Nanos:
     return answer.since if isinstance(answer, Heard) else answer.at
 
 
-def configs_converge(evidence: Evidence) -> Verdict:
+def check_configs_converge(evidence: Evidence) -> Verdict:
     """M4: check that servers report the most recently requested configuration after changes have propagated.
 
     A client may retry an update long after the faults have ended. Until the update is confirmed, servers may still
@@ -194,7 +194,7 @@ def configs_converge(evidence: Evidence) -> Verdict:
     examined = 0
     changes = (Action.CREATE_STREAM, Action.UPDATE_STREAM, Action.CREATE_CONSUMER, Action.PAUSE, Action.RESUME)
     changed = max((request.invoked for request in evidence.asked(*changes)), default=0)
-    stable_at = max(leader_due(evidence), changed + evidence.bounds.answer_ns)
+    stable_at = max(election_deadline(evidence), changed + evidence.bounds.answer_ns)
     for reports in evidence.of(StreamInfoSeen):
         if reports.since < stable_at or reports.terms is None:
             continue
@@ -202,7 +202,7 @@ def configs_converge(evidence: Evidence) -> Verdict:
         possible = [_strip_normalized_fields(terms) for terms in evidence.possible_terms(reports.stream, reports.since)]
         if possible and _strip_normalized_fields(reports.terms) not in possible:
             findings.append(_config_violation(reports, possible[-1], _strip_normalized_fields(reports.terms)))
-    consumers, paused = evidence.consumer_terms(), pauses_of(evidence)
+    consumers, paused = evidence.consumer_terms(), pause_intervals(evidence)
     for of_consumer in evidence.of(ConsumerInfoSeen):
         if of_consumer.since >= stable_at and of_consumer.consumer in consumers:
             examined += 1
@@ -227,8 +227,11 @@ def _find_info_mismatches(
         findings.append(_config_violation(reports, terms[-1], reports.terms))
     pauses = [begin for begin, end in paused if begin < reports.since and reports.at < end]
     if pauses and not reports.paused:
-        expected, actual = f"the pause from {seconds(pauses[0])}", reported_by(reports, "that it is not paused")
-        findings.append(violation(reports.at, info_request(reports), expected=expected, actual=actual))
+        expected, actual = (
+            f"the pause from {seconds(pauses[0])}",
+            describe_reported_value(reports, "that it is not paused"),
+        )
+        findings.append(violation(reports.at, describe_info_request(reports), expected=expected, actual=actual))
     return findings
 
 
@@ -239,7 +242,12 @@ def _config_violation(
     wanted, actual = asdict(asked), asdict(reported)
     names = [name for name in wanted if wanted[name] != actual[name]]
     one, other = (listed(f"{name} {config[name]}" for name in names) for config in (wanted, actual))
-    return violation(info.at, info_request(info), expected=f"the requested {one}", actual=reported_by(info, other))
+    return violation(
+        info.at,
+        describe_info_request(info),
+        expected=f"the requested {one}",
+        actual=describe_reported_value(info, other),
+    )
 
 
 def _strip_normalized_fields(terms: StreamTerms) -> StreamTerms:

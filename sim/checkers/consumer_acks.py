@@ -7,10 +7,10 @@ from collections import Counter
 from typing import Final, NamedTuple
 
 from refjs.types.units import SECOND, Nanos, Seq
-from sim.checkers.delivery_order import sent_after
-from sim.checkers.evidence import Evidence, Publish, reported_by
+from sim.checkers.delivery_order import earliest_send_times
+from sim.checkers.evidence import Evidence, Publish, describe_reported_value
 from sim.checkers.expectations import Interest, Removals
-from sim.checkers.leadership import leader_due
+from sim.checkers.leadership import election_deadline
 from sim.checkers.verdict import Finding, Kind, Verdict, conclude, seconds, violation
 from sim.histories.records import Acked, Action, Delivered, Outcome, Pulled, Unlogged
 from sim.world.world import NEVER
@@ -31,7 +31,7 @@ class _Given(NamedTuple):
     """The time of the message's latest delivery or latest in-progress ack."""
 
 
-def floors_monotone(evidence: Evidence) -> Verdict:
+def check_ack_floors(evidence: Evidence) -> Verdict:
     """C3: check that a server's reported ack floor never decreases and never passes an unacknowledged message."""
     findings: list[Finding] = []
     delivered, acked = _first_deliveries(evidence), _settlement_times(evidence)
@@ -43,7 +43,10 @@ def floors_monotone(evidence: Evidence) -> Verdict:
     for floor in evidence.floors:
         before = seen.get((floor.consumer, floor.server), 0)
         seen[floor.consumer, floor.server] = max(before, floor.floor)
-        request, actual = f"info request for consumer {floor.consumer}", reported_by(floor, f"ack floor {floor.floor}")
+        request, actual = (
+            f"info request for consumer {floor.consumer}",
+            describe_reported_value(floor, f"ack floor {floor.floor}"),
+        )
         if floor.floor < before:
             expected = f"an ack floor of at least {before} as in an earlier response"
             findings.append(violation(floor.at, request, expected=expected, actual=actual))
@@ -59,7 +62,7 @@ def floors_monotone(evidence: Evidence) -> Verdict:
     return conclude("C3", C3, findings, examined=len(evidence.floors))
 
 
-def at_least_once(evidence: Evidence) -> Verdict:
+def check_at_least_once(evidence: Evidence) -> Verdict:
     """C4: check that each consumer delivered every required message and that no redelivery is overdue."""
     findings: list[Finding] = []
     examined = 0
@@ -79,13 +82,13 @@ def at_least_once(evidence: Evidence) -> Verdict:
     return conclude("C4", C4, findings, examined=examined, kind=Kind.LIVENESS)
 
 
-def double_acks_final(evidence: Evidence) -> Verdict:
+def check_double_acks_final(evidence: Evidence) -> Verdict:
     """C6: check that a consumer never redelivers a message after the server has confirmed its ack."""
     findings: list[Finding] = []
     acked = {
         (record.consumer, record.seq): record for record in reversed(evidence.confirmed_acks)
     }  # the earliest confirmation wins
-    sent = sent_after(evidence) if acked else {}
+    sent = earliest_send_times(evidence) if acked else {}
     inconsistent: list[Finding] = []
     for delivered in evidence.delivered:
         record = acked.get((delivered.consumer, delivered.seq))
@@ -119,7 +122,7 @@ def _describe_ack(client: str, consumer: str, seq: Seq, confirmed: Nanos) -> str
     return f"ack of sequence {seq} on {consumer} by {client} (confirmed at {seconds(confirmed)})"
 
 
-def first_answers(evidence: Evidence) -> dict[str, dict[Seq, Nanos]]:
+def first_ack_times(evidence: Evidence) -> dict[str, dict[Seq, Nanos]]:
     """Return the time at which a client first acknowledged or terminated each message of each consumer."""
     first: dict[str, dict[Seq, Nanos]] = {}
     for record in evidence.of(Acked):
@@ -133,7 +136,7 @@ def first_answers(evidence: Evidence) -> dict[str, dict[Seq, Nanos]]:
 
 def _settlement_times(evidence: Evidence) -> dict[str, dict[Seq, Nanos]]:
     """Return the time at which each sequence of each consumer was acknowledged or reached ``max_deliver``."""
-    done = first_answers(evidence)
+    done = first_ack_times(evidence)
     limits = {consumer: terms.max_deliver for consumer, terms in evidence.consumer_terms().items()}
     for delivered in evidence.delivered:
         if delivered.consumer in done and 0 < limits.get(delivered.consumer, 0) <= delivered.delivery:
@@ -176,7 +179,7 @@ def _publishes_to_deliver(evidence: Evidence, interest: Interest) -> list[Publis
 
 def _find_unacked_messages(evidence: Evidence, interest: Interest) -> dict[Seq, _Given]:
     """Return the messages that clients received but did not acknowledge, according to the recorded acks."""
-    answers = first_answers(evidence).get(interest.name)
+    answers = first_ack_times(evidence).get(interest.name)
     if answers is None or interest.terms.ack_policy != "explicit":
         return {}
     last = {d.seq: d for d in evidence.delivered if d.consumer == interest.name and d.seq not in answers}
@@ -186,10 +189,10 @@ def _find_unacked_messages(evidence: Evidence, interest: Interest) -> dict[Seq, 
 
 def _find_missed_redeliveries(evidence: Evidence, interest: Interest, due: list[Publish]) -> list[Finding]:
     """Return a violation for each unacknowledged message that was not redelivered long after its ack wait expired."""
-    given, led = _find_unacked_messages(evidence, interest), leader_due(evidence)
+    given, led = _find_unacked_messages(evidence, interest), election_deadline(evidence)
     limit, bound = evidence.ended_at - interest.terms.longest_wait(), evidence.bounds.leader_ns
     overdue = {seq: each.last for seq, each in given.items() if max(each.heard_at + bound, led) < limit}
-    over = given_up(evidence, interest, overdue) | _find_queued_redeliveries(evidence, interest, overdue)
+    over = possibly_exhausted_seqs(evidence, interest, overdue) | _find_queued_redeliveries(evidence, interest, overdue)
     return [
         violation(
             evidence.ended_at,
@@ -214,7 +217,7 @@ def _find_queued_redeliveries(evidence: Evidence, interest: Interest, overdue: d
     return {seq for seq, last in overdue.items() if last.consumer_seq > turn}
 
 
-def given_up(evidence: Evidence, interest: Interest, last: dict[Seq, Delivered]) -> set[Seq]:
+def possibly_exhausted_seqs(evidence: Evidence, interest: Interest, last: dict[Seq, Delivered]) -> set[Seq]:
     """Return the sequences that may have reached ``max_deliver`` through deliveries that no client received."""
     most = interest.terms.max_deliver
     if most <= 0:
@@ -311,7 +314,7 @@ def _first_deliveries(evidence: Evidence) -> dict[str, dict[Seq, Nanos]]:
         first.setdefault(record.consumer, {}).setdefault(record.seq, record.at)
     for consumer, terms in evidence.consumer_terms().items():
         if terms.ack_policy == "all" and consumer in first:
-            for seq, at in first_answers(evidence).get(consumer, {}).items():
+            for seq, at in first_ack_times(evidence).get(consumer, {}).items():
                 first[consumer][seq] = min(at, first[consumer].get(seq, NEVER))
     return first
 

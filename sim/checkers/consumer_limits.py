@@ -5,14 +5,14 @@ from __future__ import annotations
 from typing import Final
 
 from refjs.types.units import Nanos, Seq
-from sim.checkers.consumer_acks import first_answers, given_up
-from sim.checkers.delivery_order import sent_after
-from sim.checkers.evidence import Evidence, delivery_of, pull_request, reported_by
+from sim.checkers.consumer_acks import first_ack_times, possibly_exhausted_seqs
+from sim.checkers.delivery_order import earliest_send_times
+from sim.checkers.evidence import Evidence, describe_delivery, describe_pull_request, describe_reported_value
 from sim.checkers.expectations import Interest, Removals
-from sim.checkers.leadership import leader_due, led_by_two
+from sim.checkers.leadership import election_deadline, had_stale_leader
 from sim.checkers.verdict import Finding, Verdict, conclude, seconds, violation
 from sim.histories.records import Action, ConsumerTerms, Delivered, FloorSeen, Mark, Outcome, Pulled, PullEnded
-from sim.wording import counted
+from sim.wording import format_count
 from sim.world.world import NEVER
 
 C5: Final = "consumers respect max_deliver, max_ack_pending, max_waiting, and each pull's batch size and expiry"
@@ -22,7 +22,7 @@ DEPOSED: Final = "409 Leadership Change"
 """The status that a server sends after it stops being the consumer's leader (CLU-CON-002)."""
 
 
-def bounds_kept(evidence: Evidence) -> Verdict:
+def check_consumer_limits(evidence: Evidence) -> Verdict:
     """C5: check that no consumer exceeds its limits, using both server reports and client observations."""
     terms = evidence.consumer_terms()
     findings: list[Finding] = []
@@ -40,7 +40,7 @@ def bounds_kept(evidence: Evidence) -> Verdict:
     findings += [
         violation(
             each.at,
-            delivery_of(each),
+            describe_delivery(each),
             expected=f"a delivery count within max_deliver {most}",
             actual=f"the delivery count was {each.delivery}",
         )
@@ -52,14 +52,14 @@ def bounds_kept(evidence: Evidence) -> Verdict:
     return conclude("C5", C5, findings, examined=len(evidence.floors) + len(pulls))
 
 
-def silent_while_paused(evidence: Evidence) -> Verdict:
+def check_no_paused_delivery(evidence: Evidence) -> Verdict:
     """C9: check that a consumer sends no messages between a confirmed pause and the next resume request.
 
     The check is skipped if any server clock was skewed, because the server's clock determines when a pause ends.
     """
     findings: list[Finding] = []
-    pauses = {} if evidence.had_wrong_clocks() else pauses_of(evidence)
-    sent = sent_after(evidence) if pauses else {}
+    pauses = {} if evidence.had_wrong_clocks() else pause_intervals(evidence)
+    sent = earliest_send_times(evidence) if pauses else {}
     for delivered in evidence.delivered:
         earliest = sent.get((delivered.consumer, delivered.consumer_seq), 0)
         for begin, end in pauses.get(delivered.consumer, []):
@@ -76,7 +76,7 @@ def _check_max_ack_pending(evidence: Evidence, consumer: str, limits: ConsumerTe
     The checker may undercount pending acks, because a message that a client has acknowledged may still be pending on
     the server.
     """
-    if consumer not in (answers := first_answers(evidence)):
+    if consumer not in (answers := first_ack_times(evidence)):
         return []
     removals = Removals(evidence, consumer.partition("/")[0])
     last = {
@@ -85,13 +85,13 @@ def _check_max_ack_pending(evidence: Evidence, consumer: str, limits: ConsumerTe
         if each.consumer == consumer and 0 < limits.max_deliver <= each.delivery
     }
     open_ones = {d.seq: d for d in evidence.delivered if d.consumer == consumer and d.seq not in answers[consumer]}
-    for seq in given_up(evidence, Interest(evidence, consumer), open_ones):
+    for seq in possibly_exhausted_seqs(evidence, Interest(evidence, consumer), open_ones):
         last.setdefault(seq, open_ones[seq].at)
     changes: list[tuple[Nanos, int, Seq]] = []
     held: set[Seq] = set()
     for delivered in evidence.delivered:
         # A message that a limit or a purge removed is no longer pending.
-        counts = not removals.any or removals.stayed(delivered.seq)
+        counts = not removals.any or removals.was_never_removed(delivered.seq)
         if delivered.consumer == consumer and delivered.seq not in held and counts:
             held.add(delivered.seq)
             answered = min(answers[consumer].get(delivered.seq, NEVER), last.get(delivered.seq, NEVER))
@@ -124,15 +124,15 @@ def _find_excess_deliveries(evidence: Evidence, pulls: list[Pulled]) -> list[Fin
         counts[key] = counts.get(key, 0) + 1
         if counts[key] == pull.batch + 1:
             expected, actual = (
-                f"at most {counted(pull.batch, 'message')}",
+                f"at most {format_count(pull.batch, 'message')}",
                 f"it also received {_describe_delivery(delivered)}",
             )
-            findings.append(violation(delivered.at, pull_request(pull), expected=expected, actual=actual))
+            findings.append(violation(delivered.at, describe_pull_request(pull), expected=expected, actual=actual))
         end = ends.get(key)
         if end is not None and delivered.at > end.at and not _may_be_served_elsewhere(evidence, pull, end):
             expected = f"no message after the request ended at {seconds(end.at)} ({end.reason})"
             actual = f"it received {_describe_delivery(delivered)}"
-            findings.append(violation(delivered.at, pull_request(pull), expected=expected, actual=actual))
+            findings.append(violation(delivered.at, describe_pull_request(pull), expected=expected, actual=actual))
     return findings
 
 
@@ -143,7 +143,7 @@ def _check_num_waiting(evidence: Evidence, pulls: list[Pulled]) -> list[Finding]
     for some time before and after the consumer info response. The time margin ensures that neither the pull request nor
     its final response was in transit when the server counted.
     """
-    slack, acked = evidence.bounds.clock_ns // 2, leader_due(evidence)
+    slack, acked = evidence.bounds.clock_ns // 2, election_deadline(evidence)
     over: dict[tuple[str, int], Nanos] = {(end.client, end.pull): end.at for end in evidence.of(PullEnded)}
     for delivered in evidence.delivered:
         key = delivered.client, delivered.pull
@@ -157,7 +157,7 @@ def _check_num_waiting(evidence: Evidence, pulls: list[Pulled]) -> list[Finding]
     for floor in evidence.floors if waits else []:
         least = sum(begin < floor.at < end for begin, end in waits.get(floor.consumer, []))
         if floor.waiting < least:
-            findings.append(_count_violation(floor, f"at least {counted(least, 'waiting pull')}", floor.waiting))
+            findings.append(_count_violation(floor, f"at least {format_count(least, 'waiting pull')}", floor.waiting))
     return findings
 
 
@@ -169,7 +169,7 @@ def _may_be_served_elsewhere(evidence: Evidence, pull: Pulled, end: PullEnded) -
     """
     stream = pull.consumer.partition("/")[0]
     return end.reason == DEPOSED and (
-        led_by_two(evidence, stream, pull.at, end.at) or _is_partitioned(evidence, pull.at)
+        had_stale_leader(evidence, stream, pull.at, end.at) or _is_partitioned(evidence, pull.at)
     )
 
 
@@ -181,7 +181,7 @@ def _is_partitioned(evidence: Evidence, when: Nanos) -> bool:
     return Mark.CUT in links.values()
 
 
-def pauses_of(evidence: Evidence) -> dict[str, list[tuple[Nanos, Nanos]]]:
+def pause_intervals(evidence: Evidence) -> dict[str, list[tuple[Nanos, Nanos]]]:
     """Return the intervals in which each consumer was certainly paused, allowing for clock differences."""
     pauses: dict[str, list[tuple[Nanos, Nanos]]] = {}
     for request in evidence.requests:
@@ -200,4 +200,4 @@ def _describe_delivery(delivered: Delivered) -> str:
 
 def _count_violation(floor: FloorSeen, expected: str, count: int) -> Finding:
     request = f"info request for consumer {floor.consumer}"
-    return violation(floor.at, request, expected=expected, actual=reported_by(floor, count))
+    return violation(floor.at, request, expected=expected, actual=describe_reported_value(floor, count))

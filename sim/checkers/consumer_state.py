@@ -10,10 +10,10 @@ from __future__ import annotations
 from typing import Final, NamedTuple, final
 
 from refjs.types.units import Nanos, Seq
-from sim.checkers.delivery_order import by_consumer, sent_after
-from sim.checkers.evidence import Evidence, info_request, reported_by
+from sim.checkers.delivery_order import deliveries_by_consumer, earliest_send_times
+from sim.checkers.evidence import Evidence, describe_info_request, describe_reported_value
 from sim.checkers.expectations import Removals
-from sim.checkers.leadership import led_by_two
+from sim.checkers.leadership import had_stale_leader
 from sim.checkers.verdict import Finding, Verdict, conclude, violation
 from sim.histories.records import Acked, Action, ConsumerInfoSeen, ConsumerTerms, Delivered
 from sim.world.world import NEVER
@@ -28,14 +28,14 @@ always checked.
 """
 
 
-def deliveries_accounted_for(evidence: Evidence) -> Verdict:
+def check_consumer_state(evidence: Evidence) -> Verdict:
     """C12: check the pending ack count, ack floor and last delivered sequence that servers report for a consumer."""
     findings: list[Finding] = []
     examined = 0
     info: dict[str, list[ConsumerInfoSeen]] = {}
     for each in evidence.of(ConsumerInfoSeen):
         info.setdefault(each.consumer, []).append(each)
-    terms, deliveries = evidence.consumer_terms(), by_consumer(evidence) if info else {}
+    terms, deliveries = evidence.consumer_terms(), deliveries_by_consumer(evidence) if info else {}
     for consumer, answers in info.items():
         since = _creation_time(evidence, consumer)
         counted = [each for each in answers if each.since > since and each.server]
@@ -43,10 +43,15 @@ def deliveries_accounted_for(evidence: Evidence) -> Verdict:
             continue
         known = _Known(evidence, consumer, terms[consumer], deliveries.get(consumer, []))
         for each in counted[:: -max(1, len(counted) // LOOKS)]:
-            if not led_by_two(evidence, known.stream, each.since, each.at):
+            if not had_stale_leader(evidence, known.stream, each.since, each.at):
                 examined += 1
                 findings += [
-                    violation(each.at, info_request(each), expected=expected, actual=reported_by(each, actual))
+                    violation(
+                        each.at,
+                        describe_info_request(each),
+                        expected=expected,
+                        actual=describe_reported_value(each, actual),
+                    )
                     for expected, actual in known.problems(each)
                 ]
     return conclude("C12", C12, findings, examined=examined)
@@ -124,7 +129,7 @@ class _Known:
         acked = {seq for seq, at in self._acked.items() if at < info.since}
         least = sum(
             self._answered.get(seq, NEVER) > info.at
-            and self._removals.stayed(seq)
+            and self._removals.was_never_removed(seq)
             and not 0 < self._limit <= counts[seq] + lost
             for seq in due
         )
@@ -140,7 +145,7 @@ def _earliest_drop_times(
     After a message has reached ``max_deliver``, the consumer stops tracking it when the last ack wait expires or a
     client sends a NAK.
     """
-    sent = sent_after(evidence)
+    sent = earliest_send_times(evidence)
     refused = {each.seq for each in evidence.of(Acked) if each.consumer == name and each.kind == "nak"}
     exact = not evidence.had_wrong_clocks()
     wait = terms.ack_wait - evidence.bounds.clock_ns

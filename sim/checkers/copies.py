@@ -7,13 +7,13 @@ from collections.abc import Iterator
 from typing import Final, final
 
 from refjs.types.units import Nanos, Seq
-from sim.checkers.consumer_acks import first_answers
+from sim.checkers.consumer_acks import first_ack_times
 from sim.checkers.evidence import Evidence
 from sim.checkers.expectations import Removals
-from sim.checkers.origins import Origin, caught_up_until, may_remove, origins
+from sim.checkers.origins import Origin, caught_up_until, may_remove_after_copy, origins
 from sim.checkers.verdict import Finding, Verdict, conclude, violation
 from sim.histories.records import Action, Observed, Outcome
-from sim.wording import counted
+from sim.wording import format_count
 from sim.world.world import NEVER
 
 P12: Final = "a mirror or sourcing stream has each message of its origin exactly once, in order"
@@ -70,13 +70,13 @@ class _Log:
         unsure = [p for p in publishes if p.outcome is Outcome.UNKNOWN or p.attempts > 1 or p not in one_way]
         self._unsure = {publish.value for publish in unsure} if removals.any_or_used else set()
         """The values that the origin may have stored at sequences which the history does not show."""
-        self._copy_removes = may_remove(evidence, origin)
+        self._copy_removes = may_remove_after_copy(evidence, origin)
         self._retention = "limits" if removals.by_request_or_limit else removals.terms.retention
         if self._retention == "workqueue" and sum(each.name == origin.name for each in every) > 1:
             self._retention = "limits"  # The first copy that acknowledges a message removes it.
         if len({terms.retention for terms in evidence.all_terms(origin.name)}) > 1:
             self._retention = "limits"
-        answers = first_answers(evidence) if self._retention == "workqueue" else {}
+        answers = first_ack_times(evidence) if self._retention == "workqueue" else {}
         self._taken = {seq for name, seqs in answers.items() if name.startswith(f"{origin.name}/") for seq in seqs}
         if any(each.record.target.startswith(f"{origin.name}/") for each in evidence.asked(Action.DELETE_CONSUMER)):
             self._retention = "limits"  # The records of the deleted consumer's acks were dropped.
@@ -92,7 +92,7 @@ class _Log:
                 yield f"{self._values[seq]} at sequence {seq}", actual
             if value in self._foreign:
                 continue
-            if not self._origin.may_select(seq * self._origin.is_mirror, self._subjects.get(value, "")):
+            if not self._origin.may_copy(seq * self._origin.is_mirror, self._subjects.get(value, "")):
                 yield "only messages that match its filter and start sequence", actual
             if self._is_only_source and value not in known and value not in self._subjects:
                 yield "only messages that the origin stored", actual
@@ -116,7 +116,7 @@ class _Log:
         times, last = Counter(self._values.values()), max(copied_seqs, default=0)
         first = next((seq for seq in copied_seqs if seq and times[self._values[seq]] == 1), NEVER)
         for seq, value in self._values.items():
-            if value in values or not self._origin.selects(seq, self._subjects.get(value, "")):
+            if value in values or not self._origin.must_copy(seq, self._subjects.get(value, "")):
                 continue
             # An interest stream keeps messages for a copy only after the copy has created its consumer.
             is_kept = seq in self._held or (self._retention == "interest" and seq > first)
@@ -125,5 +125,5 @@ class _Log:
             if is_kept and (seq < last or is_due):
                 yield (
                     f"{value}, which the origin stored at sequence {seq}",
-                    f"it had {counted(len(node.messages), 'message')} without it",
+                    f"it had {format_count(len(node.messages), 'message')} without it",
                 )

@@ -10,7 +10,7 @@ from bisect import bisect_left, bisect_right
 from typing import Final
 
 from refjs.types.units import Nanos, Seq
-from sim.checkers.evidence import Evidence, Publish, Request, delivery_of
+from sim.checkers.evidence import Evidence, Publish, Request, describe_delivery
 from sim.checkers.expectations import Interest, Removals
 from sim.checkers.verdict import Finding, Verdict, conclude, seconds, violation
 from sim.histories.records import Acked, Action, Delivered, Outcome
@@ -22,7 +22,7 @@ C7: Final = "an ordered consumer receives the stream in order, with no gaps or d
 C8: Final = "each consumer starts at the message that its deliver policy specifies"
 
 
-def in_stream_order(evidence: Evidence) -> Verdict:
+def check_stream_order(evidence: Evidence) -> Verdict:
     """C1: check that a consumer's first deliveries have increasing stream sequences.
 
     If two first deliveries have adjacent consumer sequences, the consumer must not have skipped a message between them.
@@ -31,7 +31,7 @@ def in_stream_order(evidence: Evidence) -> Verdict:
     findings: list[Finding] = []
     examined = 0
     terms = evidence.consumer_terms()
-    for consumer, deliveries in by_consumer(evidence).items():
+    for consumer, deliveries in deliveries_by_consumer(evidence).items():
         is_whole = consumer in terms and terms[consumer].deliver_policy != "last_per_subject"
         there = _seqs_to_deliver(evidence, consumer) if is_whole else []
         highest: Delivered | None = None
@@ -49,7 +49,7 @@ def in_stream_order(evidence: Evidence) -> Verdict:
     return conclude("C1", C1, findings, examined=examined)
 
 
-def counted_exactly(evidence: Evidence) -> Verdict:
+def check_delivery_counts(evidence: Evidence) -> Verdict:
     """C2: check that no consumer sequence is reused and that each delivery increments the message's delivery count.
 
     A delivery that is lost in transit leaves a gap in the consumer sequences that clients see. A message's delivery
@@ -57,7 +57,7 @@ def counted_exactly(evidence: Evidence) -> Verdict:
     """
     findings: list[Finding] = []
     examined = 0
-    for deliveries in by_consumer(evidence).values():
+    for deliveries in deliveries_by_consumer(evidence).values():
         previous = 0
         unseen = 0
         last: dict[Seq, tuple[Delivered, int]] = {}
@@ -83,12 +83,12 @@ def counted_exactly(evidence: Evidence) -> Verdict:
     return conclude("C2", C2, findings, examined=examined)
 
 
-def exact_order(evidence: Evidence) -> Verdict:
+def check_ordered_consumers(evidence: Evidence) -> Verdict:
     """C7: check that an ordered consumer receives each stored message exactly once and in order, from its start."""
     findings: list[Finding] = []
     examined = 0
     terms = evidence.consumer_terms()
-    for consumer, deliveries in by_consumer(evidence).items():
+    for consumer, deliveries in deliveries_by_consumer(evidence).items():
         if consumer not in terms or not terms[consumer].ordered:
             continue
         there = _seqs_to_deliver(evidence, consumer)
@@ -106,7 +106,7 @@ def exact_order(evidence: Evidence) -> Verdict:
     return conclude("C7", C7, findings, examined=examined)
 
 
-def start_as_asked(evidence: Evidence) -> Verdict:
+def check_deliver_policy(evidence: Evidence) -> Verdict:
     """C8: check that a consumer starts with the first message that its deliver policy selects.
 
     A message published while the consumer was being created may be either included or excluded.
@@ -114,7 +114,7 @@ def start_as_asked(evidence: Evidence) -> Verdict:
     findings: list[Finding] = []
     examined = 0
     created = {r.record.target: r for r in reversed(evidence.asked(Action.CREATE_CONSUMER))}
-    for consumer, deliveries in by_consumer(evidence).items():
+    for consumer, deliveries in deliveries_by_consumer(evidence).items():
         first = deliveries[0]
         if consumer not in created or first.consumer_seq != 1:
             continue
@@ -123,7 +123,7 @@ def start_as_asked(evidence: Evidence) -> Verdict:
         kept = {seq for node in evidence.observed.get(stream, []) for seq, _ in node.messages}
         matching = [p for p in acked if interest.matches(p)]
         removals = Removals(evidence, stream)
-        lasting = {publish.seq for publish in matching if removals.stayed(publish.seq)}
+        lasting = {publish.seq for publish in matching if removals.was_never_removed(publish.seq)}
         lowest, highest = _first_delivery_range(interest, created[consumer], matching, kept, lasting)
         examined += 1
         if not lowest <= first.seq <= highest:
@@ -134,7 +134,7 @@ def start_as_asked(evidence: Evidence) -> Verdict:
     return conclude("C8", C8, findings, examined=examined)
 
 
-def by_consumer(evidence: Evidence) -> dict[str, list[Delivered]]:
+def deliveries_by_consumer(evidence: Evidence) -> dict[str, list[Delivered]]:
     """Return the deliveries of each consumer, sorted by consumer sequence."""
     found: dict[str, list[Delivered]] = {}
     for delivered in evidence.delivered:
@@ -144,7 +144,7 @@ def by_consumer(evidence: Evidence) -> dict[str, list[Delivered]]:
     return found
 
 
-def sent_after(evidence: Evidence) -> dict[tuple[str, Seq], Nanos]:
+def earliest_send_times(evidence: Evidence) -> dict[tuple[str, Seq], Nanos]:
     """Return a lower bound on the send time of each delivery, keyed by consumer and consumer sequence.
 
     A delivery can reach the client much later than the server sent it. A delivery is sent after all earlier deliveries
@@ -158,7 +158,7 @@ def sent_after(evidence: Evidence) -> dict[tuple[str, Seq], Nanos]:
         for publish in publishes:
             published.setdefault((stream, publish.value), publish.invoked)
     times: dict[tuple[str, Seq], Nanos] = {}
-    for consumer, deliveries in by_consumer(evidence).items():
+    for consumer, deliveries in deliveries_by_consumer(evidence).items():
         stream, latest = consumer.partition("/")[0], 0
         wait = terms[consumer].ack_wait if exact and consumer in terms and consumer not in naks else 0
         for delivered in deliveries:
@@ -207,7 +207,7 @@ def _first_delivery_range(
 
 
 def _delivery_violation(delivered: Delivered, expected: str, actual: str) -> Finding:
-    return violation(delivered.at, delivery_of(delivered), expected=expected, actual=actual)
+    return violation(delivered.at, describe_delivery(delivered), expected=expected, actual=actual)
 
 
 def _out_of_order_violation(delivered: Delivered, before: Delivered) -> Finding:

@@ -12,7 +12,7 @@ from sim.histories.history import History
 D1: Final = "the same seed produces the same history"
 
 
-def one_history(first: History, second: History) -> Verdict:
+def check_same_history(first: History, second: History) -> Verdict:
     """D1: check that two runs with the same seed have the same records, and report the first difference."""
     findings: list[Finding] = []
     for number, (one, other) in enumerate(zip_longest(first.lines(), second.lines(), fillvalue=b"nothing"), start=1):
@@ -24,5 +24,5 @@ def one_history(first: History, second: History) -> Verdict:
     return conclude("D1", D1, findings, examined=len(first.records))
 
 
-PROPERTY_IDS: Final[Mapping[str, Callable[[History, History], Verdict]]] = {"D1": one_history}
+PROPERTY_IDS: Final[Mapping[str, Callable[[History, History], Verdict]]] = {"D1": check_same_history}
 """The checkers that compare two histories, by property ID."""

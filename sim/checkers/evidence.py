@@ -14,7 +14,7 @@ from typing import Final, TypeVar, final
 from msgspec.structs import replace
 
 from refjs.types.units import MILLISECOND, MINUTE, SECOND, Nanos, Seq
-from sim.checkers.uptimes import overtaken_and_back
+from sim.checkers.uptimes import deposed_leader_intervals
 from sim.checkers.verdict import seconds
 from sim.histories.history import History
 from sim.histories.records import (
@@ -274,7 +274,7 @@ class Evidence:
 
     def sent_one_way(self, stream: str) -> list[Publish]:
         """Return the publishes to a stream, except those that two different leaders may both have accepted."""
-        spans = overtaken_and_back(self.marks, stream, self.bounds.leader_ns)
+        spans = deposed_leader_intervals(self.marks, stream, self.bounds.leader_ns)
         publishes = self.publishes.get(stream, [])
         return [each for each in publishes if not any(begin <= each.invoked <= end for begin, end in spans)]
 
@@ -501,23 +501,23 @@ def _format_span(invoked: Nanos, completed: Nanos) -> str:
     return f"{seconds(invoked)} to {seconds(completed)}" if completed < NEVER else f"sent at {seconds(invoked)}"
 
 
-def delivery_of(delivered: Delivered) -> str:
+def describe_delivery(delivered: Delivered) -> str:
     """Name a delivery in the text of a violation."""
     message = f"{delivered.value} (sequence {delivered.seq})"
     return f"delivery of {message} from {delivered.consumer} to {delivered.client}"
 
 
-def pull_request(pull: Pulled) -> str:
+def describe_pull_request(pull: Pulled) -> str:
     """Name a pull request in the text of a violation."""
     return f"pull request {pull.pull} to {pull.consumer} by {pull.client} (sent at {seconds(pull.at)})"
 
 
-def info_request(info: StreamInfoSeen | ConsumerInfoSeen) -> str:
+def describe_info_request(info: StreamInfoSeen | ConsumerInfoSeen) -> str:
     """Name a stream info or consumer info request in the text of a violation."""
     target = f"stream {info.stream}" if isinstance(info, StreamInfoSeen) else f"consumer {info.consumer}"
     return f"info request for {target} by {info.client} (sent at {seconds(info.since)})"
 
 
-def reported_by(info: StreamInfoSeen | ConsumerInfoSeen | FloorSeen, value: object) -> str:
+def describe_reported_value(info: StreamInfoSeen | ConsumerInfoSeen | FloorSeen, value: object) -> str:
     """Return the clause that says which server reported ``value``."""
     return f"{info.server or 'a server'} reported {value}"

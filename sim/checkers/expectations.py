@@ -13,7 +13,7 @@ from typing import Final, TypeAlias, final
 from refjs.subject.grammar import matches
 from refjs.types.units import Nanos, Seq
 from sim.checkers.evidence import Evidence, Publish
-from sim.checkers.origins import taken_by_copies
+from sim.checkers.origins import possibly_copied_values
 from sim.histories.records import Action, ConsumerTerms, Observed, Outcome, Requested, StreamTerms
 from sim.world.world import NEVER
 
@@ -106,14 +106,14 @@ class Removals:
         self._age_ns = _min_expiry_age(ever, evidence)
         self.by_request_or_limit = bool(asked) or any(map(_has_limits, ever))
         """Whether a request or a limit may have removed any message."""
-        self._copied = taken_by_copies(evidence, stream) if self.terms.retention == "workqueue" else set()
+        self._copied = possibly_copied_values(evidence, stream) if self.terms.retention == "workqueue" else set()
         self.any = self.by_request_or_limit or bool(self._copied)
         """Whether a request, a limit or the ack of a work queue's copy may have removed any message."""
         self.any_or_used = self.any or self.terms.retention != "limits"
         """Whether a request, a limit or a consumer's ack may have removed any message."""
         self._held = {seq for node in nodes for seq, _ in node.messages} if self.any_or_used else None
 
-    def stayed(self, seq: Seq) -> bool:
+    def was_never_removed(self, seq: Seq) -> bool:
         """Return whether a message was certainly never removed.
 
         A message was never removed if the stream cannot remove messages, or if a server holds the message at the end of
@@ -121,7 +121,7 @@ class Removals:
         """
         return self._held is None or seq in self._held
 
-    def asked_for(self, publish: Publish) -> bool:
+    def may_be_removed(self, publish: Publish) -> bool:
         """Return whether a delete, a purge or the ack of a work queue's copy may have removed the message.
 
         A publish that was acknowledged as a duplicate refers to an older message, which any earlier delete or purge may
@@ -133,7 +133,7 @@ class Removals:
             return True
         return any(purge.may_remove(publish) for purge in self._purges)
 
-    def excuses(self, node: Observed, subjects: dict[str, str]) -> Test:
+    def may_be_missing_predicate(self, node: Observed, subjects: dict[str, str]) -> Test:
         """Return a predicate for whether a message may be missing from a server.
 
         ``subjects`` maps the values that the server holds to their subjects.
@@ -148,7 +148,7 @@ class Removals:
             if publish.seq < first and (publish.seq < first_within or publish.invoked <= old):
                 return True
             is_oldest = publish.seq < oldest.get(publish.subject, NEVER)
-            return (is_oldest and self._may_be_evicted(publish)) or self.asked_for(publish)
+            return (is_oldest and self._may_be_evicted(publish)) or self.may_be_removed(publish)
 
         return excused
 

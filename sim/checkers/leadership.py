@@ -10,11 +10,11 @@ from typing import Final
 from refjs.cluster.handover import PAUSE_TIMEOUT
 from refjs.cluster.logs import META
 from refjs.types.units import MILLISECOND, Nanos
-from sim.checkers.evidence import Evidence, Publish, pull_request
+from sim.checkers.evidence import Evidence, Publish, describe_pull_request
 from sim.checkers.verdict import Finding, Kind, Verdict, conclude, seconds, violation
 from sim.histories.records import CONNECTION_BROKE, Action, Elected, Mark, Marked, Outcome, Pulled, PullEnded
 from sim.plans.actions import Backup, Converse, Meddle, Play
-from sim.wording import counted
+from sim.wording import format_count
 from sim.world.world import NEVER
 
 R1: Final = "at most one server leads a group in a term"
@@ -25,7 +25,7 @@ L4: Final = "elections stop once the cluster has had time to recover"
 ENDS_LEAD: Final = frozenset({Mark.DEPOSED, Mark.KILLED, Mark.POWER_FAILED})
 
 
-def one_leader_a_term(evidence: Evidence) -> Verdict:
+def check_election_safety(evidence: Evidence) -> Verdict:
     """R1: check that each group has at most one leader per term, and that every leader had a quorum of votes."""
     findings: list[Finding] = []
     leaders: dict[tuple[str, int], Marked] = {}
@@ -39,12 +39,12 @@ def one_leader_a_term(evidence: Evidence) -> Verdict:
     for won in evidence.of(Elected):
         if won.lacks:
             request = f"election in {won.group} for term {won.term}"
-            actual = f"{won.server} became leader {counted(won.lacks, 'vote')} short of a quorum"
+            actual = f"{won.server} became leader {format_count(won.lacks, 'vote')} short of a quorum"
             findings.append(violation(won.at, request, expected="a quorum of votes for the winner", actual=actual))
     return conclude("R1", R1, findings, examined=len(led))
 
 
-def leader_in_time(evidence: Evidence) -> Verdict:
+def check_leader_elected(evidence: Evidence) -> Verdict:
     """L1: check that each Raft group that ever had a leader has a leader again in time after faults are healed.
 
     The time limit for electing a stream leader starts only when the metadata group has a leader. The checker skips a
@@ -67,7 +67,7 @@ def leader_in_time(evidence: Evidence) -> Verdict:
     findings = [] if has_led else [_no_leader_violation(evidence, evidence.ended_at, "no group had ever had a leader")]
     groups = _groups_needing_leader(evidence)
     for group in groups:
-        limit = leader_due(evidence, group)
+        limit = election_deadline(evidence, group)
         is_due = limit <= evidence.ended_at and not _may_be_client_disrupted(evidence, group, limit)
         if is_due and not _leaders_at(evidence.marks, limit).get(group):
             findings.append(_no_leader_violation(evidence, limit, f"{group} had no leader"))
@@ -91,7 +91,9 @@ def _groups_needing_leader(evidence: Evidence) -> list[str]:
         group
         for group, led in first.items()
         if not any(f"/{each.record.target}-" in group and each.completed > led for each in deletions)
-        if "/" not in group or led <= leader_due(evidence, group) or any(f"/{e.record.target}-" in group for e in early)
+        if "/" not in group
+        or led <= election_deadline(evidence, group)
+        or any(f"/{e.record.target}-" in group for e in early)
     )
 
 
@@ -108,7 +110,9 @@ def _may_be_client_disrupted(evidence: Evidence, group: str, when: Nanos) -> boo
     if any(start <= when for start in starts if start >= quiet_at) or (starts and _is_unplanned(evidence, group)):
         return True
     requests = evidence.asked(Action.CREATE_STREAM, Action.REMOVE_PEER, Action.MOVE, Action.CANCEL_MOVE)
-    requests += [each for each in evidence.asked(Action.UPDATE_STREAM) if is_moved(evidence, each.record.target)]
+    requests += [
+        each for each in evidence.asked(Action.UPDATE_STREAM) if was_move_requested(evidence, each.record.target)
+    ]
     spans = [(each.invoked, each.completed) for each in requests if f"/{each.record.target}-" in group]
     spans += [
         (mark.at - slack, mark.at)
@@ -124,12 +128,12 @@ def _is_unplanned(evidence: Evidence, group: str) -> bool:
     return group != META and not any(f"/{each.record.target}-" in group for each in created)
 
 
-def is_moved(evidence: Evidence, stream: str) -> bool:
+def was_move_requested(evidence: Evidence, stream: str) -> bool:
     """Return whether a client asked to change a stream's replica count or placement."""
     return len({(terms.num_replicas, terms.tags) for terms in evidence.all_terms(stream)}) > 1
 
 
-def answered_after_heal(evidence: Evidence) -> Verdict:
+def check_answers_after_heal(evidence: Evidence) -> Verdict:
     """L3: check that no publish fails, times out or hangs after the deadline for electing leaders.
 
     A publish that was sent before the election deadline must also get a response. A publish with an expected last
@@ -138,8 +142,12 @@ def answered_after_heal(evidence: Evidence) -> Verdict:
     """
     if evidence.quiet_at is None:
         return conclude("L3", L3, [], examined=0, note="the run has no fault-free final phase")
-    since = leader_due(evidence)
-    there = [each for each in evidence.publishes if not evidence.may_be_gone(each) and not may_refuse(evidence, each)]
+    since = election_deadline(evidence)
+    there = [
+        each
+        for each in evidence.publishes
+        if not evidence.may_be_gone(each) and not had_discard_new_limit(evidence, each)
+    ]
     asked = [publish for stream in there for publish in _publishes_to_live_stream(evidence, stream)]
     late = [publish for publish in asked if publish.invoked >= since and not _failed_due_to_crash(evidence, publish)]
     waiting = _find_waiting_publishes(evidence, asked, since) + _find_abandoned_publishes(evidence, asked, since)
@@ -185,9 +193,9 @@ def _find_unanswered_pulls(evidence: Evidence, pulls: list[Pulled]) -> list[Find
     return [
         violation(
             following.at,
-            pull_request(pull),
-            expected=f"{counted(pull.batch, 'message')} or a final status",
-            actual=f"the client gave up with {counted(got[pull.client, pull.pull], 'message')} and no status",
+            describe_pull_request(pull),
+            expected=f"{format_count(pull.batch, 'message')} or a final status",
+            actual=f"the client gave up with {format_count(got[pull.client, pull.pull], 'message')} and no status",
         )
         for each in asked.values()
         for pull, following in pairwise(each)
@@ -253,7 +261,7 @@ def _find_unanswered_infos(evidence: Evidence, since: Nanos) -> list[Finding]:
     return findings
 
 
-def may_refuse(evidence: Evidence, stream: str) -> bool:
+def had_discard_new_limit(evidence: Evidence, stream: str) -> bool:
     """Return whether a stream ever had a limit with the discard policy ``new``."""
     limited = [terms for terms in evidence.all_terms(stream) if terms.max_msgs > 0 or terms.max_bytes > 0]
     return any(terms.discard == "new" for terms in limited)
@@ -284,7 +292,7 @@ def _is_answered(publish: Publish) -> bool:
     return publish.acknowledged or (publish.outcome is Outcome.FAIL and publish.expects is not None)
 
 
-def elections_end(evidence: Evidence) -> Verdict:
+def check_stable_leadership(evidence: Evidence) -> Verdict:
     """L4: check that leadership does not change after the deadline for electing leaders, unless a client causes it."""
     if evidence.quiet_at is None:
         return conclude("L4", L4, [], examined=0, note="the run has no fault-free final phase")
@@ -292,7 +300,7 @@ def elections_end(evidence: Evidence) -> Verdict:
     first = {mark.group: mark for mark in reversed(evidence.marks) if mark.mark is Mark.LED}
     needed = _groups_needing_leader(evidence)
     after = [mark for mark in after if mark is not first[mark.group] or mark.group in needed]
-    due = {mark.group: leader_due(evidence, mark.group) for mark in after}
+    due = {mark.group: election_deadline(evidence, mark.group) for mark in after}
     late = [
         mark
         for mark in after
@@ -323,7 +331,7 @@ def _may_be_requested_handover(evidence: Evidence, led: Marked) -> bool:
     return is_soon and any(mark.mark is Mark.STRUCK and mark.detail.startswith(requests) for mark in evidence.marks)
 
 
-def leader_due(evidence: Evidence, group: str = "") -> Nanos:
+def election_deadline(evidence: Evidence, group: str = "") -> Nanos:
     """Return the deadline by which a group must have a leader, or by which all groups must if ``group`` is empty.
 
     The election deadline is ``NEVER`` if the run never heals its faults. The metadata group must elect a leader before
@@ -344,10 +352,10 @@ def had_time_to_recover(evidence: Evidence) -> bool:
     again. The operator can force the surviving servers to continue only after the old leader has stepped down.
     """
     rescues = [mark.at + evidence.bounds.leader_ns for mark in evidence.marks if mark.detail.startswith("rescued")]
-    return max([leader_due(evidence, META), *rescues]) + evidence.bounds.answer_ns <= evidence.ended_at
+    return max([election_deadline(evidence, META), *rescues]) + evidence.bounds.answer_ns <= evidence.ended_at
 
 
-def led_by_two(evidence: Evidence, stream: str, since: Nanos, until: Nanos) -> bool:
+def had_stale_leader(evidence: Evidence, stream: str, since: Nanos, until: Nanos) -> bool:
     """Return whether a stale leader of the stream was active at any time between ``since`` and ``until``.
 
     A stale leader is a server that still acts as leader although another server has won a later election. Client

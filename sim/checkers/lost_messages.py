@@ -17,11 +17,11 @@ from sim.checkers.evidence import Evidence, Publish
 from sim.checkers.expectations import Removals, Test
 from sim.checkers.leadership import had_time_to_recover
 from sim.checkers.origins import origins
-from sim.checkers.uptimes import up_at_the_end
+from sim.checkers.uptimes import servers_running_at_end
 from sim.checkers.verdict import Finding, Kind, Verdict, conclude, seconds, violation
 from sim.histories.records import Action, Listed, Mark, Marked, Observed, Outcome, Position, VectorPlayed
 from sim.plans.actions import SCRIPT_PREFIX, Backup, Converse, Play, Send, Vary
-from sim.wording import counted
+from sim.wording import format_count
 
 _DIGEST_SHOWN: Final = 16
 ELSEWHERE: Final = "it was published to"
@@ -34,7 +34,7 @@ L2: Final = "every live replica has caught up by the end of the run"
 L5: Final = "a server with an empty disk recovers from its peers, and a permanently lost server is replaced"
 
 
-def nothing_lost(evidence: Evidence) -> Verdict:
+def check_no_lost_messages(evidence: Evidence) -> Verdict:
     """P3: check that every live server holds each acknowledged message at its sequence.
 
     A message may be missing only because of a removal request or a stream limit. Properties W1 and W2 cover work queues
@@ -59,7 +59,7 @@ def nothing_lost(evidence: Evidence) -> Verdict:
         last_seq = {node.server: node.last_seq for node in nodes}
         lost_on = {
             node.server: _find_missing_publishes(
-                acked, dict(node.messages), removals.excuses(node, subjects) if removals.any else None
+                acked, dict(node.messages), removals.may_be_missing_predicate(node, subjects) if removals.any else None
             )
             for node in nodes
         }
@@ -70,7 +70,7 @@ def nothing_lost(evidence: Evidence) -> Verdict:
     return conclude("P3", P3, findings, examined=examined)
 
 
-def no_phantoms(evidence: Evidence) -> Verdict:
+def check_no_phantoms(evidence: Evidence) -> Verdict:
     """P4: check that every stored message was published by a client and is not stored more often than it was sent.
 
     A publish that was never acknowledged but is stored is counted as "recovered", not as a violation. The checker
@@ -136,7 +136,7 @@ def _find_excess_copies(node: Observed, publishes: list[Publish], one_way: list[
         violation(
             node.at,
             next(publish for publish in publishes if publish.value == value),
-            expected=f"at most {counted(sent[value], 'copy')} in {node.stream}, one for each attempt",
+            expected=f"at most {format_count(sent[value], 'copy')} in {node.stream}, one for each attempt",
             actual=f"{node.server} held {times} copies",
         )
         for value, times in Counter([value for _, value in node.messages]).items()
@@ -155,7 +155,7 @@ def _count_send_attempts(publishes: list[Publish]) -> Counter[str]:
     return sent
 
 
-def converged(evidence: Evidence) -> Verdict:
+def check_replicas_converge(evidence: Evidence) -> Verdict:
     """R11: check that replicas at the same log position have the same state.
 
     Property L2 checks that all replicas eventually reach the same position.
@@ -175,12 +175,12 @@ def converged(evidence: Evidence) -> Verdict:
 def caught_up(evidence: Evidence) -> Verdict:
     """L2: check that all live replicas of a stream have the same last sequence at the end of the run."""
     findings = [finding for _, finding in _find_lagging_servers(evidence, "the faults were healed")]
-    up = len(up_at_the_end(evidence.servers, evidence.marks))
+    up = len(servers_running_at_end(evidence.servers, evidence.marks))
     examined = up * len(evidence.observed) if up > 1 else 0  # a single server cannot lag
     return conclude("L2", L2, findings, examined=examined, kind=Kind.LIVENESS)
 
 
-def recovered(evidence: Evidence) -> Verdict:
+def check_servers_caught_up(evidence: Evidence) -> Verdict:
     """L5: check that every server that joined or lost its disk is running and has caught up by the end of the run.
 
     A permanently lost server must be removed from the cluster and from every stream's placement.
@@ -190,7 +190,7 @@ def recovered(evidence: Evidence) -> Verdict:
         finding for mark in wiped.values() for finding in _find_unrecovered_replicas(evidence, mark, "lost its disk")
     ]
     gone = {mark.server for mark in evidence.marks if mark.mark is Mark.GONE}
-    down = set(wiped) - set(up_at_the_end(evidence.servers, evidence.marks)) - gone
+    down = set(wiped) - set(servers_running_at_end(evidence.servers, evidence.marks)) - gone
     findings += [
         violation(
             evidence.ended_at,
@@ -226,7 +226,7 @@ def _find_lost_server_uses(evidence: Evidence, gone: Marked) -> list[Finding]:
     at, request = evidence.ended_at, f"removal of {gone.server}, which was permanently lost at {seconds(gone.at)}"
     if not any(mark.mark is Mark.REMOVED and mark.server == gone.server for mark in evidence.marks):
         return [violation(at, request, expected="a confirmation", actual="the cluster had never confirmed the removal")]
-    up = up_at_the_end(evidence.servers, evidence.marks)
+    up = servers_running_at_end(evidence.servers, evidence.marks)
     return [
         violation(at, request, expected="a replacement", actual=f"{stream} was still assigned to {gone.server}")
         for stream, servers in evidence.placed.items()
@@ -234,7 +234,7 @@ def _find_lost_server_uses(evidence: Evidence, gone: Marked) -> list[Finding]:
     ]
 
 
-def consumers_within_streams(evidence: Evidence) -> Verdict:
+def check_consumer_positions(evidence: Evidence) -> Verdict:
     """R12: check that no consumer has delivered or acknowledged a sequence beyond the end of its stream.
 
     If a consumer's start sequence is beyond the end of the stream, the consumer may be positioned just before that
@@ -265,7 +265,7 @@ def _was_reset_to(evidence: Evidence, position: Position) -> bool:
 
 def _find_lagging_servers(evidence: Evidence, after: str) -> list[tuple[str, Finding]]:
     """Return the server name and the violation for each live replica that lags. ``after`` names the cause."""
-    up = up_at_the_end(evidence.servers, evidence.marks)
+    up = servers_running_at_end(evidence.servers, evidence.marks)
     found: list[tuple[str, Finding]] = []
     for stream, nodes in evidence.observed.items():
         furthest = max(nodes, key=lambda node: node.last_seq)
@@ -347,16 +347,16 @@ def _group_losses_by_position(
 
 
 def _format_acked(acked: list[Publish]) -> str:
-    return counted(len(acked), "acknowledged publish")
+    return format_count(len(acked), "acknowledged publish")
 
 
 def _format_count_with_verb(acked: list[Publish]) -> str:
-    return f"{counted(len(acked), 'publish')} {'was' if len(acked) == 1 else 'were'}"
+    return f"{format_count(len(acked), 'publish')} {'was' if len(acked) == 1 else 'were'}"
 
 
 def _describe_unacked(recovered: set[str]) -> str:
     """Return a note with the number of messages that were stored but never acknowledged."""
-    return f"{counted(len(recovered), 'unacknowledged publish')} stored" if recovered else ""
+    return f"{format_count(len(recovered), 'unacknowledged publish')} stored" if recovered else ""
 
 
 def _describe_difference(one: Observed, other: Observed) -> Finding:

@@ -15,7 +15,7 @@ from sim.checkers.evidence import (
 from sim.checkers.leadership import had_time_to_recover
 from sim.checkers.verdict import Finding, Verdict, conclude, violation
 from sim.histories.records import Action, Listed, Mark, Outcome, StreamTerms
-from sim.wording import counted
+from sim.wording import format_count
 
 M1: Final = "a stream or consumer whose creation was acknowledged does not disappear"
 M2: Final = "only one of several conflicting create requests succeeds, and identical requests all succeed"
@@ -27,7 +27,7 @@ _TAKEN: Final = "already"
 """The word that identifies the error for a stream or consumer name that is already in use."""
 
 
-def nothing_vanishes(evidence: Evidence) -> Verdict:
+def check_creations_persist(evidence: Evidence) -> Verdict:
     """M1: check that every stream and consumer that was created and never deleted is listed at the end of the run.
 
     Every live server must list each stream. A consumer only has to be listed by the servers that hold its stream.
@@ -50,7 +50,7 @@ def nothing_vanishes(evidence: Evidence) -> Verdict:
     return conclude("M1", M1, findings, examined=len(expected) * len(lists))
 
 
-def deletions_persist(evidence: Evidence) -> Verdict:
+def check_deletions_persist(evidence: Evidence) -> Verdict:
     """M6: check that a stream or consumer that was deleted and not recreated is not listed at the end of the run."""
     findings: list[Finding] = []
     deleted = {r.record.target: r for r in evidence.asked(*DELETIONS) if r.outcome is Outcome.OK}
@@ -70,7 +70,7 @@ def deletions_persist(evidence: Evidence) -> Verdict:
     return conclude("M6", M6, findings, examined=len(gone) * len(lists))
 
 
-def one_creation_wins(evidence: Evidence) -> Verdict:
+def check_creations_agree(evidence: Evidence) -> Verdict:
     """M2: check that all successful create requests for a name have the same configuration.
 
     A create request must not fail with "name already in use" if it has the same configuration as the request that
@@ -95,7 +95,7 @@ def one_creation_wins(evidence: Evidence) -> Verdict:
     return conclude("M2", M2, findings, examined=len(requests))
 
 
-def placed_as_asked(evidence: Evidence) -> Verdict:
+def check_placement(evidence: Evidence) -> Verdict:
     """M3: check that each stream has the requested number of replicas, on distinct servers with the required tags."""
     findings: list[Finding] = []
     for stream, servers in evidence.placed.items():
@@ -156,7 +156,7 @@ def _check_placement(evidence: Evidence, stream: str, servers: Sequence[str], te
     expected: list[str] = []
     is_short = len(servers) < terms.num_replicas and not _may_lack_replicas(evidence, stream)
     if is_short or len(servers) > terms.num_replicas or len(set(servers)) != len(servers):
-        expected.append(f"{counted(terms.num_replicas, 'replica')} on different servers")
+        expected.append(f"{format_count(terms.num_replicas, 'replica')} on different servers")
     expected += [f"no replica on the unknown server {server}" for server in servers if server not in evidence.servers]
     expected += [
         f"no replica on {server} because it lacks the required tag {tag}"

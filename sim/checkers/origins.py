@@ -9,7 +9,7 @@ import msgspec
 from refjs.subject.grammar import matches
 from refjs.types.units import SECOND, Nanos, Seq
 from sim.checkers.evidence import Evidence
-from sim.checkers.leadership import leader_due
+from sim.checkers.leadership import election_deadline
 from sim.histories.records import Action, Mark
 from sim.plans.actions import AddStream
 
@@ -56,14 +56,14 @@ class Origin(NamedTuple):
     obeys_headers: bool = False
     """Whether a copied rollup or TTL header may remove messages from the copy."""
 
-    def may_select(self, seq: Seq, subject: str) -> bool:
+    def may_copy(self, seq: Seq, subject: str) -> bool:
         """Return whether a message may be copied. Pass 0 or an empty string if its sequence or subject is unknown."""
         is_wanted = not self.filters or not subject or any(matches(f.encode(), subject.encode()) for f in self.filters)
         return is_wanted and not 0 < seq < self.start
 
-    def selects(self, seq: Seq, subject: str) -> bool:
+    def must_copy(self, seq: Seq, subject: str) -> bool:
         """Return whether a message must be copied."""
-        return self.is_exact and bool(subject or not self.filters) and self.may_select(seq, subject)
+        return self.is_exact and bool(subject or not self.filters) and self.may_copy(seq, subject)
 
 
 def origins(evidence: Evidence) -> list[Origin]:
@@ -96,7 +96,7 @@ def _planned_origins(action: AddStream) -> list[Origin]:
     ]
 
 
-def may_remove(evidence: Evidence, origin: Origin) -> bool:
+def may_remove_after_copy(evidence: Evidence, origin: Origin) -> bool:
     """Return whether a copy may have removed a message after copying it."""
     removals = evidence.asked(Action.DELETE, Action.PURGE, Action.DELETE_STREAM)
     is_limited = any(
@@ -107,18 +107,18 @@ def may_remove(evidence: Evidence, origin: Origin) -> bool:
     return origin.obeys_headers or is_limited or any(each.record.target == origin.copy for each in removals)
 
 
-def taken_by_copies(evidence: Evidence, stream: str) -> set[str]:
+def possibly_copied_values(evidence: Evidence, stream: str) -> set[str]:
     """Return the values of a stream that a copy may have stored, and may therefore have acknowledged."""
     taken: set[str] = set()
     for origin in origins(evidence):
-        if origin.name == stream and may_remove(evidence, origin):
-            taken |= {p.value for p in evidence.publishes.get(stream, []) if origin.may_select(p.seq, p.subject)}
+        if origin.name == stream and may_remove_after_copy(evidence, origin):
+            taken |= {p.value for p in evidence.publishes.get(stream, []) if origin.may_copy(p.seq, p.subject)}
         elif origin.name == stream:
-            taken |= held_by(evidence, origin.copy)
+            taken |= values_held_by(evidence, origin.copy)
     return taken
 
 
-def held_by(evidence: Evidence, stream: str) -> set[str]:
+def values_held_by(evidence: Evidence, stream: str) -> set[str]:
     """Return the values that any replica of a stream holds at the end of the run."""
     return {value for node in evidence.observed.get(stream, []) for _, value in node.messages}
 
@@ -130,6 +130,6 @@ def caught_up_until(evidence: Evidence) -> Nanos | None:
     disturbances = [mark for mark in evidence.marks if mark.mark is not Mark.LED or mark.term > 1]
     restarts = [mark.at for mark in disturbances if mark.mark is Mark.STARTED]
     led = max([evidence.quiet_at, *restarts]) + evidence.bounds.leader_ns
-    if (led + RESUME_NS if disturbances else leader_due(evidence)) > evidence.ended_at:
+    if (led + RESUME_NS if disturbances else election_deadline(evidence)) > evidence.ended_at:
         return None
     return evidence.ended_at - 2 * evidence.bounds.clock_ns

@@ -12,8 +12,8 @@ from operator import attrgetter
 from typing import Final, final
 
 from refjs.types.units import MILLISECOND, SECOND, Nanos, Seq
-from sim.checkers.evidence import Evidence, Publish, delivery_of
-from sim.checkers.stale_reads import stale_reads
+from sim.checkers.evidence import Evidence, Publish, describe_delivery
+from sim.checkers.stale_reads import count_stale_reads
 from sim.checkers.verdict import Finding, Verdict, conclude, violation
 from sim.histories.records import Delivered, Observed, Outcome
 from sim.world.world import NEVER
@@ -41,7 +41,7 @@ class _Append:  # A dataclass would be slower, because mypyc does not compile a 
         self.publish = publish
 
 
-def linearizable(evidence: Evidence) -> Verdict:
+def check_linearizability(evidence: Evidence) -> Verdict:
     """P1: check that the sequence order of the appends is consistent with their real-time order."""
     findings: list[Finding] = []
     examined = 0
@@ -52,7 +52,7 @@ def linearizable(evidence: Evidence) -> Verdict:
     return conclude("P1", P1, findings, examined=examined)
 
 
-def sequences(evidence: Evidence) -> Verdict:
+def check_unique_sequences(evidence: Evidence) -> Verdict:
     """P2: check that no sequence refers to two different messages, in any acknowledgement or on any server."""
     findings: list[Finding] = []
     examined = 0
@@ -76,13 +76,15 @@ def sequences(evidence: Evidence) -> Verdict:
             if read.seq and holder.setdefault(read.seq, read.value) != read.value
         ]
         findings += [
-            _reused_seq_violation(each.at, delivery_of(each), each.seq, holder, f"the consumer delivered {each.value}")
+            _reused_seq_violation(
+                each.at, describe_delivery(each), each.seq, holder, f"the consumer delivered {each.value}"
+            )
             for each in delivered.get(stream, [])
             if holder.setdefault(each.seq, each.value) != each.value
         ]
         for observed in evidence.observed.get(stream, []):
             findings += _find_sequence_conflicts(observed, holder)
-    stale, reads = stale_reads(evidence)
+    stale, reads = count_stale_reads(evidence)
     note = f"stale reads: {stale} of {reads}" if reads else ""
     return conclude("P2", P2, findings, examined=examined, note=note)
 
@@ -95,7 +97,7 @@ def _reused_seq_violation(at: Nanos, request: object, seq: Seq, holder: dict[Seq
     return violation(at, request, expected=f"{holder[seq]}, to which sequence {seq} was assigned", actual=actual)
 
 
-def deduplicated(evidence: Evidence) -> Verdict:
+def check_deduplication(evidence: Evidence) -> Verdict:
     """P6: check that each message ID is stored at most once and is always acknowledged with the same sequence."""
     findings: list[Finding] = []
     examined = 0

@@ -10,14 +10,14 @@ from sim.checkers.expectations import Removals
 from sim.checkers.verdict import Finding, Verdict, conclude, violation
 from sim.faults.disks import CORRUPTIONS
 from sim.histories.records import Logged, Mark, Observed, Outcome
-from sim.wording import counted
+from sim.wording import format_count
 
 P5: Final = "messages published on one connection are stored in the order in which they were sent"
 P7: Final = "if several publishes expect the same last sequence, at most one is stored"
 P10: Final = "an atomic batch is stored completely and contiguously, or not at all"
 
 
-def ordered_by_connection(evidence: Evidence) -> Verdict:
+def check_connection_order(evidence: Evidence) -> Verdict:
     """P5: check that concurrent publishes on one connection get sequences in the order in which they were sent.
 
     The checker ignores publishes that the client retried and publishes that were acknowledged as duplicates.
@@ -41,7 +41,7 @@ def ordered_by_connection(evidence: Evidence) -> Verdict:
     return conclude("P5", P5, findings, examined=examined)
 
 
-def conditions_met(evidence: Evidence) -> Verdict:
+def check_expected_last_seq(evidence: Evidence) -> Verdict:
     """P7: check that a publish with an expected last sequence is stored directly after that sequence on its subject."""
     findings: list[Finding] = []
     examined = 0
@@ -54,7 +54,9 @@ def conditions_met(evidence: Evidence) -> Verdict:
         removals = Removals(evidence, stream)
         for publish in there:
             before = previous.get(publish.subject)
-            if removals.stayed(publish.seq):  # A message may have been removed before the next publish arrived.
+            if removals.was_never_removed(
+                publish.seq
+            ):  # A message may have been removed before the next publish arrived.
                 previous[publish.subject] = publish
             if publish.expects is None:
                 continue
@@ -68,7 +70,7 @@ def conditions_met(evidence: Evidence) -> Verdict:
     return conclude("P7", P7, findings, examined=examined)
 
 
-def batches_whole(evidence: Evidence) -> Verdict:
+def check_batch_atomicity(evidence: Evidence) -> Verdict:
     """P10: check that each server holds either all messages of a batch, contiguously, or none of them.
 
     A member may be missing if its sequence was assigned, and a limit, a request or an ack may have removed it. A member
@@ -135,7 +137,7 @@ class _FinalContents:
         self._seqs = {value: seq for seq, value in node.messages}
         self._taken = {seq for seq, _ in node.messages}
         self._acks_remove = removals.terms.retention != "limits"
-        self._may_be_removed = removals.excuses(node, subjects)
+        self._may_be_removed = removals.may_be_missing_predicate(node, subjects)
         self._corrupted_until = corrupted_until
 
     def check(self, name: str, members: list[Publish]) -> list[Finding]:
@@ -145,7 +147,7 @@ class _FinalContents:
         if not starts:
             return []
         held = [seqs[member.value] for member in members if member.value in seqs]
-        request = f"atomic batch {name} of {counted(len(members), 'message')} by {members[0].client}"
+        request = f"atomic batch {name} of {format_count(len(members), 'message')} by {members[0].client}"
         for seq, member in enumerate(members, max(starts)):
             if member.value not in seqs and not self._may_lack(member, seq):
                 actual = f"{node.server} held {len(held)} of them and was missing {member}"

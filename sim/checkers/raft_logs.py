@@ -12,7 +12,7 @@ from sim.checkers.evidence import Evidence
 from sim.checkers.uptimes import Uptimes
 from sim.checkers.verdict import Finding, Verdict, conclude, seconds, violation
 from sim.histories.records import CutBack, Elected, Logged, Mark, Promised, Summed, Unequal, Voted
-from sim.wording import counted
+from sim.wording import format_count
 
 _LATE_NS: Final[Nanos] = 5 * SECOND
 """How long a leader may still count a follower's acknowledgement after that follower loses its disk."""
@@ -39,7 +39,7 @@ _PROMISES: Final = {
 }
 
 
-def leader_appends(evidence: Evidence) -> Verdict:
+def check_leader_append_only(evidence: Evidence) -> Verdict:
     """R2: check that no server truncated its log while it was the leader."""
     findings = [
         _truncation_violation(cut, f"no truncation because it was the leader in term {cut.leading}")
@@ -55,7 +55,7 @@ def _truncation_violation(cut: CutBack, expected: str) -> Finding:
     return violation(cut.at, f"log update on {cut.server} in {cut.group}", expected=expected, actual=actual)
 
 
-def logs_match(evidence: Evidence) -> Verdict:
+def check_log_matching(evidence: Evidence) -> Verdict:
     """R3: check that two logs with an entry of the same index and term have the same digest up to that entry."""
     findings: list[Finding] = []
     first: dict[tuple[str, int, int], Logged] = {}
@@ -70,7 +70,7 @@ def logs_match(evidence: Evidence) -> Verdict:
     return conclude("R3", R3, findings, examined=len(logs))
 
 
-def leaders_complete(evidence: Evidence) -> Verdict:
+def check_leader_completeness(evidence: Evidence) -> Verdict:
     """R4: check that a new leader's log contains every entry that any server knew to be committed."""
     elections = evidence.of(Elected)
     findings = [
@@ -86,7 +86,7 @@ def leaders_complete(evidence: Evidence) -> Verdict:
     return conclude("R4", R4, findings, examined=len(elections))
 
 
-def commits_agree(evidence: Evidence) -> Verdict:
+def check_commits_agree(evidence: Evidence) -> Verdict:
     """R5: check that all servers that committed an index had the same log up to that index."""
     findings: list[Finding] = []
     first: dict[tuple[str, int], Logged] = {}
@@ -100,7 +100,7 @@ def commits_agree(evidence: Evidence) -> Verdict:
     return conclude("R5", R5, findings, examined=len(commits))
 
 
-def votes_once(evidence: Evidence) -> Verdict:
+def check_one_vote_per_term(evidence: Evidence) -> Verdict:
     """R6: check that a server's term never decreases and that the server votes once per term, even across restarts.
 
     A server that loses its disk counts as a new server, as does a server that leaves a group and rejoins it. A server
@@ -134,7 +134,7 @@ def votes_once(evidence: Evidence) -> Verdict:
     return conclude("R6", R6, findings, examined=len(votes))
 
 
-def commits_persist(evidence: Evidence) -> Verdict:
+def check_commits_persist(evidence: Evidence) -> Verdict:
     """R7: check that a running server's commit index never decreases and that no server truncates committed entries."""
     findings = [
         _truncation_violation(cut, f"the committed entries up to index {cut.committed} to stay")
@@ -154,7 +154,7 @@ def commits_persist(evidence: Evidence) -> Verdict:
     return conclude("R7", R7, findings, examined=len(commits))
 
 
-def stored_by_majority(evidence: Evidence) -> Verdict:
+def check_commit_quorum(evidence: Evidence) -> Verdict:
     """R8: check that a majority of the voters have an entry on disk when the leader commits it.
 
     A server that lost its disk still counts towards the majority for a short time, and until the server is next seen in
@@ -184,13 +184,13 @@ def stored_by_majority(evidence: Evidence) -> Verdict:
         voters = left if 0 < 2 * len(left) <= len(log.voters) else set(log.voters)
         copies = {*log.durable, *lost}
         if 2 * len(copies & voters) <= len(voters) and 2 * len(copies & set(log.voters)) <= len(log.voters):
-            expected = f"a durable copy on a majority of {counted(len(log.voters), 'voter')}"
+            expected = f"a durable copy on a majority of {format_count(len(log.voters), 'voter')}"
             actual = f"the entry was durable on {', '.join(log.durable) or 'no server'}"
             findings.append(violation(log.at, _describe_log_event(log), expected=expected, actual=actual))
     return conclude("R8", R8, findings, examined=examined)
 
 
-def majorities_meet(evidence: Evidence) -> Verdict:
+def check_quorum_overlap(evidence: Evidence) -> Verdict:
     """R9: check that two consecutive memberships used by leaders cannot form disjoint majorities.
 
     Raft memberships are compared in log order, not in time order, because a stale leader may still use an old
@@ -230,7 +230,7 @@ def _with_log_starts(evidence: Evidence) -> list[tuple[Nanos, Logged]]:
     return reports
 
 
-def snapshots_equal_logs(evidence: Evidence) -> Verdict:
+def check_applied_states(evidence: Evidence) -> Verdict:
     """R10: check that servers at the same applied index have the same state, whether or not they used a snapshot."""
     findings: list[Finding] = []
     first: dict[tuple[str, int], Summed] = {}
@@ -247,7 +247,7 @@ def snapshots_equal_logs(evidence: Evidence) -> Verdict:
     return conclude("R10", R10, findings, examined=len(sums))
 
 
-def promises_kept(evidence: Evidence) -> Verdict:
+def check_sync_before_reply(evidence: Evidence) -> Verdict:
     """R13: check that a server makes each vote and each accepted entry durable before it notifies another server.
 
     A server that lost its disk must also have a durable log before it votes again. A standalone server with

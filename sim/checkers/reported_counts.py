@@ -11,10 +11,17 @@ from collections import Counter
 from typing import Final, NamedTuple, TypeAlias, final
 
 from refjs.types.units import MILLISECOND, Nanos, Seq
-from sim.checkers.delivery_order import by_consumer
-from sim.checkers.evidence import CREATIONS, DELETIONS, Evidence, delivery_of, info_request, reported_by
+from sim.checkers.delivery_order import deliveries_by_consumer
+from sim.checkers.evidence import (
+    CREATIONS,
+    DELETIONS,
+    Evidence,
+    describe_delivery,
+    describe_info_request,
+    describe_reported_value,
+)
 from sim.checkers.expectations import Interest, Removals
-from sim.checkers.leadership import led_by_two
+from sim.checkers.leadership import had_stale_leader
 from sim.checkers.origins import origins
 from sim.checkers.stream_limits import Confirmed
 from sim.checkers.verdict import Finding, Verdict, conclude, seconds, violation
@@ -28,7 +35,7 @@ from sim.histories.records import (
     Pulled,
     StreamInfoSeen,
 )
-from sim.wording import counted
+from sim.wording import format_count
 from sim.world.world import NEVER
 
 P13: Final = "message timestamps never decrease along a stream, and a message's timestamp never changes"
@@ -43,7 +50,7 @@ Range: TypeAlias = tuple[int, int]
 """The lower and upper bounds on a number of messages."""
 
 
-def times_rise(evidence: Evidence) -> Verdict:
+def check_timestamp_order(evidence: Evidence) -> Verdict:
     """P13: check that message timestamps never decrease in stream order, across the deliveries of all consumers."""
     findings: list[Finding] = []
     stored: dict[str, dict[Seq, Delivered]] = {}
@@ -72,7 +79,7 @@ def _timestamp_violation(evidence: Evidence, delivered: Delivered, expected: str
     actual = f"its timestamp was {abs(gap) / MILLISECOND:,.3f} ms {'later' if gap > 0 else 'earlier'}"
     actual += _describe_clock_faults(evidence, delivered.at)
     expected += f" ({seconds(other.stored)})"
-    return violation(delivered.at, delivery_of(delivered), expected=expected, actual=actual)
+    return violation(delivered.at, describe_delivery(delivered), expected=expected, actual=actual)
 
 
 def _describe_clock_faults(evidence: Evidence, at: Nanos) -> str:
@@ -81,10 +88,10 @@ def _describe_clock_faults(evidence: Evidence, at: Nanos) -> str:
     nearest = sorted(faults, key=lambda mark: abs(mark.at - at))[:_CLOCK_FAULTS_SHOWN]
     named = [f"{mark.server}'s {mark.detail} at {seconds(mark.at)}" for mark in faults if mark in nearest]
     named += ["..."] if len(faults) > len(named) else []
-    return f"; the run had {counted(len(faults), 'clock fault')} ({', '.join(named)})" if faults else ""
+    return f"; the run had {format_count(len(faults), 'clock fault')} ({', '.join(named)})" if faults else ""
 
 
-def stream_counts_true(evidence: Evidence) -> Verdict:
+def check_stream_counts(evidence: Evidence) -> Verdict:
     """P14: check that a stream's reported counts are consistent and match the recorded publishes and removals."""
     findings: list[Finding] = []
     all_reports = evidence.of(StreamInfoSeen)
@@ -92,7 +99,7 @@ def stream_counts_true(evidence: Evidence) -> Verdict:
     for reports in all_reports:
         span = reports.last_seq - reports.first_seq + 1
         if reports.messages + reports.deleted != span and reports.last_seq:
-            actual = f"{counted(reports.messages, 'message')} and {counted(reports.deleted, 'gap')}"
+            actual = f"{format_count(reports.messages, 'message')} and {format_count(reports.deleted, 'gap')}"
             findings.append(_wrong_info_violation(reports, f"messages and gaps to add up to {span}", actual))
         if reports.messages and reports.first_stored > reports.last_stored:
             actual = f"{seconds(reports.first_stored)} for the first and {seconds(reports.last_stored)} for the last"
@@ -125,13 +132,13 @@ def stream_counts_true(evidence: Evidence) -> Verdict:
         fewest = min([each.max_msgs for each in evidence.all_terms(stream) if each.max_msgs > 0], default=0)
         most = contents[stream].count(0, 0, publish.invoked, publish.ended)[1]
         if most < fewest:
-            expected = f"success because {stream} had at most {counted(most, 'message')}"
+            expected = f"success because {stream} had at most {format_count(most, 'message')}"
             actual = f"it was rejected for exceeding max_msgs of {fewest}"
             findings.append(violation(publish.ended, publish, expected=expected, actual=actual))
     return conclude("P14", P14, findings, examined=len(all_reports) + len(refused))
 
 
-def consumer_counts_true(evidence: Evidence) -> Verdict:
+def check_pending_counts(evidence: Evidence) -> Verdict:
     """C10: check the pending message count in each delivery and in each consumer info response."""
     findings: list[Finding] = []
     examined = 0
@@ -140,7 +147,7 @@ def consumer_counts_true(evidence: Evidence) -> Verdict:
     asked: dict[str, list[ConsumerInfoSeen]] = {}
     for reports in evidence.of(ConsumerInfoSeen):
         asked.setdefault(reports.consumer, []).append(reports)
-    deliveries = by_consumer(evidence)
+    deliveries = deliveries_by_consumer(evidence)
     for consumer in dict.fromkeys([*deliveries, *asked]):
         numbered = [each for each in deliveries.get(consumer, []) if each.pending is not None]
         if terms.get(consumer, ConsumerTerms()).deliver_policy == "last_per_subject" or evidence.may_be_gone(consumer):
@@ -157,7 +164,7 @@ def consumer_counts_true(evidence: Evidence) -> Verdict:
                     f"num_pending {_format_range(least, most)}",
                     f"it had num_pending {delivered.pending}",
                 )
-                findings.append(violation(delivered.at, delivery_of(delivered), expected=expected, actual=actual))
+                findings.append(violation(delivered.at, describe_delivery(delivered), expected=expected, actual=actual))
         for reports in asked.get(consumer, []):
             findings += _check_consumer_info(evidence, content, reports)
     return conclude("C10", C10, findings, examined=examined)
@@ -293,11 +300,13 @@ def _describes_deleted_stream(evidence: Evidence, report: StreamInfoSeen) -> boo
 
 def _freshness_bound(evidence: Evidence, stream: str, server: str, since: Nanos, until: Nanos) -> Nanos:
     """Return the time at which a response must have been up to date, or 0 for a possibly stale server (CLU-RD-002)."""
-    return since if server and not led_by_two(evidence, stream, since, until) else 0
+    return since if server and not had_stale_leader(evidence, stream, since, until) else 0
 
 
 def _wrong_info_violation(info: StreamInfoSeen | ConsumerInfoSeen, expected: str, value: object) -> Finding:
-    return violation(info.at, info_request(info), expected=expected, actual=reported_by(info, value))
+    return violation(
+        info.at, describe_info_request(info), expected=expected, actual=describe_reported_value(info, value)
+    )
 
 
 def _format_range(least: int, most: int) -> str:

@@ -6,10 +6,10 @@ from collections import Counter
 from typing import Final
 
 from refjs.types.units import Nanos, Seq
-from sim.checkers.consumer_acks import first_answers
+from sim.checkers.consumer_acks import first_ack_times
 from sim.checkers.evidence import Evidence, Publish
 from sim.checkers.expectations import Interest, Removals
-from sim.checkers.origins import caught_up_until, held_by, origins
+from sim.checkers.origins import caught_up_until, origins, values_held_by
 from sim.checkers.verdict import Finding, Kind, Verdict, conclude, seconds, violation
 from sim.histories.records import Acked, Action, Outcome
 from sim.world.world import NEVER
@@ -19,7 +19,7 @@ W2: Final = "interest retention keeps the messages that a consumer still needs, 
 W3: Final = "a message is removed from every replica after its last required acknowledgement"
 
 
-def queue_keeps(evidence: Evidence) -> Verdict:
+def check_work_queue(evidence: Evidence) -> Verdict:
     """W1: check that a work queue keeps every unacknowledged message and gives each message to only one consumer.
 
     A mirror or source acknowledges a message after it has stored the message, so a message that a copy holds may be
@@ -40,7 +40,7 @@ def queue_keeps(evidence: Evidence) -> Verdict:
     return conclude("W1", W1, findings, examined=examined)
 
 
-def interest_keeps(evidence: Evidence) -> Verdict:
+def check_interest_retention(evidence: Evidence) -> Verdict:
     """W2: check that an interest stream keeps a message until every consumer that predates it has acknowledged it.
 
     An interest stream must not keep a message that matched no consumer at the time of the publish.
@@ -71,7 +71,7 @@ def _find_unwanted_messages(evidence: Evidence) -> list[Finding]:
             for publish in publishes
             if publish.outcome is Outcome.OK and not publish.duplicate
             if not any(since <= publish.completed and interest.matches(publish) for interest, since in interests)
-            if not any(origin.may_select(0, publish.subject) for origin in copies)
+            if not any(origin.may_copy(0, publish.subject) for origin in copies)
         }
         findings += [
             violation(
@@ -87,7 +87,7 @@ def _find_unwanted_messages(evidence: Evidence) -> list[Finding]:
     return findings
 
 
-def no_ghosts(evidence: Evidence) -> Verdict:
+def check_acked_are_removed(evidence: Evidence) -> Verdict:
     """W3: check that a message is gone by the end of the run if every interested consumer has a confirmed ack for it.
 
     The checker ignores acks from the last moments of the run, because followers apply an ack slightly later than the
@@ -132,11 +132,15 @@ def _acked_by_copies(evidence: Evidence, stream: str, known: dict[Seq, Publish])
     acked_by = -1 if until is None else until - 2 * evidence.bounds.clock_ns  # A copy acknowledges once a second.
     copied, awaited = set[Seq](), set[Seq]()
     for origin in origins(evidence):
-        held = held_by(evidence, origin.copy) if origin.name == stream else None
+        held = values_held_by(evidence, origin.copy) if origin.name == stream else None
         for seq, publish in known.items() if held is not None else ():
-            if origin.selects(seq, publish.subject) and publish.value in (held or ()) and publish.completed <= acked_by:
+            if (
+                origin.must_copy(seq, publish.subject)
+                and publish.value in (held or ())
+                and publish.completed <= acked_by
+            ):
                 copied.add(seq)
-            elif origin.may_select(seq, publish.subject):
+            elif origin.may_copy(seq, publish.subject):
                 awaited.add(seq)
     return copied, awaited
 
@@ -145,13 +149,13 @@ def _find_early_removals(evidence: Evidence, retention: str) -> tuple[list[Findi
     """Return violations for messages removed while a consumer needed them, and the number of publishes checked."""
     findings: list[Finding] = []
     examined = 0
-    answers = first_answers(evidence)
+    answers = first_ack_times(evidence)
     for stream, publishes in evidence.publishes.items():
         if _retention_policy(evidence, stream) != retention:
             continue
         interests, removals = _surviving_consumers(evidence, stream), Removals(evidence, stream)
         taken = {seq for name, seqs in answers.items() if name.partition("/")[0] == stream for seq in seqs}
-        acked = [p for p in publishes if p.outcome is Outcome.OK and not (removals.any and removals.asked_for(p))]
+        acked = [p for p in publishes if p.outcome is Outcome.OK and not (removals.any and removals.may_be_removed(p))]
         if removals.per_subject:
             acked = _newest_per_subject(acked, publishes, removals.per_subject)
         examined += len(acked)
@@ -165,7 +169,7 @@ def _find_early_removals(evidence: Evidence, retention: str) -> tuple[list[Findi
             owed = [(p, owner) for p in acked if (owner := _find_waiting_consumer(p, interests, answers)) is not None]
         for node in evidence.observed.get(stream, []):
             held = dict(node.messages)
-            excused = removals.excuses(node, {publish.value: publish.subject for publish in acked})
+            excused = removals.may_be_missing_predicate(node, {publish.value: publish.subject for publish in acked})
             findings += [
                 violation(
                     node.at,

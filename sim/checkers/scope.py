@@ -7,7 +7,7 @@ from typing import Final
 
 from sim.checkers.catalogue import PROPERTY_IDS
 from sim.checkers.verdict import CheckResult, Verdict
-from sim.wording import counted
+from sim.wording import format_count
 
 _NO_PUBLISH: Final = "no publish was acknowledged"
 _NO_DELIVERY: Final = "no delivery to a consumer was recorded"
@@ -87,18 +87,18 @@ def is_checked(verdict: Verdict) -> bool:
     return verdict.examined > 0 or not verdict.ok
 
 
-def why_not(verdict: Verdict) -> str:
+def unchecked_reason(verdict: Verdict) -> str:
     """Return the reason why a property was not checked, or an empty string if it was checked."""
     if is_checked(verdict):
         return ""
     return verdict.note or WITHOUT_EVIDENCE.get(verdict.property_id, "the history contains no relevant records")
 
 
-def not_checked(result: CheckResult) -> dict[str, str]:
+def unchecked_properties(result: CheckResult) -> dict[str, str]:
     """Return the catalogue properties that ``result`` did not check, each with the reason."""
     verdicts = {verdict.property_id: verdict for verdict in result.verdicts}
     absent = _LEFT_OUT if verdicts.keys() & PROPERTY_IDS.keys() else _BROKE_OFF
-    reasons = {name: why_not(verdicts[name]) if name in verdicts else absent for name in PROPERTY_IDS}
+    reasons = {name: unchecked_reason(verdicts[name]) if name in verdicts else absent for name in PROPERTY_IDS}
     return {name: reason for name, reason in reasons.items() if reason}
 
 
@@ -106,13 +106,14 @@ def summary(result: CheckResult) -> str:
     """Return a clause that states how many checked properties hold and how many properties were not checked."""
     checked = [verdict for verdict in result.verdicts if is_checked(verdict)]
     broken = sum(not verdict.ok for verdict in checked)
-    without = len(not_checked(result))
+    without = len(unchecked_properties(result))
     rest = f"; {without} {'was' if without == 1 else 'were'} not checked" if without else ""
     if not checked:
         return "no property was checked"
     if broken:
         return (
-            f"{broken} of {counted(len(checked), 'checked property')} {'is' if broken == 1 else 'are'} violated{rest}"
+            f"{broken} of {format_count(len(checked), 'checked property')} {'is' if broken == 1 else 'are'} "
+            f"violated{rest}"
         )
     if len(checked) == 1:
         return f"the only checked property holds{rest}"

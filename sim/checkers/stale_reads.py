@@ -3,7 +3,7 @@
 Stale reads are counted in one pass, using the order of the stream sequences. JetStream does not guarantee linearizable
 reads: a follower or a deposed leader may return old data. A stale read is not a violation by itself, so the number of
 stale reads is only reported as a note on property P2. The search in ``sim.checkers.linearization`` cross-checks
-``disorder_of_key`` and ``disorder_of_log``.
+``count_misordered_key_ops`` and ``count_misordered_appends``.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import Final, NamedTuple, final
 from refjs.types.units import Nanos, Seq
 from sim.checkers.evidence import Evidence, Publish, Read
 from sim.checkers.expectations import Removals
-from sim.checkers.leadership import ENDS_LEAD, led_by_two
+from sim.checkers.leadership import ENDS_LEAD, had_stale_leader
 from sim.checkers.verdict import Finding, Verdict, conclude, violation
 from sim.histories.records import Mark, Marked, Outcome
 from sim.world.world import NEVER
@@ -31,21 +31,21 @@ class _RegisterOperation(NamedTuple):
     completed: Nanos
 
 
-def stale_reads(evidence: Evidence) -> tuple[int, int]:
+def count_stale_reads(evidence: Evidence) -> tuple[int, int]:
     """Return the number of reads that conflict with real-time order, and the total number of reads."""
     stale = total = 0
     for stream, reads in evidence.reads.items():
         answered = [each for each in reads if each.outcome is Outcome.OK]
         writes = [publish for publish in evidence.publishes.get(stream, []) if publish.seq and not publish.duplicate]
         total += len(answered)
-        stale += disorder_of_log(writes, [each for each in answered if not each.record.subject])
+        stale += count_misordered_appends(writes, [each for each in answered if not each.record.subject])
         for subject in dict.fromkeys(each.record.subject for each in answered if each.record.subject):
             found = [each for each in answered if each.record.subject == subject]
-            stale += disorder_of_key([publish for publish in writes if publish.subject == subject], found)
+            stale += count_misordered_key_ops([publish for publish in writes if publish.subject == subject], found)
     return stale, total
 
 
-def disorder_of_key(writes: list[Publish], reads: list[Read]) -> int:
+def count_misordered_key_ops(writes: list[Publish], reads: list[Read]) -> int:
     """Return the number of operations on a subject's last message whose version order conflicts with real time.
 
     In any valid linearization, the versions of a key appear in increasing order. An operation is out of order if it
@@ -65,7 +65,7 @@ def disorder_of_key(writes: list[Publish], reads: list[Read]) -> int:
     return late
 
 
-def disorder_of_log(writes: list[Publish], reads: list[Read]) -> int:
+def count_misordered_appends(writes: list[Publish], reads: list[Read]) -> int:
     """Return the number of appends whose sequence order conflicts with real time, given reads of single messages.
 
     A successful read proves that the message was stored before the read completed. A read that finds no message proves
@@ -86,7 +86,7 @@ def disorder_of_log(writes: list[Publish], reads: list[Read]) -> int:
     return late
 
 
-def reads_recent(evidence: Evidence) -> Verdict:
+def check_no_stale_reads(evidence: Evidence) -> Verdict:
     """P15: check that a leader's response to a read includes the most recently acknowledged message.
 
     A leader that was replaced without noticing may return the message that was the latest at the time of its
@@ -99,7 +99,11 @@ def reads_recent(evidence: Evidence) -> Verdict:
         removals = Removals(evidence, stream)
         written: dict[str, list[Publish]] = {}
         for publish in evidence.publishes.get(stream, []):
-            if publish.outcome is Outcome.OK and removals.stayed(publish.seq) and not removals.asked_for(publish):
+            if (
+                publish.outcome is Outcome.OK
+                and removals.was_never_removed(publish.seq)
+                and not removals.may_be_removed(publish)
+            ):
                 written.setdefault(publish.subject, []).append(publish)
         for read in reads if led else []:
             if read.outcome is not Outcome.OK or not read.record.subject:
@@ -127,7 +131,7 @@ def _seq_of(publish: Publish) -> Seq:
 
 def _last_sole_leader_time(evidence: Evidence, stream: str, led: list[Marked], read: Read) -> Nanos:
     """Return the latest time at which the server that served a read was certainly the only leader."""
-    if not led_by_two(evidence, stream, read.invoked, read.completed):
+    if not had_stale_leader(evidence, stream, read.invoked, read.completed):
         return read.invoked
     leading = [mark for mark in led if mark.at <= read.completed and _still_leads(evidence, mark, read.invoked)]
     return min(_next_election_time(led, mark) for mark in leading)

@@ -7,13 +7,13 @@ from typing import Final, final
 
 from refjs.subject.grammar import matches
 from refjs.types.units import Nanos, Seq
-from sim.checkers.evidence import Evidence, Publish, Request, info_request, reported_by
-from sim.checkers.leadership import leader_due
+from sim.checkers.evidence import Evidence, Publish, Request, describe_info_request, describe_reported_value
+from sim.checkers.leadership import election_deadline
 from sim.checkers.uptimes import Uptimes
 from sim.checkers.verdict import Finding, Kind, Verdict, conclude, seconds, violation
 from sim.histories.records import Action, LeaksChecked, Observed, Outcome, Sized, StreamInfoSeen, StreamTerms
 from sim.plans.actions import AddStream, Examination, Send, Vary
-from sim.wording import counted
+from sim.wording import format_count
 from sim.world.world import NEVER
 
 P8: Final = "no stream exceeds its limits"
@@ -22,7 +22,7 @@ P11: Final = "purged and deleted messages stay removed"
 P16: Final = "a server releases the disk space and memory that it no longer needs"
 
 
-def limits_hold(evidence: Evidence) -> Verdict:
+def check_stream_limits(evidence: Evidence) -> Verdict:
     """P8: check that every recorded size of a replica is within the limits of some configuration of its stream.
 
     The checker accepts the limits of any past stream configuration, because a replica may apply new limits after the
@@ -48,7 +48,7 @@ def limits_hold(evidence: Evidence) -> Verdict:
                 violation(
                     node.at,
                     f"final read of {stream} on {node.server}",
-                    expected=f"at most {counted(most, 'message')} per subject",
+                    expected=f"at most {format_count(most, 'message')} per subject",
                     actual=f"{subject} had {count}",
                 )
                 for subject, count in counts.items()
@@ -65,16 +65,21 @@ def limits_hold(evidence: Evidence) -> Verdict:
 def _check_reported_limits(info: StreamInfoSeen, terms: StreamTerms) -> list[Finding]:
     """Return a violation for each count in a stream info response that exceeds the limit in the same response."""
     excesses: list[tuple[str, str]] = []
-    messages = counted(info.messages, "message")
+    messages = format_count(info.messages, "message")
     if 0 < terms.max_msgs_per_subject * info.subjects < info.messages:
-        limit = f"{counted(terms.max_msgs_per_subject, 'message')} per subject"
-        excesses.append((limit, f"{messages} on {counted(info.subjects, 'subject')}"))
+        limit = f"{format_count(terms.max_msgs_per_subject, 'message')} per subject"
+        excesses.append((limit, f"{messages} on {format_count(info.subjects, 'subject')}"))
     if terms.discard == "old" and 0 < terms.max_msgs < info.messages:
-        excesses.append((counted(terms.max_msgs, "message"), messages))
+        excesses.append((format_count(terms.max_msgs, "message"), messages))
     if terms.discard == "old" and 0 < terms.max_bytes < info.size:
-        excesses.append((counted(terms.max_bytes, "byte"), counted(info.size, "byte")))
+        excesses.append((format_count(terms.max_bytes, "byte"), format_count(info.size, "byte")))
     return [
-        violation(info.at, info_request(info), expected=f"at most {limit}", actual=reported_by(info, held))
+        violation(
+            info.at,
+            describe_info_request(info),
+            expected=f"at most {limit}",
+            actual=describe_reported_value(info, held),
+        )
         for limit, held in excesses
     ]
 
@@ -90,7 +95,7 @@ def _find_expired_messages(evidence: Evidence) -> list[Finding]:
         if not ages or min(ages) <= 0:
             continue
         acked = {p.seq: p for p in evidence.publishes.get(stream, []) if p.outcome is Outcome.OK and not p.duplicate}
-        for node in nodes if leader_due(evidence) + late < evidence.ended_at else []:
+        for node in nodes if election_deadline(evidence) + late < evidence.ended_at else []:
             old = [acked[seq] for seq, _ in node.messages if seq in acked]
             old = [publish for publish in old if publish.completed + max(ages) + late < node.at]
             if old:
@@ -104,7 +109,7 @@ def _find_expired_in_info(evidence: Evidence) -> list[Finding]:
 
     Only responses after the deadline for electing leaders are checked.
     """
-    acked, late = leader_due(evidence), 2 * evidence.bounds.clock_ns
+    acked, late = election_deadline(evidence), 2 * evidence.bounds.clock_ns
     ages: dict[str, Nanos] = {}
     findings: list[Finding] = []
     for info in [] if evidence.had_wrong_clocks() else evidence.of(StreamInfoSeen):
@@ -114,12 +119,12 @@ def _find_expired_in_info(evidence: Evidence) -> list[Finding]:
         age = info.since - info.first_stored
         if info.messages and info.since >= acked + late and age > ages[info.stream] + late:
             expected = f"no message older than the max_age of {seconds(ages[info.stream])}"
-            actual = reported_by(info, f"a first message from {seconds(info.first_stored)}")
-            findings.append(violation(info.at, info_request(info), expected=expected, actual=actual))
+            actual = describe_reported_value(info, f"a first message from {seconds(info.first_stored)}")
+            findings.append(violation(info.at, describe_info_request(info), expected=expected, actual=actual))
     return findings
 
 
-def counts_add_up(evidence: Evidence) -> Verdict:
+def check_replica_counts(evidence: Evidence) -> Verdict:
     """P9: check that a replica's first and last sequences never decrease and that its counts are consistent.
 
     Scripts, vectors and concurrent administrators recreate their streams without a record in the history. Two counts of
@@ -143,12 +148,12 @@ def counts_add_up(evidence: Evidence) -> Verdict:
             findings.append(_count_violation(sized, expected, f"the range {sized.first_seq} to {sized.last_seq}"))
         span = sized.last_seq - sized.first_seq + 1
         if sized.messages + sized.deleted != span and sized.last_seq:
-            actual = f"{counted(sized.messages, 'message')} and {counted(sized.deleted, 'gap')}"
+            actual = f"{format_count(sized.messages, 'message')} and {format_count(sized.deleted, 'gap')}"
             findings.append(
-                _count_violation(sized, f"messages and gaps to add up to {counted(span, 'sequence')}", actual)
+                _count_violation(sized, f"messages and gaps to add up to {format_count(span, 'sequence')}", actual)
             )
         if (sized.messages == 0) != (sized.size == 0):
-            actual = f"{counted(sized.messages, 'message')} in {counted(sized.size, 'byte')}"
+            actual = f"{format_count(sized.messages, 'message')} in {format_count(sized.size, 'byte')}"
             findings.append(_count_violation(sized, "0 bytes if and only if there are no messages", actual))
     findings += _check_byte_counts_agree([sized for sized in counts if sized.stream not in unsure])
     return conclude("P9", P9, findings, examined=len(counts))
@@ -161,9 +166,9 @@ def _check_byte_counts_agree(counts: list[Sized]) -> list[Finding]:
     for sized in counts:
         other = first.setdefault((sized.at, sized.stream, sized.first_seq, sized.last_seq, sized.messages), sized)
         if other.size != sized.size:
-            messages = f"the same {counted(sized.messages, 'message')}"
-            expected = f"{counted(other.size, 'byte')}, which {messages} occupy on {other.server}"
-            findings.append(_count_violation(sized, expected, counted(sized.size, "byte")))
+            messages = f"the same {format_count(sized.messages, 'message')}"
+            expected = f"{format_count(other.size, 'byte')}, which {messages} occupy on {other.server}"
+            findings.append(_count_violation(sized, expected, format_count(sized.size, "byte")))
     return findings
 
 
@@ -172,7 +177,7 @@ def _count_violation(sized: Sized, expected: str, held: str) -> Finding:
     return violation(sized.at, request, expected=expected, actual=f"it had {held}")
 
 
-def removals_persist(evidence: Evidence) -> Verdict:
+def check_removals_persist(evidence: Evidence) -> Verdict:
     """P11: check that no server still holds a deleted or purged message at the end of the run.
 
     A message must be gone only if its publish was acknowledged before the client sent the successful delete or purge
@@ -213,7 +218,7 @@ def _check_purge_keep(evidence: Evidence, node: Observed, purge: Request) -> lis
     left = [value for seq, value in node.messages if seq in before]
     if len(left) <= purge.record.keep:
         return []
-    expected = f"at most {counted(purge.record.keep, 'earlier message')} to remain"
+    expected = f"at most {format_count(purge.record.keep, 'earlier message')} to remain"
     actual = f"{node.server} still held {left[0]} and {len(left) - 1} more"
     return [violation(node.at, purge, expected=expected, actual=actual)]
 
@@ -273,9 +278,11 @@ def _first_unpurged_seq(request: Request) -> Seq:
 def _find_exceeded_limits(sized: Sized, limits: StreamTerms) -> list[Finding]:
     findings: list[Finding] = []
     if 0 < limits.max_msgs < sized.messages:
-        findings.append(_count_violation(sized, f"at most {counted(limits.max_msgs, 'message')}", str(sized.messages)))
+        findings.append(
+            _count_violation(sized, f"at most {format_count(limits.max_msgs, 'message')}", str(sized.messages))
+        )
     if 0 < limits.max_bytes < sized.size:
-        findings.append(_count_violation(sized, f"at most {counted(limits.max_bytes, 'byte')}", str(sized.size)))
+        findings.append(_count_violation(sized, f"at most {format_count(limits.max_bytes, 'byte')}", str(sized.size)))
     return findings
 
 
@@ -284,7 +291,7 @@ def _subjects_by_value(evidence: Evidence) -> dict[str, str]:
     return {publish.value: publish.subject for publishes in evidence.publishes.values() for publish in publishes}
 
 
-def space_given_back(evidence: Evidence) -> Verdict:
+def check_space_reclaimed(evidence: Evidence) -> Verdict:
     """P16: check that servers end the run with little unused space and with no data of deleted streams."""
     stocks = list(evidence.of(LeaksChecked))
     findings = [

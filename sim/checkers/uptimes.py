@@ -37,7 +37,7 @@ class Uptimes:
         return self._began.get(server, 0)
 
 
-def up_at_the_end(servers: Iterable[str], marks: Iterable[Marked]) -> list[str]:
+def servers_running_at_end(servers: Iterable[str], marks: Iterable[Marked]) -> list[str]:
     """Return the servers in ``servers`` that were running when the run ended."""
     down: set[str] = set()
     for mark in marks:
@@ -48,7 +48,7 @@ def up_at_the_end(servers: Iterable[str], marks: Iterable[Marked]) -> list[str]:
     return [server for server in servers if server not in down]
 
 
-def overtaken_and_back(marks: Iterable[Marked], stream: str, before: Nanos) -> list[tuple[Nanos, Nanos]]:
+def deposed_leader_intervals(marks: Iterable[Marked], stream: str, before: Nanos) -> list[tuple[Nanos, Nanos]]:
     """Return the intervals in which a stream leader was replaced without noticing and then re-elected.
 
     Each interval starts ``before`` nanoseconds before the replacement leader's election, and ends when the original

@@ -64,7 +64,7 @@ class Verdict:
         return self.kind is Kind.OK
 
     @property
-    def word(self) -> str:
+    def label(self) -> str:
         """The verdict as a short label, which is "not checked" if the history had no evidence for the property."""
         return self.kind.value if self.examined or not self.ok else "not checked"
 

@@ -71,7 +71,7 @@ class Administrator:
         self._requests.append(_Request(subject, body, done))
         self._send_next_request()
 
-    def mention(self, subject: str) -> None:
+    def fire_and_forget(self, subject: str) -> None:
         """Send a request once and ignore the response."""
         self._session.request(subject.encode(), b"", _ignore, timeout_ns=API_TIMEOUT_NS)
 
@@ -95,7 +95,7 @@ class Administrator:
         """Send a request immediately, retry it on timeouts and transient errors, and call ``done`` on success."""
         _Order(self._app, self._session, self._record_request(subject, body), _Request(subject, body, done)).send()
 
-    def watch(self, consumer: str) -> None:
+    def watch_ack_floor(self, consumer: str) -> None:
         """Start recording a consumer's ack floor every ``FLOOR_EVERY_NS``. ``consumer`` is ``STREAM/NAME``."""
         subject = f"$JS.API.CONSUMER.INFO.{consumer.replace('/', '.')}".encode()
         self._session.request(subject, b"", partial(self._on_consumer_info, consumer), timeout_ns=API_TIMEOUT_NS)
@@ -118,7 +118,7 @@ class Administrator:
         return operation
 
     def _send_next_request(self) -> None:
-        if not self._requests or self._asking or not self._session.usable:
+        if not self._requests or self._asking or not self._session.is_usable:
             return
         self._asking = True
         request = self._requests[0]
@@ -150,7 +150,7 @@ class Administrator:
             info = _INFO.decode(answer.payload)
             counts = info.ack_floor.stream_seq, info.num_ack_pending, info.num_waiting
             self._app.history.add(FloorSeen(self._app.world.now, consumer, info.cluster.leader, *counts))
-        self._app.world.after(FLOOR_EVERY_NS, partial(self.watch, consumer))
+        self._app.world.after(FLOOR_EVERY_NS, partial(self.watch_ack_floor, consumer))
 
 
 @final

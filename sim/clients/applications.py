@@ -88,7 +88,7 @@ class Publisher:
         self._attempt_publish()
 
     def _attempt_publish(self) -> None:
-        if self._session.usable:
+        if self._session.is_usable:
             self._attempts += 1
         body = self._value.encode()
         fields = [(b"Nats-Msg-Id", body)] if self._has_ids else []
@@ -169,14 +169,14 @@ class Worker:
     def _take(self, message: MsgReceived) -> None:
         now, client = self._app.world.now, self._action.client
         if not message.reply.startswith(ACK_PREFIX):
-            self._puller.note_end(message)
+            self._puller.record_pull_end(message)
             self._puller.pull_after(RETRY_NS)
             return
         delivery, seq, consumer_seq = read_ack_subject(message.reply)
         value = message.payload.decode()
         position = delivery, value, consumer_seq, self._puller.asked
         self._app.history.add(Delivered(now, client, self._consumer, seq, *position))
-        full = self._puller.fills()
+        full = self._puller.count_toward_batch()
         if self._action.work_ms:
             self._process_message(message.reply, seq, full=full)
             return
@@ -193,7 +193,7 @@ class Worker:
             self._puller.pull_after(self._free_at - now)
 
     def _acknowledge(self, reply: Subject, seq: Seq) -> None:
-        if self._session.usable:
+        if self._session.is_usable:
             self._app.history.add(Acked(self._app.world.now, self._action.client, self._consumer, seq))
         self._session.request(reply, b"+ACK", partial(self._acked, seq), timeout_ns=API_TIMEOUT_NS)
 

@@ -56,7 +56,7 @@ class BackupClient:
         """
         since, expected, actual = self._app.world.now, "", ""
         self._session.open()
-        self._app.world.wait(since + _TIMEOUT_NS, lambda: self._session.usable)
+        self._app.world.wait(since + _TIMEOUT_NS, lambda: self._session.is_usable)
         try:
             self._restore_backup(self._take_backup())
         except UnexpectedResponseError as error:

@@ -1,7 +1,7 @@
 """Accounts for the documented differences between a cluster and a standalone server.
 
-``portable`` removes the parts of a script that only one of them accepts. ``as_on_one_server`` converts the responses
-in which a refjs cluster follows a nats-server cluster.
+``adapt_trace_to_cluster`` removes the parts of a script that only one of them accepts. ``as_standalone_responses``
+converts the responses in which a refjs cluster follows a nats-server cluster.
 """
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ import msgspec
 from msgspec.structs import replace
 
 from refjs.conform.matching import Json
-from refjs.conform.traces.compare import Observations, body_of
-from refjs.conform.traces.run import try_here
+from refjs.conform.traces.compare import Observations, json_body_of
+from refjs.conform.traces.run import try_play_on_refjs
 from refjs.conform.traces.setup import Account, Setup
 from refjs.conform.traces.trace import Request, Restart, Step, Trace, has_restarts
 from sim.clients.scripts import has_timers, with_stream_config
@@ -54,7 +54,7 @@ def comparable_steps(trace: Trace, *, has_exact_clocks: bool) -> list[int]:
     return positions
 
 
-def portable(trace: Trace, replicas: int) -> Trace:
+def adapt_trace_to_cluster(trace: Trace, replicas: int) -> Trace:
     """Return a trace without the settings that mean something else in a cluster whose streams have ``replicas``.
 
     A cluster restores memory streams after a restart, so a trace with restarts gets file storage. Every replica counts
@@ -90,7 +90,9 @@ def _without_storage_limits(setup: Setup) -> Setup:
     return replace(setup, accounts=tuple(map(relax, setup.accounts)))
 
 
-def as_on_one_server(trace: Trace, expected: Observations, actual: Observations, replicas: int = 1) -> Observations:
+def as_standalone_responses(
+    trace: Trace, expected: Observations, actual: Observations, replicas: int = 1
+) -> Observations:
     """Return a cluster's responses in the form that they have on a standalone server.
 
     A cluster reports a missing stream before an invalid body (STR-INF-006), and omits ``did_create`` if the stream
@@ -103,8 +105,8 @@ def as_on_one_server(trace: Trace, expected: Observations, actual: Observations,
         if not isinstance(step, Request) or len(expected.get(step.lane, ())) != 1:
             continue
         match actual.get(step.lane):
-            case [dict(message)] if body := body_of(message):
-                wanted = body_of(expected[step.lane][0])
+            case [dict(message)] if body := json_body_of(message):
+                wanted = json_body_of(expected[step.lane][0])
                 body = _adapt_response(trace, position, wanted, body, replicas)
                 found[step.lane] = expected[step.lane] if body is wanted else [{**message, "json": body}]
             case _:
@@ -137,8 +139,8 @@ def _is_stream_missing(trace: Trace, position: int, stream: str) -> bool:
     """Return whether the reference server lacks ``stream`` when the step at ``position`` arrives."""
     step = trace.steps[position]
     info = Request(at=step.at, account=step.account, lane="exists", subject=f"$JS.API.STREAM.INFO.{stream}")
-    responses = try_here(replace(trace, steps=[*trace.steps[:position], info])).get("exists", ())
-    return any(_error_codes(body_of(each)) == _NOT_FOUND for each in responses)
+    responses = try_play_on_refjs(replace(trace, steps=[*trace.steps[:position], info])).get("exists", ())
+    return any(_error_codes(json_body_of(each)) == _NOT_FOUND for each in responses)
 
 
 def _error_codes(body: dict[str, Json]) -> tuple[Json, Json]:

@@ -154,7 +154,7 @@ class ConcurrentAdmin:
         world, action = self._app.world, self._action
         since = world.now
         for number, session in enumerate(self._sessions):
-            session.keep_apart(number)
+            session.make_inbox_unique(number)
             session.open()
         for _ in range(action.count):
             world.wait(world.now + action.every_ms * MILLISECOND, lambda: False)
@@ -170,7 +170,7 @@ class ConcurrentAdmin:
 
     def _on_advisory(self, advisory: MsgReceived) -> None:
         self._hash_response(advisory)
-        self._probe.hear(advisory)
+        self._probe.record_advisory(advisory)
 
     def _record_result(self, what: str, since: Nanos, *wrong: str) -> None:
         said = self._said.hexdigest()[:16]
@@ -189,7 +189,7 @@ class ConcurrentAdmin:
         stream, session = requests.one(_STREAMS), requests.one(self._sessions)
         creating = requests.one(([], [], [requests.create(stream)]))
         if requests.one((True, False)):
-            session.hold()
+            session.buffer_until_flush()
         for request in (*creating, *(requests.generate(stream) for _ in range(requests.one((1, 2, 4))))):
             self._send_request(requests.one((session, requests.one(self._sessions))), request, self._hash_response)
         session.flush()
@@ -211,14 +211,14 @@ class ConcurrentAdmin:
         with suppress(RunOverError):
             while world.now <= until:
                 try:
-                    self._probe.use()
+                    self._probe.exercise_streams()
                 except UnexpectedResponseError as error:
                     wrong = ("the final check", *error.args)
                 else:
                     return self._test_final_changes()
                 self._requester.pause(RETRY_NS)
                 session.move_on()
-                world.wait(world.now + SECOND, lambda: session.usable)
+                world.wait(world.now + SECOND, lambda: session.is_usable)
         return wrong
 
     def _test_final_changes(self) -> tuple[str, ...]:

@@ -70,7 +70,7 @@ class Handler:
 
     def _probe_server(self) -> None:
         """Send a periodic probe request, because a client that only subscribes cannot detect a dead server."""
-        if self._session.usable:
+        if self._session.is_usable:
             self._session.request(b"is.there.life", b"", self._on_probe_response, timeout_ns=PULL_EXPIRES_NS)
 
     def _on_probe_response(self, answer: Answer) -> None:
@@ -91,7 +91,7 @@ class Handler:
         self._in_hand[message.reply] = metadata.seq
         self._session.later(self._free_at - now, partial(self._settle_message, message.reply, metadata.delivery))
         self._schedule_progress_ack(message.reply)
-        if self._puller.fills() and not self._pushed.subject:
+        if self._puller.count_toward_batch() and not self._pushed.subject:
             self._puller.pull_after(self._free_at - now)
 
     def _on_status(self, message: MsgReceived) -> None:
@@ -100,7 +100,7 @@ class Handler:
             if message.reply:
                 self._session.publish(message.reply, b"")
             return
-        self._puller.note_end(message)
+        self._puller.record_pull_end(message)
         if not self._action.is_deaf:
             self._puller.pull_after(RETRY_NS)
 
@@ -134,7 +134,7 @@ class Handler:
     def _send_ack(self, reply: Subject, seq: Seq, kind: Reply) -> None:
         now, client = self._app.world.now, self._action.client
         delay = self._action.nak_delay_ms * MILLISECOND if kind == "nak" else 0
-        if self._session.usable:
+        if self._session.is_usable:
             self._app.history.add(Acked(now, client, self._consumer, seq, kind))
         body = _WORDS[kind] + (b' {"delay":%d}' % delay if delay else b"")
         done = partial(self._on_ack_response, seq, kind, now, delay)

@@ -74,15 +74,15 @@ class OrderedConsumer:
         heard = isinstance(answer, MsgReceived) and not no_responders(answer)
         if heard and isinstance(answer, MsgReceived) and read_response(answer.payload).error is None:
             self._pull(life)
-        elif self._session.usable:
+        elif self._session.is_usable:
             self._session.later(RETRY_NS, partial(self._recreate_consumer, life))
 
     def _recreate_consumer(self, life: int) -> None:
-        if life == self._life and self._session.usable:
+        if life == self._life and self._session.is_usable:
             self._create_consumer()
 
     def _pull(self, life: int) -> None:
-        if life != self._life or not self._session.usable:
+        if life != self._life or not self._session.is_usable:
             return
         self._heard_at = self._app.world.now
         inbox = self._session.listen(partial(self._on_message, life))

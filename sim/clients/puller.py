@@ -30,7 +30,7 @@ class Turn(NamedTuple):
     group: str = ""
     position: int = 0
 
-    def asked(self, pin: str) -> str:
+    def priority_fields_json(self, pin: str) -> str:
         """Return the priority group fields of a pull request, as a JSON fragment with a leading comma."""
         match self.policy:
             case "overflow" if self.position:
@@ -74,7 +74,7 @@ class Puller:
 
     def pull(self) -> None:
         """Request the next batch."""
-        if not self._session.usable:
+        if not self._session.is_usable:
             return
         self._pulls += 1
         self._received = 0
@@ -82,7 +82,7 @@ class Puller:
         action = self._action
         inbox = self._session.listen(self._on_message)
         subject = f"$JS.API.CONSUMER.MSG.NEXT.{action.stream}.{action.consumer}".encode()
-        asked = f'{{"batch":{action.batch},"expires":{PULL_EXPIRES_NS}{self._turn.asked(self._pin)}}}'
+        asked = f'{{"batch":{action.batch},"expires":{PULL_EXPIRES_NS}{self._turn.priority_fields_json(self._pin)}}}'
         self._session.publish(subject, asked.encode(), inbox)
         self.asked = self._pulls
         consumer = f"{action.stream}/{action.consumer}"
@@ -94,12 +94,12 @@ class Puller:
         self._pulls += 1
         self._session.later(wait, partial(self._resume_pulling, self._pulls))
 
-    def fills(self) -> bool:
+    def count_toward_batch(self) -> bool:
         """Count a received message, and return whether it completes the batch."""
         self._received += 1
         return self._received == self._action.batch
 
-    def note_end(self, message: MsgReceived) -> None:
+    def record_pull_end(self, message: MsgReceived) -> None:
         """Record that the server ended the pull request."""
         status = message.headers.partition(b"\r\n")[0].removeprefix(b"NATS/1.0 ")
         self._app.history.add(PullEnded(self._app.world.now, self._action.client, self.asked, status.decode()))

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final
 from zipfile import ZIP_LZMA, ZipFile, ZipInfo
 
-from refjs.conform.families.recorded import digest_of, key_of, recorded
+from refjs.conform.families.recorded import recorded, response_digest, trace_digest_key
 from refjs.conform.traces.compare import Observations
 from sim.clients.scripts import Script
 
@@ -25,17 +25,19 @@ _RANDOM_PER_FILE: Final = 200
 
 def responses_to(script: Script) -> Observations | None:
     """Return a script's recorded responses, or None if the archive has none that match the recorded digest."""
-    key = key_of(script.trace)
+    key = trace_digest_key(script.trace)
     line = _read_responses(_file_of(script.name)).get(key)
     responses: Observations | None = None if line is None else json.loads(line)
-    return responses if responses is not None and digest_of(responses) == recorded().get(key) else None
+    return responses if responses is not None and response_digest(responses) == recorded().get(key) else None
 
 
 def write_archive(scripts: Iterable[tuple[Script, Observations]]) -> None:
     """Replace the archive. The same responses always give the same bytes."""
     files: dict[str, list[str]] = {}
     for script, responses in scripts:
-        files.setdefault(_file_of(script.name), []).append(f"{key_of(script.trace)} {json.dumps(responses)}\n")
+        files.setdefault(_file_of(script.name), []).append(
+            f"{trace_digest_key(script.trace)} {json.dumps(responses)}\n"
+        )
     with ZipFile(ARCHIVE, "w") as archive:
         for name, lines in files.items():
             archive.writestr(ZipInfo(name), "".join(lines), ZIP_LZMA)

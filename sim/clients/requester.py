@@ -11,7 +11,7 @@ from refjs.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS
 from sim.clients.session import Answer, NoAnswer, Session, no_responders
 from sim.histories.response import read_response
-from sim.wording import clipped
+from sim.wording import truncate_for_quote
 from sim.world.scheduler import Scheduler
 
 T = TypeVar("T")
@@ -43,7 +43,7 @@ class Requester:
     def request(self, subject: str, body: bytes) -> bytes:
         """Send a request and return the response payload."""
         heard: list[Answer] = []
-        self.last = clipped(
+        self.last = truncate_for_quote(
             f"request {subject} {body.decode(errors='replace') if body.startswith(b'{') else ''}".strip()
         )
         self._session.request(subject.encode(), body, heard.append, timeout_ns=API_TIMEOUT_NS)

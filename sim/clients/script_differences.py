@@ -7,14 +7,22 @@ from typing import Final, NamedTuple
 import msgspec
 from msgspec.structs import replace
 
-from refjs.conform.families.recorded import anywhere
+from refjs.conform.families.recorded import strip_cluster_details
 from refjs.conform.traces.builder import depends_on_time
-from refjs.conform.traces.compare import ANY_TIME, UNORDERED, Mismatch, Observations, arrival_of, compare, without_times
-from refjs.conform.traces.differences import find_all, find_unmatched
-from refjs.conform.traces.run import TOLERANCE, shifted, try_here
+from refjs.conform.traces.compare import (
+    ANY_TIME,
+    UNORDERED,
+    Mismatch,
+    Observations,
+    arrival_time_ms,
+    compare,
+    serialize_without_times,
+)
+from refjs.conform.traces.differences import find_unmatched, first_mismatch_per_lane
+from refjs.conform.traces.run import TOLERANCE, try_play_on_refjs, with_jitter
 from refjs.conform.traces.trace import Request, Restart, Trace
 from refjs.types.profile import DEFAULT
-from sim.clients.scripts import STEP_DOWN, configured, has_short_waits, has_timers
+from sim.clients.scripts import STEP_DOWN, has_short_waits, has_timers, override_stream_configs
 
 _SHIFTS: Final = 4
 _SLIGHT: Final = (12, 12)
@@ -34,7 +42,7 @@ def first_difference(trace: Trace, expected: Observations, actual: Observations,
     expected, actual = _sort_equal_messages(expected), _sort_equal_messages(actual)
     found = [
         Difference(_mismatch_time(trace, each, expected, actual, tolerance), each)
-        for each in find_all(trace, DEFAULT, expected, actual, tolerance, strict=True)
+        for each in first_mismatch_per_lane(trace, DEFAULT, expected, actual, tolerance, strict=True)
     ]
     return min(found, key=lambda each: each.at, default=None)
 
@@ -42,7 +50,7 @@ def first_difference(trace: Trace, expected: Observations, actual: Observations,
 def _sort_equal_messages(lanes: Observations) -> Observations:
     """Sort equal messages of an unordered lane by time. The members of a queue group get them in any combination."""
     return {
-        lane: sorted(heard, key=lambda each: (without_times(each), arrival_of(each) or 0))
+        lane: sorted(heard, key=lambda each: (serialize_without_times(each), arrival_time_ms(each) or 0))
         if lane.startswith(UNORDERED)
         else heard
         for lane, heard in lanes.items()
@@ -60,13 +68,13 @@ def _mismatch_time(
         index = next(n for n in lengths if compare({"": ours[n : n + 1]}, {"": theirs[n : n + 1]}, tolerance))
         # A heartbeat has no time, so the message before it stands in.
         odd = [each for heard in (ours, theirs) for each in heard[index : index + 1]]
-        odd += ours[:index][-1:] if None in map(arrival_of, odd) else []
-    times = [at for at in map(arrival_of, odd) if at is not None]
+        odd += ours[:index][-1:] if None in map(arrival_time_ms, odd) else []
+    times = [at for at in map(arrival_time_ms, odd) if at is not None]
     began = next((step.at for step in trace.steps if getattr(step, "lane", None) == mismatch.lane), 0)
     return min(times, default=began)
 
 
-def unsteady_from(trace: Trace, expected: Observations, *, restarts: bool, has_exact_clocks: bool) -> int:
+def timing_sensitive_from(trace: Trace, expected: Observations, *, restarts: bool, has_exact_clocks: bool) -> int:
     """Return the time from which the reference server's responses change if the steps are slightly early or late.
 
     Simulated networks and disks cause such delays, so later responses cannot be compared. Return ``ANY_TIME`` if there
@@ -75,12 +83,15 @@ def unsteady_from(trace: Trace, expected: Observations, *, restarts: bool, has_e
     if not has_timers(trace):
         return ANY_TIME
     early, late = _WIDE if has_short_waits(trace) and not has_exact_clocks else _SLIGHT
-    others = (anywhere(try_here(shifted(trace, n, early, late)), restarts=restarts) for n in range(_SHIFTS))
+    others = (
+        strip_cluster_details(try_play_on_refjs(with_jitter(trace, n, early, late)), restarts=restarts)
+        for n in range(_SHIFTS)
+    )
     differences = (first_difference(trace, expected, each, TOLERANCE) for each in others)
     return min((each.at - late for each in differences if each is not None), default=ANY_TIME)
 
 
-def expiry_shifted_from(baseline: Trace, faulted: Trace, tolerance: int) -> int:
+def expiry_shift_start(baseline: Trace, faulted: Trace, tolerance: int) -> int:
     """Return the time from which the faults may change responses by restarting the timer that expires messages.
 
     A running server removes expired messages at intervals, but a new process or leader removes them at once. Return
@@ -92,7 +103,9 @@ def expiry_shifted_from(baseline: Trace, faulted: Trace, tolerance: int) -> int:
         Restart(at=step.at) if isinstance(step, Request) and step.lane.startswith(STEP_DOWN) else step
         for step in faulted.steps
     ]
-    versions = (configured(each, {"storage": "file"}) for each in (baseline, replace(faulted, steps=steps)))
-    running, restarted = (anywhere(try_here(each), restarts=True) for each in versions)
+    versions = (
+        override_stream_configs(each, {"storage": "file"}) for each in (baseline, replace(faulted, steps=steps))
+    )
+    running, restarted = (strip_cluster_details(try_play_on_refjs(each), restarts=True) for each in versions)
     found = first_difference(baseline, running, restarted, tolerance)
     return ANY_TIME if found is None else found.at - TOLERANCE

@@ -16,38 +16,38 @@ from typing import Final, NamedTuple, final
 import msgspec
 from msgspec.structs import replace
 
-from refjs.conform.families.recorded import anywhere, digest_of, key_of, recorded
-from refjs.conform.hunting.scripts import Need, need_of
+from refjs.conform.families.recorded import recorded, response_digest, strip_cluster_details, trace_digest_key
+from refjs.conform.hunting.scripts import Need, trace_requirement
 from refjs.conform.link import TargetError
-from refjs.conform.traces.compare import ANY_TIME, Observations, compare, observe
+from refjs.conform.traces.compare import ANY_TIME, Observations, compare, normalize_recording
 from refjs.conform.traces.play import play
-from refjs.conform.traces.run import PREFIX, TOLERANCE, record_here, try_here
-from refjs.conform.traces.setup import bounds_of, security_of
-from refjs.conform.traces.trace import Restart, Step, Trace, configures, has_restarts
+from refjs.conform.traces.run import PREFIX, TOLERANCE, record_on_refjs, try_play_on_refjs
+from refjs.conform.traces.setup import jetstream_bounds_of, security_config_of
+from refjs.conform.traces.trace import Restart, Step, Trace, has_restarts, is_server_config_step
 from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND
 from sim.clients.application import Application
-from sim.clients.cluster_scripts import as_on_one_server, comparable_steps, portable
+from sim.clients.cluster_scripts import adapt_trace_to_cluster, as_standalone_responses, comparable_steps
 from sim.clients.link import SimulatedLink
 from sim.clients.recorded_responses import responses_to
 from sim.clients.requester import RunOverError
-from sim.clients.script_differences import expiry_shifted_from, first_difference, unsteady_from
+from sim.clients.script_differences import expiry_shift_start, first_difference, timing_sensitive_from
 from sim.clients.script_excuses import is_excused
-from sim.clients.script_steps import WrongResponse, comparable, excerpt, numbers_of, wrong_response
+from sim.clients.script_steps import WrongResponse, comparable_responses, excerpt, played_step_numbers, wrong_response
 from sim.clients.scripts import (
     ADDED,
     STEP_DOWN,
     Script,
-    configured,
     has_consumers,
-    has_copies,
+    has_mirrors_or_sources,
     has_short_waits,
     has_timers,
-    rests,
+    messages_received_by,
+    override_stream_configs,
+    quiescent_steps,
     safe_restart_points,
-    scripts_of,
+    select_scripts,
     step_downs,
-    up_to,
     with_pauses,
 )
 from sim.histories.records import VectorPlayed
@@ -89,7 +89,7 @@ class _Pair(NamedTuple):
 
 def expected_duration(action: Play, *, is_standalone: bool) -> int:
     """Return the time in ms that ``action`` needs for its scripts if no additional request times out."""
-    traces = [script.trace for pattern in action.scripts for script in scripts_of(action, pattern)]
+    traces = [script.trace for pattern in action.scripts for script in select_scripts(action, pattern)]
     pauses = sum(
         action.restarts + len(action.restart_before) + sum(isinstance(each, Restart) for each in trace.steps)
         for trace in traces
@@ -100,7 +100,7 @@ def expected_duration(action: Play, *, is_standalone: bool) -> int:
 def _duration_of(trace: Trace) -> int:
     """Return how long a trace lasts on the reference server, including the waits for requests without a response."""
     try:
-        return max(trace.end, record_here(trace, PREFIX).ended)
+        return max(trace.end, record_on_refjs(trace, PREFIX).ended)
     except TargetError:
         return trace.end
 
@@ -130,7 +130,7 @@ class ScriptPlayer:
         """Play the steps of every script that apply to this deployment, and record each result."""
         action = self._action
         for pattern in action.scripts:
-            scripts = scripts_of(action, pattern)
+            scripts = select_scripts(action, pattern)
             if (action.steps or action.restart_before) and len(scripts) * len(action.scripts) > 1:
                 raise BadPlanError(
                     f"`play` at {action.at_ms} ms must name one script if it has steps or restart_before"
@@ -143,32 +143,36 @@ class ScriptPlayer:
 
     def _select_playable_steps(self, script: Script, numbers: Sequence[int]) -> Sequence[int]:
         """Return those of a script's steps whose responses can be compared on this deployment."""
-        if not script.is_recorded and has_copies(script.trace):  # Each fault replaces their consumers, which it counts.
+        if not script.is_recorded and has_mirrors_or_sources(
+            script.trace
+        ):  # Each fault replaces their consumers, which it counts.
             numbers = [n for n in numbers if getattr(script.trace.steps[n - 1], "subject", "") != _ACCOUNT_INFO]
         steps = excerpt(script.trace, numbers).steps
         if not self._operator.serves_only_scripts:
-            steps = steps[: next((position for position, step in enumerate(steps) if configures(step)), len(steps))]
+            steps = steps[
+                : next((position for position, step in enumerate(steps) if is_server_config_step(step)), len(steps))
+            ]
         if self._is_standalone:
             return numbers[: len(steps)]
         trace = replace(script.trace, steps=steps)
         return [numbers[n] for n in comparable_steps(trace, has_exact_clocks=self._operator.has_exact_clocks)]
 
     def _play_script(self, script: Script) -> None:
-        world, wanted = self._app.world, numbers_of(script, self._action)
+        world, wanted = self._app.world, played_step_numbers(script, self._action)
         numbers = self._select_playable_steps(script, wanted)
         if not numbers:
             return
         since, pair = world.now, self._build_trace_pair(script, numbers)
         baseline, faulted, positions = pair
         restarts = bool(positions) or has_restarts(faulted)
-        actual = anywhere(self._collect_responses(pair), restarts=restarts)
-        known = None if positions else recorded().get(key_of(baseline))
+        actual = strip_cluster_details(self._collect_responses(pair), restarts=restarts)
+        known = None if positions else recorded().get(trace_digest_key(baseline))
         wrong, count = None, len(numbers)
-        if not self._is_standalone or known != digest_of(actual):  # skip the reference server on a match
-            expected = anywhere(try_here(baseline), restarts=restarts)
+        if not self._is_standalone or known != response_digest(actual):  # skip the reference server on a match
+            expected = strip_cluster_details(try_play_on_refjs(baseline), restarts=restarts)
             if not self._is_standalone:
-                actual = as_on_one_server(
-                    baseline, expected, up_to(faulted.end, actual, expected), self._action.replicas
+                actual = as_standalone_responses(
+                    baseline, expected, messages_received_by(faulted.end, actual, expected), self._action.replicas
                 )
             wrong, count = self._describe_difference(script, pair, expected, actual, known)
         if wrong is None and self._action.steps and len(wanted) < len(script.trace.steps):
@@ -203,11 +207,13 @@ class ScriptPlayer:
                 return WrongResponse("the connection", "a server that works", str(responses[lane][0]), ""), count
         found = first_difference(baseline, expected, actual, self._tolerance)
         if found is None:
-            return None if known in (None, digest_of(actual)) else _describe_recording_diff(script, actual), count
+            return None if known in (None, response_digest(actual)) else _describe_recording_diff(script, actual), count
         restarts = bool(pair.restarts) or has_restarts(baseline)
-        until = unsteady_from(baseline, expected, restarts=restarts, has_exact_clocks=self._operator.has_exact_clocks)
+        until = timing_sensitive_from(
+            baseline, expected, restarts=restarts, has_exact_clocks=self._operator.has_exact_clocks
+        )
         if pair.restarts and not (script.is_recorded and self._is_standalone):
-            until = min(until, expiry_shifted_from(baseline, pair.faulted, min(self._tolerance, TOLERANCE)))
+            until = min(until, expiry_shift_start(baseline, pair.faulted, min(self._tolerance, TOLERANCE)))
         if is_excused(pair.faulted, found, is_recorded=known is not None):
             until = min(until, found.at)
         if until <= found.at:
@@ -220,19 +226,21 @@ class ScriptPlayer:
         Pauses that let the cluster recover are inserted only into scripts that do not depend on timing.
         """
         action, trace, whole = self._action, excerpt(script.trace, numbers), script.trace
-        has_pauses = script.is_recorded and need_of(whole) is Need.NOTHING and not has_short_waits(whole)
+        has_pauses = script.is_recorded and trace_requirement(whole) is Need.NOTHING and not has_short_waits(whole)
         is_timed = not has_pauses if script.is_recorded else has_timers(whole)
         if not self._is_standalone:
-            trace = portable(self._extend_restarts(trace), action.replicas)
-            trace = with_pauses(trace, rests(trace), _RECOVERY_MS) if has_pauses else trace
+            trace = adapt_trace_to_cluster(self._extend_restarts(trace), action.replicas)
+            trace = with_pauses(trace, quiescent_steps(trace), _RECOVERY_MS) if has_pauses else trace
         pair = _Pair(trace, trace)
         keeps_memory = action.ending in _OF_LEADERS and action.replicas >= _SURVIVING
         is_possible = keeps_memory or (action.ending is not Ending.STEP_DOWN and (self._is_standalone or not is_timed))
         if is_possible and (action.restarts or action.restart_before):
-            pair = self._insert_restarts(trace if keeps_memory else configured(trace, {"storage": "file"}), numbers)
+            pair = self._insert_restarts(
+                trace if keeps_memory else override_stream_configs(trace, {"storage": "file"}), numbers
+            )
         if action.replicas == 1:
             return pair
-        return pair._replace(faulted=configured(pair.faulted, {"num_replicas": action.replicas}))
+        return pair._replace(faulted=override_stream_configs(pair.faulted, {"num_replicas": action.replicas}))
 
     def _extend_restarts(self, trace: Trace) -> Trace:
         """Return a trace whose own restarts last until the cluster has elected its leaders."""
@@ -246,7 +254,10 @@ class ScriptPlayer:
 
     def _insert_restarts(self, trace: Trace, numbers: Sequence[int]) -> _Pair:
         steps_down = self._action.ending is Ending.STEP_DOWN
-        quiet, rng = safe_restart_points(trace, try_here(trace), is_handover=steps_down), Rng(self._app.world.now)
+        quiet, rng = (
+            safe_restart_points(trace, try_play_on_refjs(trace), is_handover=steps_down),
+            Rng(self._app.world.now),
+        )
         positions = [quiet.pop(rng.below(len(quiet))) for _ in range(min(self._action.restarts, len(quiet)))]
         positions += [position for position in quiet if numbers[position] in self._action.restart_before]
         fails_over = self._action.ending is Ending.KILL_LEADER and self._action.replicas >= _SURVIVING
@@ -286,7 +297,7 @@ class ScriptPlayer:
 
         def restart(step: Restart) -> None:
             if step.setup is not None:
-                self._operator.set_up(ScriptSettings(security_of(step.setup), bounds_of(step.setup)))
+                self._operator.set_up(ScriptSettings(security_config_of(step.setup), jetstream_bounds_of(step.setup)))
                 self._is_set_up = True
             if next(are_added) and self._action.ending is Ending.KILL_LEADER:
                 victims = self._operator.stream_leaders() or self._app.servers
@@ -304,7 +315,7 @@ class ScriptPlayer:
         finally:
             link.close_all()
         self._began = recording.began - EPOCH_NS
-        return {lane: heard for lane, heard in observe(recording).items() if not lane.startswith(STEP_DOWN)}
+        return {lane: heard for lane, heard in normalize_recording(recording).items() if not lane.startswith(STEP_DOWN)}
 
 
 def _describe_recording_diff(script: Script, actual: Observations) -> WrongResponse:
@@ -312,7 +323,7 @@ def _describe_recording_diff(script: Script, actual: Observations) -> WrongRespo
     responses = responses_to(script)
     mismatch = None if responses is None else compare(responses, actual, ANY_TIME)
     if mismatch is None:
-        return WrongResponse("the responses", "the recorded digest", f"the digest {digest_of(actual)}", "")
+        return WrongResponse("the responses", "the recorded digest", f"the digest {response_digest(actual)}", "")
     return wrong_response(script.trace, mismatch, actual, _RECORDED)
 
 
@@ -321,7 +332,9 @@ def _compare_with_full_script(script: Script, numbers: Sequence[int]) -> WrongRe
     responses = responses_to(script)
     if responses is None:
         return None
-    heard = anywhere(try_here(excerpt(script.trace, numbers)), restarts=has_restarts(script.trace))
-    expected, actual = comparable(script.trace, numbers, responses, heard)
+    heard = strip_cluster_details(
+        try_play_on_refjs(excerpt(script.trace, numbers)), restarts=has_restarts(script.trace)
+    )
+    expected, actual = comparable_responses(script.trace, numbers, responses, heard)
     mismatch = compare(expected, actual, ANY_TIME)
     return None if mismatch is None else wrong_response(script.trace, mismatch, actual, _RECORDED)

@@ -14,14 +14,14 @@ import msgspec
 
 from refjs.conform.link import TargetError
 from refjs.conform.matching import Json
-from refjs.conform.reports.steps import transfer_in_words
-from refjs.conform.traces.compare import Mismatch, Observations, arrival_of, body_of
+from refjs.conform.reports.steps import describe_connection_step
+from refjs.conform.traces.compare import Mismatch, Observations, arrival_time_ms, json_body_of
 from refjs.conform.traces.trace import MARK, Ack, Confirm, Request, Restart, Step, Subscribe, Trace, Unsubscribe
 from refjs.subject.grammar import matches
-from sim.clients.scripts import Script, is_random, scripts_of
+from sim.clients.scripts import Script, is_random, select_scripts
 from sim.plans.actions import Play
 from sim.plans.plan import BadPlanError
-from sim.wording import clipped, counted
+from sim.wording import format_count, truncate_for_quote
 
 _READ: Final = re.compile(r"\$JS\.API\.(STREAM\.(INFO|MSG\.GET|NAMES|LIST)|CONSUMER\.(INFO|NAMES|LIST)|DIRECT\.GET)\b")
 _AUDIT: Final = b"$JS.EVENT.ADVISORY.API"
@@ -41,7 +41,7 @@ class WrongResponse(NamedTuple):
     at_ms: int | None = None
 
 
-def numbers_of(script: Script, action: Play) -> Sequence[int]:
+def played_step_numbers(script: Script, action: Play) -> Sequence[int]:
     """Return the numbers of the steps that ``action`` plays. Raise ``BadPlanError`` if it names a missing step.
 
     A random trace may have been longer when the plan was saved, so its missing steps are ignored.
@@ -50,7 +50,7 @@ def numbers_of(script: Script, action: Play) -> Sequence[int]:
     last = max((*action.steps, *action.restart_before), default=0)
     if last > count and (script.name in action.traces or not is_random(script.name)):
         raise BadPlanError(
-            f"`play` at {action.at_ms} ms names step {last}, but {script.name} has {counted(count, 'step')}"
+            f"`play` at {action.at_ms} ms names step {last}, but {script.name} has {format_count(count, 'step')}"
         )
     return [number for number in range(1, count + 1) if number in action.steps or not action.steps]
 
@@ -58,7 +58,7 @@ def numbers_of(script: Script, action: Play) -> Sequence[int]:
 def only_script(action: Play) -> Script | None:
     """Return the script that ``action`` plays, or None if it plays several or refjs fails while drawing it."""
     try:
-        scripts = scripts_of(action, action.scripts[0]) if len(action.scripts) == 1 else []
+        scripts = select_scripts(action, action.scripts[0]) if len(action.scripts) == 1 else []
     except TargetError:
         return None
     return scripts[0] if len(scripts) == 1 else None
@@ -70,11 +70,11 @@ def with_all_steps(script: Script, action: Play) -> Play:
     Step numbers refer to one version of a random trace, so the action also gets a copy of such a trace.
     """
     is_copied = is_random(script.name) or script.name in action.traces
-    traces = {script.name: plain_trace(script.trace)} if is_copied else {}
-    return msgspec.structs.replace(action, steps=tuple(numbers_of(script, action)), traces=traces)
+    traces = {script.name: trace_as_dict(script.trace)} if is_copied else {}
+    return msgspec.structs.replace(action, steps=tuple(played_step_numbers(script, action)), traces=traces)
 
 
-def plain_trace(trace: Trace) -> dict[str, object]:
+def trace_as_dict(trace: Trace) -> dict[str, object]:
     """Return a trace in the form that it has in a ``play`` action."""
     return msgspec.json.decode(msgspec.json.encode(trace), type=dict[str, object])
 
@@ -84,7 +84,9 @@ def excerpt(trace: Trace, numbers: Sequence[int]) -> Trace:
     return Trace(steps=[trace.steps[number - 1] for number in numbers], end=trace.end)
 
 
-def comparable(trace: Trace, numbers: Sequence[int], recorded: Observations, heard: Observations) -> list[Observations]:
+def comparable_responses(
+    trace: Trace, numbers: Sequence[int], recorded: Observations, heard: Observations
+) -> list[Observations]:
     """Return the parts of the responses to a whole trace (``recorded``) and to an excerpt (``heard``) that must agree.
 
     The recorded responses apply to the excerpt only until the first omitted step that may have changed the server's
@@ -106,13 +108,13 @@ def _changes_nothing(step: Step, recorded: Observations) -> bool:
     if not isinstance(step, Request) or not step.subject.startswith("$JS.API."):
         return False
     return _READ.match(step.subject) is not None or any(
-        "error" in body_of(each) for each in recorded.get(step.lane, ())
+        "error" in json_body_of(each) for each in recorded.get(step.lane, ())
     )
 
 
 def _messages_before(end: int, messages: Sequence[Json]) -> list[Json]:
     """Return the messages that are known to have arrived before the time ``end``. A heartbeat has no time."""
-    return [each for each in messages if (at := arrival_of(each)) is not None and at < end]
+    return [each for each in messages if (at := arrival_time_ms(each)) is not None and at < end]
 
 
 def _lane_of(step: Step) -> str:
@@ -135,8 +137,8 @@ def wrong_response(trace: Trace, mismatch: Mismatch, heard: Observations, source
         f"{_FIELDS.get(field, plain(field))} in {place}" if field else place,
         f"{expected} {source}",
         actual,
-        step_in_words(step),
-        arrival_of(messages[index]) if index < len(messages) else None,
+        describe_step(step),
+        arrival_time_ms(messages[index]) if index < len(messages) else None,
     )
 
 
@@ -163,10 +165,10 @@ def plain(text: str) -> str:
 
 
 def _format_value(value: Json) -> str:
-    return clipped(_TIME.sub(r"<\1 ms>", plain(json.dumps(value))))
+    return truncate_for_quote(_TIME.sub(r"<\1 ms>", plain(json.dumps(value))))
 
 
-def step_in_words(step: Step) -> str:
+def describe_step(step: Step) -> str:
     """Describe a step with the subject, the headers and the body that it sends."""
     match step:
         case Request():
@@ -188,18 +190,18 @@ def step_in_words(step: Step) -> str:
         case Restart():
             words = "restart the server"
         case _:
-            words = transfer_in_words(step)
-    return clipped(plain(words).strip())
+            words = describe_connection_step(step)
+    return truncate_for_quote(plain(words).strip())
 
 
-def steps_in_words(action: Play) -> list[str]:
+def describe_steps(action: Play) -> list[str]:
     """Return a line for each step and each restart of an action that plays selected steps of one script."""
     script = only_script(action) if action.steps else None
     if script is None:
         return []
     lines: list[str] = []
-    for number in numbers_of(script, action):
+    for number in played_step_numbers(script, action):
         step = script.trace.steps[number - 1]
         lines += ["the servers restart"] if number in action.restart_before else []
-        lines.append(f"step {number}, at {step.at} ms: {step_in_words(step)}")
+        lines.append(f"step {number}, at {step.at} ms: {describe_step(step)}")
     return lines

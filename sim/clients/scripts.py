@@ -15,11 +15,11 @@ import msgspec
 from msgspec.structs import replace
 
 from refjs.conform.families import cases
-from refjs.conform.generator.generate import CONSUMERS, STREAMS, generate
+from refjs.conform.generator.generate import CONSUMERS, STREAMS, generate_trace
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, depends_on_time
-from refjs.conform.traces.compare import Observations, arrival_of, without_times
-from refjs.conform.traces.moments import moved
+from refjs.conform.traces.compare import Observations, arrival_time_ms, serialize_without_times
+from refjs.conform.traces.moments import map_timestamps
 from refjs.conform.traces.trace import (
     REST,
     Connect,
@@ -105,7 +105,7 @@ def similar_cases(name: str) -> Sequence[str]:
     return next((names for names in kinds() if name in names), [name])
 
 
-def scripts_of(action: Play, pattern: str) -> list[Script]:
+def select_scripts(action: Play, pattern: str) -> list[Script]:
     """Return the scripts that one name of ``action`` selects. The action's own traces take precedence."""
     if pattern not in action.traces:
         return named(pattern)
@@ -123,7 +123,7 @@ def is_random(name: str) -> bool:
 def named(pattern: str) -> list[Script]:
     """Return the scripts whose names match a pattern. Raise ``BadPlanError`` if no script matches."""
     if drawn := _RANDOM.fullmatch(pattern):
-        return [Script(pattern, generate(0, int(drawn[2]), _PRESETS[drawn[1]]).trace, is_recorded=False)]
+        return [Script(pattern, generate_trace(0, int(drawn[2]), _PRESETS[drawn[1]]).trace, is_recorded=False)]
     if (stored := _RECORDED.fullmatch(pattern)) and int(stored[2]) < RECORDED_TRACES:
         return [Script(pattern, decode(_read_traces(stored[1])[int(stored[2])]))]
     if pattern in generated():
@@ -141,7 +141,7 @@ def _read_traces(kind: str) -> Sequence[bytes]:
         return archive.read(kind).splitlines()
 
 
-def all_recorded() -> list[Script]:
+def recorded_scripts() -> list[Script]:
     """Return the scripts that have recorded responses: all generated cases and the stored random traces."""
     stored = [f"recorded/{kind}/{number}" for kind in ("streams", "consumers") for number in range(RECORDED_TRACES)]
     return [script for pattern in ("*", *stored) for script in named(pattern)]
@@ -157,7 +157,7 @@ def has_consumers(trace: Trace) -> bool:
     return _CONSUMING.search(msgspec.json.encode(trace)) is not None
 
 
-def has_copies(trace: Trace) -> bool:
+def has_mirrors_or_sources(trace: Trace) -> bool:
     """Return whether a trace creates a mirror or a stream with sources."""
     return _COPYING.search(msgspec.json.encode(trace)) is not None
 
@@ -167,7 +167,7 @@ def has_short_waits(trace: Trace) -> bool:
     return not has_restarts(trace) and _SHORT_WAIT.search(msgspec.json.encode(trace)) is not None
 
 
-def configured(trace: Trace, config: Mapping[str, Json]) -> Trace:
+def override_stream_configs(trace: Trace, config: Mapping[str, Json]) -> Trace:
     """Return a copy of the trace in which ``config`` overrides the configuration of every stream."""
     return replace(trace, steps=[with_stream_config(step, lambda own: {**own, **config}) for step in trace.steps])
 
@@ -183,7 +183,7 @@ def with_stream_config(step: Step, change: Callable[[dict[str, Json]], Json]) ->
     return step
 
 
-def rests(trace: Trace) -> list[int]:
+def quiescent_steps(trace: Trace) -> list[int]:
     """Return the indexes of the script steps that assume the server has finished all background work."""
     return [
         position
@@ -210,7 +210,7 @@ def safe_restart_points(trace: Trace, heard: Observations, *, is_handover: bool 
         else [*_pull_wait_intervals(trace, heard)]
     )
     # A client that reconnects repeats a refused subscription, and gets the error again.
-    refusals = [arrival_of(each) for lane in heard.values() for each in lane if _REFUSED_SUB.search(str(each))]
+    refusals = [arrival_time_ms(each) for lane in heard.values() for each in lane if _REFUSED_SUB.search(str(each))]
     waits += [(at, trace.end) for at in refusals if at is not None and not is_handover]
     # The limit of an UNSUB counts the messages since the SUB, which a client that reconnects sends again.
     limited = {step.lane: step.at for step in trace.steps if isinstance(step, Unsubscribe) and step.max > 0}
@@ -258,7 +258,7 @@ def _pull_wait_intervals(trace: Trace, heard: Observations) -> Iterator[tuple[in
             yield step.at, int(str(actual[-1]["at"])[1:]) if is_over else trace.end
 
 
-def up_to(end: int, heard: Observations, expected: Observations) -> Observations:
+def messages_received_by(end: int, heard: Observations, expected: Observations) -> Observations:
     """Return the messages received by time ``end``, plus any expected messages that arrived late.
 
     Idle heartbeats have no recorded arrival time. An idle heartbeat is treated as late unless it is followed by a
@@ -266,20 +266,22 @@ def up_to(end: int, heard: Observations, expected: Observations) -> Observations
     """
     kept: dict[str, list[Json]] = {}
     for lane, events in heard.items():
-        missing = Counter(map(without_times, expected.get(lane, ())))
+        missing = Counter(map(serialize_without_times, expected.get(lane, ())))
         late = [_is_after(end, event) for event in events]
         for at, event in reversed(list(enumerate(events))):
             late[at] |= _HEARTBEAT in str(event) and all(late[at + 1 :])
-        missing.subtract(without_times(event) for event, is_late in zip(events, late, strict=True) if not is_late)
+        missing.subtract(
+            serialize_without_times(event) for event, is_late in zip(events, late, strict=True) if not is_late
+        )
         for event, is_late in zip(events, late, strict=True):
-            if not is_late or missing[without_times(event)] > 0:
-                missing[without_times(event)] -= is_late
+            if not is_late or missing[serialize_without_times(event)] > 0:
+                missing[serialize_without_times(event)] -= is_late
                 kept.setdefault(lane, []).append(event)
     return {lane: kept.get(lane, []) for lane in heard if lane in kept or lane in expected}
 
 
 def _is_after(end: int, event: Json) -> bool:
-    return (arrival_of(event) or 0) > end
+    return (arrival_time_ms(event) or 0) > end
 
 
 def with_pauses(
@@ -312,4 +314,4 @@ def step_downs(trace: Trace, position: int) -> list[Step]:
 
 
 def _delay_step(step: Step, since: int, delay: int) -> Step:
-    return moved(replace(step, at=step.at + delay), lambda at: at + delay if at >= since else at)
+    return map_timestamps(replace(step, at=step.at + delay), lambda at: at + delay if at >= since else at)

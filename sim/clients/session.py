@@ -128,7 +128,7 @@ class Session:
         self._listening = 0  # the sid of the current subscription, or 0 if there is none
         self._on_message: Callable[[MsgReceived], None] = _ignore
 
-    def keep_apart(self, number: int) -> None:
+    def make_inbox_unique(self, number: int) -> None:
         """Make the inbox prefix unique among the sessions of one client. Call this method before ``open``."""
         self._prefix += b"%d." % number
 
@@ -165,7 +165,7 @@ class Session:
         self._world.after(delay, unless_crashed)
 
     @property
-    def usable(self) -> bool:
+    def is_usable(self) -> bool:
         """Whether the session is connected and subscribed to its inboxes."""
         return bool(self.connected_to)
 
@@ -186,7 +186,7 @@ class Session:
         self._send(wire.sub(inbox, b"%d" % self._listening, queue))
         return inbox
 
-    def hold(self) -> None:
+    def buffer_until_flush(self) -> None:
         """Buffer all outgoing data until ``flush`` is called, so that the server receives it in a single read."""
         self._held = self._held or []
 
@@ -210,7 +210,7 @@ class Session:
         headers: bytes = b"",
     ) -> None:
         """Send a request, and call ``done`` exactly once with the first response or the reason why none arrived."""
-        if not self.usable:
+        if not self.is_usable:
             self.later(RECONNECT_NS, partial(done, NoAnswer.UNSENT))
             return
         self._last_inbox += 1
@@ -237,7 +237,7 @@ class Session:
                     elif event.sid == b"%d" % self._listening:
                         self._on_message(event)
                 case InfoReceived():
-                    if not self.usable:
+                    if not self.is_usable:
                         self._send_connect(connection)
                 case PingReceived():
                     connection.send(wire.PONG)
@@ -259,13 +259,13 @@ class Session:
         connection.send(wire.connect(options % (self.name.encode(), self.login)) + subscribe + wire.PING)
 
     def _become_usable(self, connection: Line) -> None:
-        if not self.usable:
+        if not self.is_usable:
             self.connected_to = connection.server
             self._ready()
 
     def _on_handshake_timeout(self, connection: Line) -> None:
         """Switch to the next server if the handshake has not completed in time."""
-        if connection is self._connection and not self.usable:
+        if connection is self._connection and not self.is_usable:
             self.move_on()
 
     def _on_connection_lost(self) -> None:
@@ -297,7 +297,7 @@ class Session:
     def _send(self, data: bytes) -> None:
         if self._held is not None:
             self._held.append(data)
-        elif self._connection is not None and self.usable:
+        elif self._connection is not None and self.is_usable:
             self._connection.send(data)
 
 

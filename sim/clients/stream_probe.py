@@ -122,7 +122,10 @@ class _Advisory(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 @final
 class StreamProbe:
-    """Checks that streams work. Every method except ``hear`` raises ``UnexpectedResponseError`` on failure."""
+    """Checks that streams work.
+
+    Every method except ``record_advisory`` raises ``UnexpectedResponseError`` on failure.
+    """
 
     def __init__(self, world: Scheduler, requester: Requester, servers: Sequence[str], own: Sequence[str]) -> None:
         """Create a probe. ``own`` lists the streams that the probe may publish to and modify."""
@@ -134,7 +137,7 @@ class StreamProbe:
         """The most recent advisory on each subject."""
         self._malformed = ""
 
-    def hear(self, message: MsgReceived) -> None:
+    def record_advisory(self, message: MsgReceived) -> None:
         """Store an advisory, and check that its content matches its subject."""
         about = message.subject.decode().removeprefix(ADVISORIES)
         try:
@@ -145,7 +148,7 @@ class StreamProbe:
         if about.split(".")[2:] != [name for name in (advisory.stream, advisory.consumer) if name]:
             self._malformed = f"{about}: {message.payload.decode()}"
 
-    def use(self) -> None:
+    def exercise_streams(self) -> None:
         """Check each stream's replicas and consumers, publish to its subjects, and verify the account's totals."""
         _expect_equal("well-formed advisories that match their subjects", self._malformed, "")
         names = self._requester.granted("STREAM.NAMES", _Names).streams or ()

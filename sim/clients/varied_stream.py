@@ -78,7 +78,7 @@ class VariedStream:
         action = self._action
         if self._stopped or self._count == action.count:
             return
-        if self._session.usable:
+        if self._session.is_usable:
             self._publish()
             self._count += 1
             # The requests are spread evenly between the messages.
@@ -86,7 +86,7 @@ class VariedStream:
                 subject, body = action.requests[self._requests]
                 self._requests += 1
                 self._request(f"$JS.API.{subject}", msgspec.json.encode(body) if body else b"")
-        self._session.later(action.every_ms * MILLISECOND if self._session.usable else RETRY_NS, self._send_next)
+        self._session.later(action.every_ms * MILLISECOND if self._session.is_usable else RETRY_NS, self._send_next)
 
     def _publish(self) -> None:
         action = self._action
@@ -118,7 +118,7 @@ class _Reader:
 
     def __init__(self, app: Application, action: Vary, index: int, number: int) -> None:
         self.session = app.session(action.client, self._on_connected, number)
-        self.session.keep_apart(index)
+        self.session.make_inbox_unique(index)
         self._config = action.consumers[index]
         self._stream = action.stream
         self._name = f"{action.stream}.{self._config.get('name', '')}"

@@ -16,12 +16,12 @@ from refjs.conform.interpreter import VectorRun
 from refjs.conform.login import AUTH_REQUIRED
 from refjs.conform.matching import PatternError
 from refjs.conform.reports.vector_steps import as_trace_step
-from refjs.conform.run import token_of
+from refjs.conform.run import name_prefix_for
 from refjs.conform.vector import Need, Pub, Repeat, Request, Step, Vector
 from sim.clients.application import Application
 from sim.clients.link import SimulatedLink
 from sim.clients.requester import RunOverError
-from sim.clients.script_steps import step_in_words
+from sim.clients.script_steps import describe_step
 from sim.clients.scripts import CONFIGURING
 from sim.histories.records import VectorPlayed
 from sim.plans.actions import Converse
@@ -33,7 +33,7 @@ _STANDALONE: Final = frozenset({"STR-CRT-007/1", "STR-CFG-016/1", "STR-API-016/1
 
 
 @cache
-def held_here() -> list[Entry]:
+def vectors_expected_to_pass() -> list[Entry]:
     """Return the conformance test vectors that a simulated refjs server is expected to pass."""
     return [
         entry
@@ -71,7 +71,7 @@ class VectorClient:
 
     def start(self) -> None:
         """Run every applicable vector, and record each result."""
-        for entry in choose(held_here(), list(self._action.vectors), []):
+        for entry in choose(vectors_expected_to_pass(), list(self._action.vectors), []):
             if self._is_applicable(entry.vector) and not self._run_vector(entry):
                 return
 
@@ -89,7 +89,7 @@ class VectorClient:
         since = world.now
         servers = self._app.servers
         link = SimulatedLink(self._app, client, dict(zip(vector.servers, servers, strict=False)), self._number)
-        talk = VectorRun(link, {"u": token_of(f"{client} {since} {vector.id}")})
+        talk = VectorRun(link, {"u": name_prefix_for(f"{client} {since} {vector.id}")})
         position = expected = actual = request = ""
         try:
             failure = talk.run(_with_stream_config(vector, self._action.config))
@@ -101,7 +101,7 @@ class VectorClient:
             if failure is not None:
                 position, expected, actual = failure.location, failure.expected, failure.actual
                 asked = failure.asked
-                request = step_in_words(as_trace_step(asked)) if isinstance(asked, Pub | Request) else failure.step
+                request = describe_step(as_trace_step(asked)) if isinstance(asked, Pub | Request) else failure.step
         finally:
             link.close_all()
         said = sha256("\n".join(talk.transcript).encode()).hexdigest()[:16]

@@ -118,9 +118,9 @@ class Workload:
         """Describe the create and update requests that never succeeded, including the last error."""
         return self._administrator.undone()
 
-    def ask_for_another_leader(self) -> None:
+    def request_leader_step_down(self) -> None:
         """Send one leader step-down request for the stream, and ignore the response."""
-        self._administrator.mention(f"$JS.API.STREAM.LEADER.STEPDOWN.{self.stream}")
+        self._administrator.fire_and_forget(f"$JS.API.STREAM.LEADER.STEPDOWN.{self.stream}")
 
     def scale(self, stream: str, replicas: int) -> None:
         """Request a new replica count, and retry until the update succeeds or a newer count supersedes it."""
@@ -293,7 +293,7 @@ class Workload:
             return
         self._awaited.discard(added)
         if "/" in added:
-            self._administrator.watch(added)
+            self._administrator.watch_ack_floor(added)
         for action in self._waiting.pop(added, []):
             action()
 

@@ -112,7 +112,7 @@ class KeyWriter(_Writer[Contend | KeyValue]):
         self._schedule_next_round()
 
     def _schedule_next_round(self) -> None:
-        self._session.later(self._action.every_ms * MILLISECOND if self._session.usable else SECOND, self._begin)
+        self._session.later(self._action.every_ms * MILLISECOND if self._session.is_usable else SECOND, self._begin)
 
 
 @final
@@ -129,10 +129,10 @@ class Burster(_Writer[Burst]):
             self._on_publish_response(operation, NoAnswer.DISCONNECTED)
 
     def _run_round(self) -> None:
-        if self._session.usable:
+        if self._session.is_usable:
             self._count += 1
             if self._action.together:
-                self._session.hold()
+                self._session.buffer_until_flush()
             if self._action.atomic:
                 self._send_batch()
             else:

@@ -42,7 +42,7 @@ class Console:
     def ask(self, request: str, body: dict[str, object], heard: Callable[[Reply], None]) -> None:
         """Send one request to ``$JS.API.<request>`` as soon as a connection is available, without retrying."""
         session = self._get_session(system=request.startswith(_OF_THE_SYSTEM))
-        if not session.usable:
+        if not session.is_usable:
             self._waiting.append(partial(self.ask, request, body, heard))
             return
         subject, answered = f"$JS.API.{request}".encode(), partial(_on_response, session, heard)

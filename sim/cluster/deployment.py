@@ -103,7 +103,7 @@ class Port:
         for connection in list(self._numbers):
             self._remove_connection(connection)
             if power:
-                connection.vanish()
+                connection.drop_silently()
             else:
                 connection.close()
         self.without_power = power

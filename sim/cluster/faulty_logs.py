@@ -16,7 +16,7 @@ from sim.cluster.profiles import KnownBug, Profile
 from sim.world.disk import SimDisk
 
 
-def prepare(disk: SimDisk, group: str, peers: Peers, profile: Profile) -> None:
+def inject_recovery_bugs(disk: SimDisk, group: str, peers: Peers, profile: Profile) -> None:
     """Before a server boots, modify a Raft log to reproduce the recovery bugs of the emulated release."""
     known_bugs = profile.known_bugs
     if not known_bugs:
@@ -37,7 +37,7 @@ def prepare(disk: SimDisk, group: str, peers: Peers, profile: Profile) -> None:
 
 def _forget_snapshot(wal: Wal, data: bytes, peers: Peers) -> None:
     """Rewrite the log as an empty snapshot followed by the entries that are still readable."""
-    entries = _decode_entries(_find_intact_records(data, 0, wal.salt_in(data)))
+    entries = _decode_entries(_find_intact_records(data, 0, wal.salt_from_content(data)))
     if not entries:
         wal.reset(1, b"", [])
         return

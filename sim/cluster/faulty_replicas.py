@@ -21,7 +21,19 @@ from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 from sim.cluster.profiles import KnownBug, Profile
 from sim.world.disk import SimDisk
-from sim.world.replica import Asked, Due, Effect, Event, Forget, Heard, Ordered, Replica, SendMessage, pack, unpack
+from sim.world.replica import (
+    Asked,
+    Due,
+    Effect,
+    Event,
+    Forget,
+    Heard,
+    Ordered,
+    Replica,
+    SendMessage,
+    decode_snapshot,
+    encode_snapshot,
+)
 
 _JUST_NOW: Final[Nanos] = SECOND
 """How long a deposed leader continues the work that it started as leader."""
@@ -55,8 +67,8 @@ class BuggyReplica(Replica):
             known_bug.started()
 
     @property
-    def leads_in(self) -> int:
-        return self.claimed or super().leads_in
+    def leader_term(self) -> int:
+        return self.claimed or super().leader_term
 
     def step(self, event: Event, now: Nanos) -> list[Effect]:
         self._running, self.claimed = True, 0
@@ -71,12 +83,12 @@ class BuggyReplica(Replica):
         if not self._running:  # at startup, the server always restores its own snapshot
             super().restore(snapshot)
             for known_bug in self._known_bugs:
-                known_bug.restored()
-        elif all(known_bug.restores() for known_bug in self._known_bugs):
+                known_bug.after_restore()
+        elif all(known_bug.accept_snapshot() for known_bug in self._known_bugs):
             super().restore(snapshot)
 
     def apply(self, entry: Entry) -> None:
-        if all(known_bug.applies() for known_bug in self._known_bugs):
+        if all(known_bug.accept_entry() for known_bug in self._known_bugs):
             super().apply(entry)
 
 
@@ -90,7 +102,7 @@ class _BugBehaviour:
     def started(self) -> None:
         """Run when the server starts."""
 
-    def restored(self) -> None:
+    def after_restore(self) -> None:
         """Run after a starting server has restored its own snapshot."""
 
     def before(self, event: Event, now: Nanos) -> None:
@@ -100,11 +112,11 @@ class _BugBehaviour:
         """Run after the replica processes an event, and return any effects to add to ``effects``."""
         return []
 
-    def restores(self) -> bool:
+    def accept_snapshot(self) -> bool:
         """Return whether the replica should restore the content of a snapshot from the leader."""
         return True
 
-    def applies(self) -> bool:
+    def accept_entry(self) -> bool:
         """Return whether the replica should apply the next committed value."""
         return True
 
@@ -115,11 +127,11 @@ class _SkipAfterSnapshot(_BugBehaviour):
 
     _skips = False
 
-    def restores(self) -> bool:
+    def accept_snapshot(self) -> bool:
         self._skips = True
         return True
 
-    def applies(self) -> bool:
+    def accept_entry(self) -> bool:
         skips, self._skips = self._skips, False
         return not skips
 
@@ -128,7 +140,7 @@ class _SkipAfterSnapshot(_BugBehaviour):
 class _SkipCatchUp(_BugBehaviour):
     """Simulates a bug in which a server at its storage limit ignores the content of the leader's snapshot."""
 
-    def restores(self) -> bool:
+    def accept_snapshot(self) -> bool:
         return not 0 < self.profile.room <= len(self.replica.values)
 
 
@@ -146,7 +158,7 @@ class _SyncDropsWrites(_BugBehaviour):
         if stood_still >= _FLUSH:
             self._unwritten = 0
 
-    def applies(self) -> bool:
+    def accept_entry(self) -> bool:
         self._unwritten += 1
         return True
 
@@ -160,7 +172,7 @@ class _AfterLeading(_BugBehaviour):
         if self.replica.raft.leads():
             self._led_at = now
 
-    def lost_lead(self, now: Nanos) -> bool:
+    def has_just_lost_leadership(self, now: Nanos) -> bool:
         """Return whether this server lost leadership within the last second."""
         return not self.replica.raft.leads() and now < self._led_at + _JUST_NOW
 
@@ -174,7 +186,7 @@ class _RepeatOldProposals(_AfterLeading):
         self._late: list[bytes] = []
 
     def after(self, event: Event, effects: list[Effect], now: Nanos) -> list[Effect]:
-        if isinstance(event, Asked) and self.lost_lead(now):
+        if isinstance(event, Asked) and self.has_just_lost_leadership(now):
             self._late.append(event.value)
         if not self._late or not self.replica.raft.leads():
             return []
@@ -190,7 +202,7 @@ class _SpeakWhenDeposed(_AfterLeading):
 
     def after(self, event: Event, effects: list[Effect], now: Nanos) -> list[Effect]:
         raft = self.replica.raft
-        if not (isinstance(event, Ordered) and event.retiring and self.lost_lead(now)):
+        if not (isinstance(event, Ordered) and event.retiring and self.has_just_lost_leadership(now)):
             return []
         self.replica.claimed = raft.term
         memory_log = raft.state.memory_log
@@ -266,12 +278,12 @@ class _AbandonCatchUp(_BugBehaviour):
     def before(self, event: Event, now: Nanos) -> None:
         self._now = now
 
-    def restores(self) -> bool:
+    def accept_snapshot(self) -> bool:
         self._until = self._now + _CATCH_UP
         return True
 
     def after(self, event: Event, effects: list[Effect], now: Nanos) -> list[Effect]:
-        alone = isinstance(event, Due) and not self.replica.leads_in
+        alone = isinstance(event, Due) and not self.replica.leader_term
         return [Forget()] if alone and self.replica.raft.state.heard_at < self._until else []
 
 
@@ -304,15 +316,15 @@ class _QuitCatchUp(_BugBehaviour):
             self._until = 0
             self.replica.disk.remove(_UNFETCHED)
 
-    def restores(self) -> bool:
+    def accept_snapshot(self) -> bool:
         self._until = self._now + _CATCH_UP
-        self.replica.disk.replace(_UNFETCHED, pack(self.replica.values))
+        self.replica.disk.replace(_UNFETCHED, encode_snapshot(self.replica.values))
         return True
 
-    def restored(self) -> None:
+    def after_restore(self) -> None:
         disk = self.replica.disk
         if disk.list(_UNFETCHED):
-            self.replica.values = unpack(disk.read(_UNFETCHED))
+            self.replica.values = decode_snapshot(disk.read(_UNFETCHED))
             disk.remove(_UNFETCHED)
 
 
@@ -355,7 +367,7 @@ def _has_append_rejection(effects: list[Effect]) -> bool:
     return any(isinstance(effect, SendMessage) and isinstance(effect.message, AppendRejected) for effect in effects)
 
 
-def known_streams(node: Node) -> Snapshot:
+def snapshot_metadata(node: Node) -> Snapshot:
     """Return a snapshot of the node's stream metadata.
 
     In old nats-server releases, a new leader sent a snapshot of its stream metadata to all servers (nats-server #5700).
@@ -366,7 +378,7 @@ def known_streams(node: Node) -> Snapshot:
     return Snapshot(applied, raft.state.memory_log.term_at(applied), raft.members, jetstream.snapshot())
 
 
-def take_late(node: Node, snapshot: Snapshot) -> None:
+def restore_stale_metadata(node: Node, snapshot: Snapshot) -> None:
     """Overwrite the node's stream metadata with an older snapshot from another server."""
     state = node.group(META).raft.state
     if snapshot.index < state.applied:
@@ -378,5 +390,5 @@ def forget_deliveries(node: Node, group: str) -> None:
     jetstream = node.broker.jetstream
     host = None if jetstream is None or group == META else jetstream.host_of(group)
     for consumer in [] if host is None else host.replica.consumers.values():
-        for delivery in consumer.outstanding():
+        for delivery in consumer.unacked_seqs():
             consumer.pending.remove(delivery)

@@ -28,7 +28,7 @@ def count(history: History, brokers: Mapping[str, Broker]) -> None:
         history.add(Sized(history.now, server, stream, *counts))
 
 
-def observe(history: History, brokers: Mapping[str, Broker], applied: Callable[[str, str], int]) -> None:
+def record_final_state(history: History, brokers: Mapping[str, Broker], applied: Callable[[str, str], int]) -> None:
     """Record each server's messages, consumer positions and metadata at the end of a run.
 
     ``applied`` takes a server and a group, and returns the server's applied index in that group's log.

@@ -62,11 +62,11 @@ from sim.cluster import final_state
 from sim.cluster.configuration import Configuration
 from sim.cluster.console import Console
 from sim.cluster.deployment import Port, Served
-from sim.cluster.faulty_logs import prepare
-from sim.cluster.faulty_replicas import forget_deliveries, known_streams, take_late
+from sim.cluster.faulty_logs import inject_recovery_bugs
+from sim.cluster.faulty_replicas import forget_deliveries, restore_stale_metadata, snapshot_metadata
 from sim.cluster.profiles import SAFE, KnownBug, Profile, ServerProfiles
 from sim.cluster.raft_observer import RaftObserver, Seen
-from sim.cluster.read_batching import gathered
+from sim.cluster.read_batching import pop_merged_event
 from sim.faults.targets import Reply
 from sim.histories.history import History
 from sim.histories.records import Mark, Marked
@@ -75,8 +75,8 @@ from sim.world import realm
 from sim.world.capture import Capture
 from sim.world.clock import Clock
 from sim.world.disk import SimDisk
-from sim.world.message_size import weight
-from sim.world.message_text import of_peer
+from sim.world.message_size import estimate_wire_size
+from sim.world.message_text import label_peer_message
 from sim.world.network import MILLION, Deliver, Link, Network, Pipe
 from sim.world.releases import Release
 from sim.world.server import Arrival, Machine, Server
@@ -162,7 +162,7 @@ class _Machine(Machine[NodeEvent]):
         cluster.snapshot_part = self._cluster.snapshot_part or cluster.snapshot_part
         self._audit_in = _LOOKS if self._cluster.as_served and self._server.disk.list("") else 0
         if not self.joins:
-            prepare(self._server.disk, META, tuple(self._cluster.names), profile)
+            inject_recovery_bugs(self._server.disk, META, tuple(self._cluster.names), profile)
         self.port.without_power = False
         self._cluster.greet(self._server.name)
         disk, keys = self._server.disk, self.configuration.keys
@@ -185,7 +185,7 @@ class _Machine(Machine[NodeEvent]):
             self._perform_all(effects)
 
     def take(self, waiting: deque[NodeEvent]) -> NodeEvent:
-        return gathered(waiting) if self._cluster.as_served else waiting.popleft()
+        return pop_merged_event(waiting) if self._cluster.as_served else waiting.popleft()
 
     def next_deadline(self) -> Nanos:
         return NEVER if self.node is None else self.node.next_deadline()
@@ -267,13 +267,15 @@ class _Machine(Machine[NodeEvent]):
         self._audit_disk(self.node)
         for group, state in _list_state_machines(self.node):
             if state is not None:
-                self._cluster.auditor.look(self._server.name, group.name, group.raft.state.applied, state)
+                self._cluster.auditor.compare_replica_states(
+                    self._server.name, group.name, group.raft.state.applied, state
+                )
 
     def _audit_disk(self, node: Node) -> None:
         """Compare each group's in-memory state with the state that a restart would recover from disk."""
         store = Store(self._server.name, self._server.disk, self.configuration.keys)
         for group, state in _list_state_machines(node) if self._server.disk.is_healthy else []:
-            self._cluster.auditor.read_disk(
+            self._cluster.auditor.check_group_recovery(
                 store, group.name, group.raft, state if isinstance(state, Replica) else None
             )
 
@@ -307,7 +309,7 @@ class _Machine(Machine[NodeEvent]):
     def _note_leaders(self, node: Node, groups: list[Group]) -> None:
         leads = {group.name: group.raft.term for group in groups if group.raft.role is Role.LEADER}
         if leads.get(META, 0) > self._leads.get(META, 0) and self._has_push_state_bug():
-            self._cluster.send_stream_status(self._server.name, known_streams(node))
+            self._cluster.send_stream_status(self._server.name, snapshot_metadata(node))
         for name, term in self._leads.items():
             if leads.get(name) != term:
                 self._cluster.history.mark(Mark.DEPOSED, self._server.name, group=name, term=term)
@@ -324,7 +326,7 @@ class _Machine(Machine[NodeEvent]):
     def take_late(self, snapshot: Snapshot) -> None:
         """Deliver a new leader's metadata snapshot to the node, if the node is running."""
         if self.node is not None:
-            take_late(self.node, snapshot)
+            restore_stale_metadata(self.node, snapshot)
 
     def _report_left_groups(self, groups: list[Group]) -> None:
         """Notify the Raft observer of any Raft groups that the server has left."""
@@ -342,12 +344,16 @@ class _Machine(Machine[NodeEvent]):
                 seen = self._observe_new_group(group.name, seen)
             if self._cluster.as_served and seen.applied != group.raft.state.applied:
                 self._check(node, group)
-            if observer.look(seen, group.raft) and jetstream is not None and group.health <= ReplicaHealth.FENCED:
+            if (
+                observer.record_changes(seen, group.raft)
+                and jetstream is not None
+                and group.health <= ReplicaHealth.FENCED
+            ):
                 state = _state_of(jetstream, group.name)
                 if state is not None:
-                    observer.sum_up(seen, group.raft, sha256(_serialize_state(state)).hexdigest())
+                    observer.record_state_digest(seen, group.raft, sha256(_serialize_state(state)).hexdigest())
                     _finish_pending_recounts(node, group)
-                    auditor.look(self._server.name, group.name, seen.applied, state)
+                    auditor.compare_replica_states(self._server.name, group.name, seen.applied, state)
             elif seen.applied >= auditor.due.get(group.name, 0) and jetstream is not None:
                 host = jetstream.host_of(group.name)
                 if host is not None and group.health <= ReplicaHealth.FENCED:
@@ -385,7 +391,7 @@ class _Machine(Machine[NodeEvent]):
 def _encode_and_decode(messages: list[PeerMessage]) -> list[PeerMessage]:
     """Encode and decode ``messages``, as sending them over a real route would."""
     writing, reading = codec.LastTarget(), codec.LastTarget()
-    return [codec.decode(b"".join(codec.pieces_of(message, writing)), reading) for message in messages]
+    return [codec.decode(b"".join(codec.encode_as_buffers(message, writing)), reading) for message in messages]
 
 
 def _deliver_delayed_messages(server: Server[NodeEvent], generation: int, messages: list[PeerMessage]) -> None:
@@ -542,7 +548,7 @@ class JetStreamCluster(Served):
 
     def step_down(self) -> None:
         """Send an API request that asks the stream's leader to step down."""
-        self._workload.ask_for_another_leader()
+        self._workload.request_leader_step_down()
 
     def reshape(self, members: tuple[str, ...]) -> None:
         """Scale the stream to ``len(members)`` replicas through the API. The cluster chooses the servers."""
@@ -618,7 +624,7 @@ class JetStreamCluster(Served):
         node = self._metadata_leader()
         if node is None or node.broker.jetstream is None:
             return True
-        return any(server in known.holders() for known in node.broker.jetstream.assignments())
+        return any(server in known.replica_servers() for known in node.broker.jetstream.assignments())
 
     def quorum_left(self) -> int:
         """Return the reduced quorum size that the metadata group needs after permanently losing most of its voters.
@@ -647,10 +653,10 @@ class JetStreamCluster(Served):
     def observe(self) -> None:
         """Record and audit the final state of every running server."""
         self._note_copies()
-        final_state.observe(self.history, self._living(), self._applied_index)
+        final_state.record_final_state(self.history, self._living(), self._applied_index)
         for machine in self._machines.values():
             machine.audit()
-        self.auditor.confirm()
+        self.auditor.check_confirmed_acks()
 
     def _port(self, server: str) -> Port:
         return self._machines[server].port
@@ -680,7 +686,7 @@ class JetStreamCluster(Served):
                 link.generation = link.server.generation
         if self.capture is not None:
             for message in messages:
-                deliver = self.capture.follow(link.source, link.server.name, of_peer(message), deliver)
+                deliver = self.capture.follow(link.source, link.server.name, label_peer_message(message), deliver)
         if link.pipe is not None:
             link.pipe.send(deliver)
             return
@@ -688,7 +694,7 @@ class JetStreamCluster(Served):
         for message in messages:
             assert isinstance(message, GroupMessage)
             self.observer.on_send(message.group, message.message)
-            size += weight(message.message) if self._network.counts_bytes else 0
+            size += estimate_wire_size(message.message) if self._network.counts_bytes else 0
         self._network.carry(link.link, deliver, size)
 
     def send_stream_status(self, source: str, known: Snapshot) -> None:

@@ -179,7 +179,7 @@ class LargeCluster:
             self.run(0.001)
         return (self.world.now - began) / SECOND
 
-    def spend(self) -> StepCost:
+    def measure_cost(self) -> StepCost:
         """Measure the current cost of one simulated second.
 
         A first measurement window counts CPU time and events. A second window of equal length counts the messages

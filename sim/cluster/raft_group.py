@@ -20,8 +20,8 @@ from refjs.raft.node import Raft
 from refjs.raft.state import Role
 from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND, SECOND, Nanos, ServerId
-from sim.checkers.online.replica_audit import disk_of
-from sim.cluster.faulty_logs import prepare
+from sim.checkers.online.replica_audit import copy_to_memory_disk
+from sim.cluster.faulty_logs import inject_recovery_bugs
 from sim.cluster.faulty_replicas import BuggyReplica
 from sim.cluster.profiles import SAFE, Profile, ServerProfiles
 from sim.cluster.raft_observer import RaftObserver, Seen
@@ -31,8 +31,8 @@ from sim.plans.actions import Action, Ids, Publish
 from sim.plans.plan import BadPlanError
 from sim.world.clock import Clock
 from sim.world.disk import SimDisk
-from sim.world.message_size import weight
-from sim.world.message_text import Frame, of_raft
+from sim.world.message_size import estimate_wire_size
+from sim.world.message_text import Frame, label_raft_message
 from sim.world.network import MILLION, Deliver, Network, Pipe
 from sim.world.releases import Release
 from sim.world.replica import (
@@ -49,7 +49,7 @@ from sim.world.replica import (
     SendMessage,
     Sync,
     Synced,
-    pack,
+    encode_snapshot,
 )
 from sim.world.server import Arrival, Machine, Server
 from sim.world.settings import Settings
@@ -89,7 +89,7 @@ class _Machine(Machine[Event]):
             config = replace(config, election_min=2 * SECOND, election_max=2 * SECOND + _CLOSE_NS)
         config = _with_setup(config, group.setup)
         profile = replace(profile, compact_every=group.setup.snapshot_entries or profile.compact_every)
-        prepare(disk, GROUP, group.peers, profile)
+        inject_recovery_bugs(disk, GROUP, group.peers, profile)
         self.audit()
         rng = self._rng.split()
         if profile.known_bugs:
@@ -106,7 +106,7 @@ class _Machine(Machine[Event]):
         disk, history = self._server.disk, self._group.history
         if self._group.tuning is None or not disk.is_healthy or disk.is_lax:
             return
-        found = DiskStore(disk_of(disk.files(f"{GROUP}/")), GROUP).recover()
+        found = DiskStore(copy_to_memory_disk(disk.files(f"{GROUP}/")), GROUP).recover()
         if damage := found.damage or ("the hard state is missing" if found.hard_state_lost else ""):
             history.add(Unequal(history.now, self._server.name, GROUP, 0, "damage", "none", damage, "its disk"))
 
@@ -158,7 +158,7 @@ class _Machine(Machine[Event]):
         if self._group.history.capture is not None:
             last = raft.state.memory_log.last_index
             self._group.history.capture.reach(self._server.name, GROUP, last, raft.commit, raft.state.applied)
-        led = 0 if self.replica is None else self.replica.leads_in
+        led = 0 if self.replica is None else self.replica.leader_term
         if led != self._led:
             mark = Mark.LED if led else Mark.DEPOSED
             self._group.history.mark(mark, self._server.name, group=GROUP, term=raft.term)
@@ -170,8 +170,8 @@ class _Machine(Machine[Event]):
         raft, observer = self.replica.raft, self._group.observer
         if self._seen is None:
             self._seen = observer.join(self._server.name, GROUP)
-        if observer.look(self._seen, raft):
-            observer.sum_up(self._seen, raft, sha256(pack(self.replica.values)).hexdigest())
+        if observer.record_changes(self._seen, raft):
+            observer.record_state_digest(self._seen, raft, sha256(encode_snapshot(self.replica.values)).hexdigest())
         return raft
 
 
@@ -285,7 +285,7 @@ class RaftGroup:
             if machine.replica is not None:
                 machine.audit()
                 values = tuple((index, value.decode()) for index, value in machine.replica.values)
-                digest = sha256(pack(machine.replica.values)).hexdigest()
+                digest = sha256(encode_snapshot(machine.replica.values)).hexdigest()
                 last = values[-1][0] if values else 0
                 self.history.add(Observed(self.history.now, name, STREAM, last, digest, values))
 
@@ -302,9 +302,9 @@ class RaftGroup:
         self.observer.on_send(GROUP, message)
         deliver: Deliver = Arrival(self.servers[message.target], Heard(message))
         if self.history.capture is not None:
-            deliver = self.history.capture.follow(message.source, message.target, of_raft(message), deliver)
+            deliver = self.history.capture.follow(message.source, message.target, label_raft_message(message), deliver)
         self._network.send(
-            message.source, message.target, deliver, weight(message) if self._network.counts_bytes else 0
+            message.source, message.target, deliver, estimate_wire_size(message) if self._network.counts_bytes else 0
         )
 
     def _build(self, world: World, name: str) -> None:

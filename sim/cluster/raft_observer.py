@@ -67,7 +67,7 @@ class _Chain:
             before = (self.sums[-1] + entry.term * _KINDS + entry.kind) & _MASK
             self.sums.append(crc32(entry.data, before))
 
-    def cut_to(self, index: int) -> None:
+    def truncate_after(self, index: int) -> None:
         """Discard all entries after ``index``."""
         del self.terms[index + 1 :]
         del self.sums[index + 1 :]
@@ -130,9 +130,9 @@ class Seen:
         self.saved_by = 0  # the number of the fsync that persisted ``saved``
         self.due: dict[int, int] = {}  # the commit index of each term when the server lost log entries
 
-    def cut_to(self, index: int) -> None:
+    def truncate_after(self, index: int) -> None:
         """Discard all observations of entries after ``index``."""
-        self.chain.cut_to(index)
+        self.chain.truncate_after(index)
         self.durable = min(self.durable, index)
         self.syncing = {number: min(upto, index) for number, upto in self.syncing.items()}
 
@@ -217,11 +217,11 @@ class RaftObserver:
         self._of_server.setdefault(server, []).append(seen)
         return seen
 
-    def look(self, seen: Seen, raft: Raft) -> bool:
+    def record_changes(self, seen: Seen, raft: Raft) -> bool:
         """Record the changes that a server's last step made to a Raft group.
 
-        Return whether the caller should pass a hash of the state machine to ``sum_up``. The state machine's hash is
-        needed if any server has taken a snapshot at the same applied index.
+        Return whether the caller should pass a hash of the state machine to ``record_state_digest``. The state
+        machine's hash is needed if any server has taken a snapshot at the same applied index.
         """
         if self.listener is not None:
             self.listener.looked(seen.name, raft)
@@ -236,7 +236,7 @@ class RaftObserver:
             self._update_checksum_chain(seen, raft)
         if state.snapshot is not None and state.snapshot.index > seen.base:
             seen.base = state.snapshot.index
-            self._cues.give(Cue.COMPACTS_ITS_LOG if seen.base <= before else Cue.INSTALLS_A_SNAPSHOT, seen.server)
+            self._cues.emit(Cue.COMPACTS_ITS_LOG if seen.base <= before else Cue.INSTALLS_A_SNAPSHOT, seen.server)
         if state.term < seen.term:
             seen.term = state.term
             self._history.add(Voted(self._history.now, seen.server, seen.name, state.term))
@@ -247,7 +247,7 @@ class RaftObserver:
             seen.leading = leading
             self.turned += 1
             if leading:
-                self._cues.give(Cue.WINS, seen.server)
+                self._cues.emit(Cue.WINS, seen.server)
                 self._record_election(seen, leading, state.members.quorum)
         if state.commit != seen.commit:
             self._record_commit(seen, raft, before)
@@ -283,27 +283,27 @@ class RaftObserver:
             self._check_append_durable(name, message)
         elif isinstance(message, VoteReply):
             if message.granted and not message.pre:
-                self._cues.give(Cue.VOTES, message.source)
+                self._cues.emit(Cue.VOTES, message.source)
                 self._record_vote(message.source, name, message.term, message.target)
         elif isinstance(message, RequestVote):
             if not message.pre:
-                self._cues.give(Cue.CAMPAIGNS, message.source)
+                self._cues.emit(Cue.CAMPAIGNS, message.source)
                 self._record_vote(message.source, name, message.term, message.source)
         elif isinstance(message, AppendRejected):
-            self._cues.give(Cue.REJECTS_ENTRIES, message.source)
+            self._cues.emit(Cue.REJECTS_ENTRIES, message.source)
         elif isinstance(message, InstallSnapshot):
-            self._cues.give(Cue.SENDS_A_SNAPSHOT, message.source)
+            self._cues.emit(Cue.SENDS_A_SNAPSHOT, message.source)
         elif isinstance(message, SnapshotHeld) and message.held:
-            self._cues.give(Cue.HOLDS_PART_OF_A_SNAPSHOT, message.source)
+            self._cues.emit(Cue.HOLDS_PART_OF_A_SNAPSHOT, message.source)
         elif isinstance(message, TimeoutNow):
-            self._cues.give(Cue.HANDS_OVER, message.source)
+            self._cues.emit(Cue.HANDS_OVER, message.source)
 
     def syncing(self, server: str, done: Callable[[], None]) -> Callable[[], None]:
-        """Wrap an fsync's ``done`` callback so that the observer sees the completion. Call ``look`` first."""
+        """Wrap an fsync's ``done`` callback so that the observer sees the completion. Call ``record_changes`` first."""
         self._syncs += 1
         return _Syncing(self._syncs, self._of_server.get(server, []), done)
 
-    def sum_up(self, seen: Seen, raft: Raft, digest: str) -> None:
+    def record_state_digest(self, seen: Seen, raft: Raft, digest: str) -> None:
         """Record the digest of a group's state machine."""
         memory_log, applied = raft.state.memory_log, raft.state.applied
         is_restored = applied == memory_log.base_index
@@ -323,7 +323,7 @@ class RaftObserver:
     def _check_append_durable(self, name: str, message: AppendAccepted) -> None:
         """Record a violation if a follower acknowledges log entries that are not yet durable."""
         if message.fenced:
-            self._cues.give(Cue.REFILLS_ITS_LOG, message.source)
+            self._cues.emit(Cue.REFILLS_ITS_LOG, message.source)
         group = self._groups.get(name)
         seen = None if group is None else group.seen.get(message.source)
         if seen is not None and message.match > seen.durable:
@@ -351,7 +351,7 @@ class RaftObserver:
         agreed = self._last_unchanged_index(seen, raft)
         if agreed < seen.durable:
             seen.due = seen.group.reached.copy()
-        seen.cut_to(agreed)
+        seen.truncate_after(agreed)
         seen.committed = min(seen.committed, seen.chain.last)
         self._update_checksum_chain(seen, raft)
 
@@ -362,14 +362,14 @@ class RaftObserver:
         if agreed < seen.chain.last:
             leading = raft.state.term if seen.leading == raft.state.term else 0
             self._history.add(CutBack(self._history.now, seen.server, seen.name, agreed, seen.committed, leading))
-            seen.cut_to(agreed)
-            self._cues.give(Cue.CUTS_ITS_LOG, seen.server)
+            seen.truncate_after(agreed)
+            self._cues.emit(Cue.CUTS_ITS_LOG, seen.server)
         elif agreed == memory_log.base_index:  # a snapshot may have replaced a longer log
-            seen.cut_to(agreed)
+            seen.truncate_after(agreed)
         if agreed < memory_log.last_index:
             seen.chain.add(memory_log.slice(agreed + 1, memory_log.last_index))
             if raft.state.members.last_change > agreed:
-                self._cues.give(Cue.CHANGES_MEMBERS, seen.server)
+                self._cues.emit(Cue.CHANGES_MEMBERS, seen.server)
 
     def _last_unchanged_index(self, seen: Seen, raft: Raft) -> int:
         """Return the last index up to which a log is unchanged since the previous observation.
@@ -382,7 +382,7 @@ class RaftObserver:
             if seen.hard_state.fence and raft.peers == (raft.me,):
                 # A single replica that recovers from damage also skips the entries that it may have lost.
                 seen.group.committed.pad(base, memory_log.base_term)
-            chain.cut_to(0)
+            chain.truncate_after(0)
             chain.extend_from(seen.group.committed, base)
             return base
         while agreed > base and chain.terms[agreed] != memory_log.term_at(agreed):
@@ -421,7 +421,7 @@ class RaftObserver:
                 send(seen.name, entries)
             group.committed.extend_from(seen.chain, index)
             group.reached[raft.term] = index
-            self._cues.give(Cue.COMMITS, seen.server)
+            self._cues.emit(Cue.COMMITS, seen.server)
         agrees = group.committed.sums[index] == seen.chain.sums[index]
         voters: tuple[str, ...] = ()
         durable: tuple[str, ...] = ()

@@ -13,7 +13,7 @@ from dataclasses import fields, replace
 from functools import partial
 from typing import Final, TypeAlias, final
 
-from refjs.models.raft_server import text_of
+from refjs.models.raft_server import describe_message
 from refjs.raft.config import RaftConfig, RaftRules
 from refjs.raft.durable_state import DiskStore
 from refjs.raft.messages import Message, Peers
@@ -113,7 +113,7 @@ class _Machine(Machine[StepAction]):
         assert self.raft is not None
         if self._seen is None:
             self._seen = self._group.observer.join(self._server.name, GROUP)
-        self._group.observer.look(self._seen, self.raft)
+        self._group.observer.record_changes(self._seen, self.raft)
         return self.raft
 
 
@@ -194,7 +194,7 @@ class RaftSteps:
     def send(self, message: Message) -> None:
         """Store a sent message so that a later step can deliver it."""
         self.observer.on_send(GROUP, message)
-        self._outbox[message.target, text_of(message)] = message
+        self._outbox[message.target, describe_message(message)] = message
 
     def _take_step(self, step: Action, found: re.Match[str]) -> None:
         name, does = found["server"], found["does"]

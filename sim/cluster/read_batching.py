@@ -11,7 +11,7 @@ from refjs.cluster.messages import PeerMessage
 from refjs.engine.events import DeadlineReached, DiskSynced, Received
 
 
-def gathered(waiting: deque[NodeEvent]) -> NodeEvent:
+def pop_merged_event(waiting: deque[NodeEvent]) -> NodeEvent:
     """Dequeue the first event, and merge into it all later events of the same kind that can safely be reordered."""
     first = waiting.popleft()
     if isinstance(first, PeerReceived | PeersReceived):

@@ -31,7 +31,7 @@ from refjs.types.log_line import LogLine
 from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND, Nanos
 from sim.checkers.online.leaks import check_leaks
-from sim.checkers.online.replica_audit import Auditor, Promises, Store, promises_of
+from sim.checkers.online.replica_audit import Auditor, Promises, Store, required_durable_state
 from sim.cluster import final_state
 from sim.cluster.configuration import Configuration
 from sim.cluster.deployment import Port, Served
@@ -108,15 +108,15 @@ class _Machine(Machine[Event]):
         for host in self.hosts() if self._incremental and disk.is_healthy else []:
             self._auditor.step(self._server.name, host.assignment.group, host.replica)
         if self._steps >= _FIRST_AUDIT and self._steps.bit_count() == 1:
-            self.read_disk()
+            self.check_disk_recovery()
         for effect in effects:
             self._perform(effect)
 
-    def read_disk(self) -> None:
+    def check_disk_recovery(self) -> None:
         """Compare each file-backed stream with the state that a restart would recover from disk."""
         if self._server.disk.is_healthy and not self._server.disk.full:
             for host in self._file_stream_hosts():
-                self._auditor.read_files(self._store, host)
+                self._auditor.check_standalone_recovery(self._store, host)
 
     def _check_responses_durable(self, effects: list[Effect], settled: int) -> None:
         """Check that stream changes are durable if the server responds to clients while writes are unsynced.
@@ -130,12 +130,12 @@ class _Machine(Machine[Event]):
         if lags and not any(isinstance(each, Send) for each in effects):
             return
         for host in self._file_stream_hosts():
-            group, promises = host.assignment.group, promises_of(host.replica)
+            group, promises = host.assignment.group, required_durable_state(host.replica)
             if promises != self._last_promises.get(group):
                 self._last_promises[group] = promises
                 self._lagged += lags
                 if lags and (disk.durable_writes == settled or self._lagged.bit_count() == 1):
-                    self._auditor.read_durable(self._store, host)
+                    self._auditor.check_durability(self._store, host)
 
     def hosts(self) -> list[StreamHost]:
         """Return the ``StreamHost`` object of every stream on the server."""
@@ -249,7 +249,7 @@ class StandaloneServer(Served):
         self._machine.configuration.script = settings
 
     def compare_replicas(self) -> None:
-        self._machine.read_disk()
+        self._machine.check_disk_recovery()
 
     def reinstall(self, server: str, release: Release) -> None:
         """Emulate the disk behaviour of another release. A standalone server ignores the release's Raft settings."""
@@ -259,12 +259,12 @@ class StandaloneServer(Served):
     def observe(self) -> None:
         """Record the server's final state, and check its invariants."""
         self._note_copies()
-        final_state.observe(self.history, self._living(), lambda _server, _group: 0)
+        final_state.record_final_state(self.history, self._living(), lambda _server, _group: 0)
         for broker in self._living().values():
             broker.check_invariants()
-        self._machine.read_disk()
+        self._machine.check_disk_recovery()
         for host in self._machine.hosts():
-            self._auditor.look(self._server.name, host.assignment.group, 0, host.replica)
+            self._auditor.compare_replica_states(self._server.name, host.assignment.group, 0, host.replica)
         for broker in self._living().values():
             check_leaks(self.history, self._server.name, self._server.disk, broker, self._machine.configuration.keys)
 

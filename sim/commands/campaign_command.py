@@ -14,19 +14,19 @@ from typing import Final, final
 import msgspec
 from rich.text import Text
 
-from refjs.terminal import Progress, make_console, printable
+from refjs.terminal import Progress, escape_control_chars, make_console
 from refjs.types.units import SECOND
-from sim.campaigns.pool import termination_interrupts
+from sim.campaigns.pool import sigterm_as_interrupt
 from sim.campaigns.results import Results, Row
 from sim.campaigns.runner import campaign
 from sim.checkers.verdict import SEVERITY, Exit, Kind, seconds
 from sim.commands.verdict_table import COLORS
 from sim.plans.plan import BadPlanError, Plan, load_plan
-from sim.scenarios.custom import file_of
+from sim.scenarios.custom import scenario_file
 from sim.scenarios.ignored_settings import print_ignored_settings
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import complete, with_profile
-from sim.wording import counted
+from sim.wording import format_count
 from sim.world.releases import Release
 
 INTERRUPTED: Final = 130
@@ -42,15 +42,15 @@ def run_campaign(args: Namespace) -> int:
     results = Results(args.out) if args.out else None
     tally = _Tally(args)
     started = perf_counter()
-    with termination_interrupts():
+    with sigterm_as_interrupt():
         interrupted = any(_run_seeds(args, plan, seeds, results, tally) for seeds in _seed_batches(args, tally))
         ordered = [tally.rows[seed] for seed in sorted(tally.rows)]
         if args.json:
-            tally.print_rest()
+            tally.print_remaining_results()
         else:
             _print_summary(ordered, args, tally.new, perf_counter() - started)
         if interrupted:
-            print(printable(_format_resume_hint(args, ordered)), file=sys.stderr)
+            print(escape_control_chars(_format_resume_hint(args, ordered)), file=sys.stderr)
             return INTERRUPTED
     return Exit[_worst_outcome(ordered).name]
 
@@ -93,15 +93,15 @@ class _Tally:
         self.new += is_new
         self.not_ok += row.kind is not Kind.OK
         self._has_failure |= row.kind not in _NO_FAILURES
-        self.print_due()
+        self.print_ready_results()
 
-    def print_due(self) -> None:
+    def print_ready_results(self) -> None:
         """Print each result for which all earlier seeds have finished."""
         while self._is_printed and self._next in self.rows:
             print(msgspec.json.encode(self.rows[self._next]).decode(), flush=True)
             self._next += 1
 
-    def print_rest(self) -> None:
+    def print_remaining_results(self) -> None:
         """Print the remaining results, which were held back because an earlier seed never finished."""
         for seed in sorted(seed for seed in self.rows if seed >= self._next):
             print(msgspec.json.encode(self.rows[seed]).decode())
@@ -130,7 +130,10 @@ def _run_seeds(args: Namespace, plan: Plan | None, seeds: range, results: Result
         results.check_seeds(seeds)
     known = results.done(args.scenario, seeds, args.profile, plan) if results else {}
     if known:
-        print(printable(f"Resuming: {len(known):,} of {len(seeds):,} runs are already in {args.out}"), file=sys.stderr)
+        print(
+            escape_control_chars(f"Resuming: {len(known):,} of {len(seeds):,} runs are already in {args.out}"),
+            file=sys.stderr,
+        )
         for row in known.values():
             tally.add(row, is_new=False)
     if tally.is_over():
@@ -160,7 +163,7 @@ def _format_resume_hint(args: Namespace, rows: list[Row]) -> str:
 
     If ``--out`` was not given, this function first saves the results to a file with a default name.
     """
-    file = file_of(args.scenario)
+    file = scenario_file(args.scenario)
     out: Path = args.out or Path(f"{file.stem if file else args.scenario}-campaign.jsonl")
     if not args.out:
         with Results(out) as results:
@@ -171,7 +174,7 @@ def _format_resume_hint(args: Namespace, rows: list[Row]) -> str:
     words += _profile_option(args.profile)
     words += ["--plan", str(args.plan)] if args.plan else []
     words += ["--scheduler", args.scheduler] if args.scheduler else []
-    return f"Interrupted; {counted(len(rows), 'run')} saved. To resume: {shlex.join([*words, '--out', str(out)])}"
+    return f"Interrupted; {format_count(len(rows), 'run')} saved. To resume: {shlex.join([*words, '--out', str(out)])}"
 
 
 def _profile_option(profile: Release | None) -> list[str]:
@@ -188,20 +191,20 @@ def _print_summary(rows: list[Row], args: Namespace, new: int, wall_seconds: flo
     bad = [row for row in rows if row.kind is not Kind.OK]
     for row in bad[:_FAILURES_SHOWN]:
         said = f" {', '.join(row.violated)}: {row.finding}"
-        console.print(Text.assemble((f"seed {row.seed}", COLORS[row.kind]), printable(said)))
+        console.print(Text.assemble((f"seed {row.seed}", COLORS[row.kind]), escape_control_chars(said)))
     if len(bad) > _FAILURES_SHOWN:
-        console.print(f"and {counted(len(bad) - _FAILURES_SHOWN, 'more seed')}")
+        console.print(f"and {format_count(len(bad) - _FAILURES_SHOWN, 'more seed')}")
     counts = ", ".join(f"{number} {kind.value}" for kind in Kind if (number := sum(row.kind is kind for row in rows)))
     simulated = sum(row.simulated_ns for row in rows) / SECOND
-    done = f"{len(rows):,} of {counted(wanted, 'run')}" if wanted else counted(len(rows), "run")
+    done = f"{len(rows):,} of {format_count(wanted, 'run')}" if wanted else format_count(len(rows), "run")
     console.print(
         f"{done}: {counts or 'none'}; {simulated / 3600:,.1f} simulated hours; "
-        f"{counted(new, 'run')} in {wall_seconds:.1f} s ({new / wall_seconds:.1f} per second)"
+        f"{format_count(new, 'run')} in {wall_seconds:.1f} s ({new / wall_seconds:.1f} per second)"
     )
     if rows:
         console.print(_describe_longest_waits(rows))
     if bad:
-        console.print(printable(_format_failure_hint(bad[0], args.plan)), style="dim")
+        console.print(escape_control_chars(_format_failure_hint(bad[0], args.plan)), style="dim")
 
 
 def _format_failure_hint(row: Row, plan: Path | None) -> str:

@@ -26,7 +26,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 from rich.table import Table
 
-from refjs.terminal import make_console, printable
+from refjs.terminal import escape_control_chars, make_console
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import Exit
 from sim.former_names import current_name
@@ -222,10 +222,10 @@ def run(args: Namespace) -> int:
     try:
         return command(args)
     except BadInputError as error:
-        print(f"refjs sim: {printable(str(error))}", file=sys.stderr)
+        print(f"refjs sim: {escape_control_chars(str(error))}", file=sys.stderr)
     except OSError as error:
         where = f"{error.filename}: " if error.filename else ""
-        print(printable(f"refjs sim: {where}{error.strerror or error}"), file=sys.stderr)
+        print(escape_control_chars(f"refjs sim: {where}{error.strerror or error}"), file=sys.stderr)
     return BAD_INPUT
 
 

@@ -13,37 +13,39 @@ from typing import Final, final
 import msgspec
 from rich.text import Text
 
-from refjs.terminal import Progress, make_console, printable
+from refjs.terminal import Progress, escape_control_chars, make_console
 from refjs.types.rng import Rng
 from sim.bad_input import BadInputError
-from sim.campaigns.pool import termination_interrupts
+from sim.campaigns.pool import sigterm_as_interrupt
 from sim.checkers.verdict import SEVERITY, Exit, Kind
 from sim.commands.campaign_command import INTERRUPTED
 from sim.commands.verdict_table import COLORS
 from sim.exploration.corpus import Corpus
-from sim.exploration.search import Execution, explore, plans, runnable
+from sim.exploration.search import Execution, explore, fuzzable_scenarios, generate_plans
 from sim.plans.seed_corpus import read_seed_corpus
 from sim.shrinking import size
-from sim.wording import counted
+from sim.wording import format_count
 
 _MINUTE: Final = 60
 
 
 def run_exploration(args: Namespace) -> int:
     """Fuzz until the time or run limit is reached or the user interrupts. Return the worst verdict's exit code."""
-    scenarios: list[str] = args.scenario or runnable()
+    scenarios: list[str] = args.scenario or fuzzable_scenarios()
     for name in scenarios:
-        if name not in runnable():
-            raise BadInputError(f"{name!r} cannot be explored with this core; these can: {', '.join(runnable())}")
+        if name not in fuzzable_scenarios():
+            raise BadInputError(
+                f"{name!r} cannot be explored with this core; these can: {', '.join(fuzzable_scenarios())}"
+            )
     with closing(Corpus(args.out)) as corpus:
         if corpus.entries:
-            print(f"resuming from {counted(len(corpus.entries), 'plan')} in {args.out}", file=sys.stderr)
+            print(f"resuming from {format_count(len(corpus.entries), 'plan')} in {args.out}", file=sys.stderr)
         journal = _Journal(args, corpus)
-        with termination_interrupts(), Progress("exploring") as progress:
+        with sigterm_as_interrupt(), Progress("exploring") as progress:
             interrupted = False
             try:
                 seed = time_ns() if args.seed is None else args.seed
-                generated = plans(Rng(seed), corpus, scenarios, read_seed_corpus(), is_new=not corpus.entries)
+                generated = generate_plans(Rng(seed), corpus, scenarios, read_seed_corpus(), is_new=not corpus.entries)
                 with closing(explore(corpus, generated, jobs=args.jobs)) as runs:
                     for run in runs:
                         journal.add(run, progress)
@@ -98,8 +100,8 @@ class _Journal:
     def summary(self) -> str:
         """Return a one-line summary of the exploration's progress."""
         failing = sum(times for kind, times in self._kinds.items() if kind not in (Kind.OK, Kind.ALLOWED_LOSS))
-        coverage = f"{len(self._corpus.hits):,} features covered by {counted(len(self._corpus.entries), 'plan')}"
-        return f"{counted(self._kinds.total(), 'run')}, {failing:,} failing; {coverage}"
+        coverage = f"{len(self._corpus.hits):,} features covered by {format_count(len(self._corpus.entries), 'plan')}"
+        return f"{format_count(self._kinds.total(), 'run')}, {failing:,} failing; {coverage}"
 
     def _save_plan(self, run: Execution) -> Path:
         name = run.violated[0] if run.violated else run.kind.value
@@ -119,8 +121,8 @@ class _Journal:
             return
         if path is None:
             title = Text(f"{run.kind}, {', '.join(run.violated)}: ", COLORS[run.kind])
-            console.print(Text.assemble(title, printable(run.finding)))
+            console.print(Text.assemble(title, escape_control_chars(run.finding)))
             return
         faults, publishes, _, _ = size(run.plan)
-        small = f"{counted(faults, 'fault')} and {counted(publishes, 'publish')}"
+        small = f"{format_count(faults, 'fault')} and {format_count(publishes, 'publish')}"
         console.print(f"  shrunk to {small}; refjs sim run --plan {path} --story")

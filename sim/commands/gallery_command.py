@@ -12,7 +12,7 @@ from rich.text import Text
 from refjs.terminal import Progress, make_console
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import Exit
-from sim.commands.plan_commands import with_result
+from sim.commands.plan_commands import plan_with_result
 from sim.scenarios.findings import FINDINGS
 from sim.scenarios.gallery import Reproduction, show
 
@@ -36,7 +36,7 @@ def show_gallery(args: Namespace) -> int:
             print(_reproduction_json(shown))
     elif args.plans:
         for shown in reproductions:
-            print(f"# {shown.finding.name}: {shown.finding.story}\n{with_result(shown.historic).dump()}")
+            print(f"# {shown.finding.name}: {shown.finding.story}\n{plan_with_result(shown.historic).dump()}")
     else:
         _print_result(reproductions)
     return Exit.OK if all(shown.as_expected for shown in reproductions) else Exit.SAFETY

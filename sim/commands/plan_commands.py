@@ -17,7 +17,7 @@ import msgspec
 from msgspec.structs import replace
 from rich.console import Console
 
-from refjs.terminal import Progress, make_console, printable
+from refjs.terminal import Progress, escape_control_chars, make_console
 from refjs.types.saved_text import as_utf8
 from sim.analysis.divergence import first_divergence, plan_differences
 from sim.checkers.verdict import CheckResult, Exit
@@ -26,13 +26,13 @@ from sim.histories.history import History, load
 from sim.histories.records import Began, Record
 from sim.pictures import story
 from sim.plans.plan import BadPlanError, Plan, RecordedResult, in_words, load_plan, plan_of
-from sim.scenarios.custom import file_of
+from sim.scenarios.custom import scenario_file
 from sim.scenarios.registry import SCENARIOS, scenario_named
 from sim.scenarios.run_checks import check_run
 from sim.scenarios.scenario import Run, generate_plan, promised, run, with_profile
 from sim.shrinking import Progress as Shrunk
 from sim.shrinking import shrink, size
-from sim.wording import counted
+from sim.wording import format_count
 
 DIFFERENT: Final = 1
 INTERRUPTED: Final = 130
@@ -66,7 +66,7 @@ def recheck(history: History, name: str = "") -> CheckResult:
     return check_run(history, promised(scenario, plan))
 
 
-def with_result(outcome: Run) -> Plan:
+def plan_with_result(outcome: Run) -> Plan:
     """Return a run's plan together with its result, so that ``replay`` can later compare against that result."""
     violated = tuple(verdict.property_id for verdict in outcome.result.verdicts if not verdict.ok)
     return replace(outcome.plan, came_to=RecordedResult(outcome.result.kind, outcome.history.fingerprint(), violated))
@@ -106,7 +106,9 @@ def replay(args: Namespace) -> int:
             console.print(f"The history is identical: fingerprint {kept.fingerprint[:16]}")
         elif kept.fingerprint:
             console.print(
-                printable(f"The history differs: fingerprint {fingerprint}, expected {kept.fingerprint[:16]}")
+                escape_control_chars(
+                    f"The history differs: fingerprint {fingerprint}, expected {kept.fingerprint[:16]}"
+                )
             )
             if kept.history is not None:
                 _print_divergence(console, kept.history, outcome.history)
@@ -127,9 +129,9 @@ def diff(args: Namespace) -> int:
         return DIFFERENT if parting else Exit.OK
     console = make_console(soft_wrap=True)
     for difference in differences:
-        console.print(printable(f"plan, {difference}"), style="dim")
+        console.print(escape_control_chars(f"plan, {difference}"), style="dim")
     if parting is None:
-        console.print(f"The histories are identical ({counted(len(one.records), 'record')}).")
+        console.print(f"The histories are identical ({format_count(len(one.records), 'record')}).")
         return Exit.OK
     _print_divergence(console, one, other)
     return DIFFERENT
@@ -148,7 +150,7 @@ def shrink_plan(args: Namespace) -> int:
                 progress.update(description=_format_progress(shrunk))
         except KeyboardInterrupt:
             interrupted = True
-    plan = with_result(best)
+    plan = plan_with_result(best)
     if args.out:
         args.out.write_text(plan.dump(), encoding="utf-8")
     if args.json:
@@ -161,7 +163,7 @@ def shrink_plan(args: Namespace) -> int:
 
 
 def _load_failing_run(args: Namespace) -> Run:
-    if args.what in SCENARIOS or file_of(args.what) is not None:
+    if args.what in SCENARIOS or scenario_file(args.what) is not None:
         scenario = scenario_named(args.what)
         return run(scenario, args.seed, generate_plan(scenario, args.seed, args.profile))
     path = Path(args.what)
@@ -195,7 +197,7 @@ def _print_divergence(console: Console, one: History, other: History) -> None:
     console.print(f"  - {_format_record(parting.one)}", style="red")
     console.print(f"  + {_format_record(parting.other)}", style="green")
     for name, (mine, theirs) in parting.fields().items():
-        console.print(printable(f"    {name}: {mine} vs. {theirs}"))
+        console.print(escape_control_chars(f"    {name}: {mine} vs. {theirs}"))
 
 
 def _format_record(record: Record | None) -> str:
@@ -206,19 +208,19 @@ def _print_shrunk_plan(failing: Run, best: Run, out: Path | None) -> None:
     console = make_console(soft_wrap=True)
     console.print(f"Reduced {_describe_plan_size(failing.plan)} to {_describe_plan_size(best.plan)}:", style="bold")
     for line in (*in_words(best.plan), *story.script_steps(best.plan)):
-        console.print(f"  {printable(line)}")
+        console.print(f"  {escape_control_chars(line)}")
     for paragraph in story.narrate(best.history, best.result)[-2:]:
-        console.print(printable(paragraph))
+        console.print(escape_control_chars(paragraph))
     if out:
-        console.print(printable(f"To run it again: refjs sim replay {shlex.quote(str(out))}"), style="dim")
+        console.print(escape_control_chars(f"To run it again: refjs sim replay {shlex.quote(str(out))}"), style="dim")
     else:
-        console.print(with_result(best).dump(), end="")
+        console.print(plan_with_result(best).dump(), end="")
 
 
 def _describe_plan_size(plan: Plan) -> str:
     faults, publishes, _, _ = size(plan)
-    return f"{counted(faults, 'fault')} and {counted(publishes, 'publish')}"
+    return f"{format_count(faults, 'fault')} and {format_count(publishes, 'publish')}"
 
 
 def _format_progress(shrunk: Shrunk) -> str:
-    return f"shrinking: {_describe_plan_size(shrunk.best.plan)} left after {counted(shrunk.runs, 'run')}"
+    return f"shrinking: {_describe_plan_size(shrunk.best.plan)} left after {format_count(shrunk.runs, 'run')}"

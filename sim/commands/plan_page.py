@@ -71,12 +71,12 @@ On the command line, `--seeds` is at most {SEEDS_MAX:,}, `--jobs` at most {JOBS_
 _COMMON: Final = ("at_ms", "lasting_ms")
 
 
-def updated(text: str) -> str:
+def update_generated_block(text: str) -> str:
     """Return ``text`` with a current generated block. Raise ``ValueError`` if the text lacks the block's markers."""
-    return f"{text[: text.index(_BEGIN)]}{_BEGIN}{page()}\n{text[text.index(_END) :]}"
+    return f"{text[: text.index(_BEGIN)]}{_BEGIN}{generate_markdown()}\n{text[text.index(_END) :]}"
 
 
-def page() -> str:
+def generate_markdown() -> str:
     """Generate the Markdown from the fault and action classes."""
     faults, actions = (
         "".join(_format_row(member, common) for member in get_args(union))
@@ -175,4 +175,4 @@ def _docstring_to_markdown(docstring: str) -> str:
 
 
 if __name__ == "__main__":
-    PAGE.write_text(updated(PAGE.read_text("utf-8")), "utf-8")
+    PAGE.write_text(update_generated_block(PAGE.read_text("utf-8")), "utf-8")

@@ -6,16 +6,16 @@ from dataclasses import asdict
 
 from rich.text import Text
 
-from refjs.terminal import make_console, printable
+from refjs.terminal import escape_control_chars, make_console
 from refjs.types.units import MILLISECOND, SECOND
 from sim.commands.verdict_table import show
 from sim.faults import describe
 from sim.histories.records import Invoked
 from sim.real.runner import RealRun
-from sim.wording import counted
+from sim.wording import format_count
 
 
-def as_data(real: RealRun) -> dict[str, object]:
+def real_run_as_dict(real: RealRun) -> dict[str, object]:
     """Return the JSON field ``real``."""
     return {
         "versions": real.versions,
@@ -32,9 +32,9 @@ def print_run(real: RealRun, *, verbose: bool) -> None:
     show(console, run.result, verbose=verbose)
     faults = [fault for fault in run.plan.faults if fault.at_ms < run.plan.heal_ms]
     sizes = [
-        f"{counted(len(real.versions), 'real server')} ({', '.join(dict.fromkeys(real.versions.values()))})",
-        counted(len(faults), "fault"),
-        counted(sum(1 for _ in run.history.of(Invoked)), "publish"),
+        f"{format_count(len(real.versions), 'real server')} ({', '.join(dict.fromkeys(real.versions.values()))})",
+        format_count(len(faults), "fault"),
+        format_count(sum(1 for _ in run.history.of(Invoked)), "publish"),
     ]
     lines = [f"{run.scenario}, seed {run.seed}: {', '.join(sizes)} in {run.simulated_ns / SECOND:,.0f} s"]
     lines += [f"  {describe(fault)}" for fault in faults if verbose]
@@ -43,4 +43,4 @@ def print_run(real: RealRun, *, verbose: bool) -> None:
     lines += [f"Note: {note}" for note in real.notes]
     lines += [f"The plan, history, logs and stores are in {real.folder}"] if real.folder else []
     for line in lines:
-        console.print(Text(printable(line)))
+        console.print(Text(escape_control_chars(line)))

@@ -9,11 +9,11 @@ from typing import Final
 
 from rich.text import Text
 
-from refjs.terminal import Progress, make_console, printable
+from refjs.terminal import Progress, escape_control_chars, make_console
 from refjs.types.units import SECOND
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import CheckResult
-from sim.commands.plan_commands import recheck, with_result
+from sim.commands.plan_commands import plan_with_result, recheck
 from sim.commands.verdict_table import as_json, show
 from sim.faults import describe
 from sim.histories.history import BadHistoryError, History, load
@@ -23,12 +23,12 @@ from sim.plans.actions import Play
 from sim.plans.plan import BadPlanError, Plan, load_plan
 from sim.plans.trace_files import BadTraceError, read_trace
 from sim.report import page
-from sim.scenarios.fuzz import single_trace
+from sim.scenarios.fuzz import single_trace_plan
 from sim.scenarios.ignored_settings import print_ignored_settings
 from sim.scenarios.plan_generator import FAULT_FREE_MS
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import Run, Scenario, complete, generate_plan, run, with_profile
-from sim.wording import counted
+from sim.wording import format_count
 
 _PICTURES: Final = (".png", ".svg", ".pdf")
 _OUTPUTS: Final = ("save_plan", "history", "picture", "report")
@@ -60,7 +60,7 @@ def run_one(args: Namespace) -> int:
         outcome = run(scenario, seed, plan, capture=args.report is not None)
         progress.update(description="writing files")
         if args.save_plan:
-            args.save_plan.write_text(with_result(outcome).dump(), encoding="utf-8")
+            args.save_plan.write_text(plan_with_result(outcome).dump(), encoding="utf-8")
         _save_outputs(args, outcome.history, outcome.result, scenario.question)
     if args.json:
         print(as_json(outcome.result, outcome.history, scenario=outcome.scenario, seed=outcome.seed))
@@ -85,7 +85,7 @@ def _chosen_plan(args: Namespace) -> Plan | None:
         traces = {name: read_trace(args.trace)}
     except BadTraceError as error:
         raise UsageError(str(error)) from error
-    return single_trace(Play(FAULT_FREE_MS, "x1", (name,), servers, traces=traces), servers)
+    return single_trace_plan(Play(FAULT_FREE_MS, "x1", (name,), servers, traces=traces), servers)
 
 
 def _run_on_real_servers(args: Namespace, scenario: Scenario, seed: int, plan: Plan) -> int:
@@ -104,7 +104,13 @@ def _run_on_real_servers(args: Namespace, scenario: Scenario, seed: int, plan: P
         _save_outputs(args, outcome.history, outcome.result, scenario.question)
     if args.json:
         print(
-            as_json(outcome.result, outcome.history, scenario=scenario.name, seed=seed, real=real_output.as_data(real))
+            as_json(
+                outcome.result,
+                outcome.history,
+                scenario=scenario.name,
+                seed=seed,
+                real=real_output.real_run_as_dict(real),
+            )
         )
     else:
         real_output.print_run(real, verbose=args.verbose)
@@ -163,7 +169,7 @@ def _print_story(args: Namespace, history: History, result: CheckResult) -> None
     if args.story:
         print()
         for paragraph in story.narrate(history, result):
-            make_console(soft_wrap=True).print(printable(paragraph))
+            make_console(soft_wrap=True).print(escape_control_chars(paragraph))
 
 
 def _save_outputs(args: Namespace, history: History, result: CheckResult, question: str = "") -> None:
@@ -187,11 +193,11 @@ def _print_run(scenario: Scenario, outcome: Run, *, verbose: bool) -> None:
         is_skipped = fault.at_ms >= plan.heal_ms
         if verbose or is_skipped:
             why = " (skipped: it is scheduled at or after heal_ms)" if is_skipped else ""
-            console.print(Text(f"  {printable(describe(fault))}{why}", style="dim"), soft_wrap=True)
+            console.print(Text(f"  {escape_control_chars(describe(fault))}{why}", style="dim"), soft_wrap=True)
     sizes = [
-        counted((plan.setup or scenario.setup).servers, "server"),
-        counted(sum(fault.at_ms < plan.heal_ms for fault in plan.faults), "fault"),
-        counted(sum(1 for _ in outcome.history.of(Invoked)), "publish"),
+        format_count((plan.setup or scenario.setup).servers, "server"),
+        format_count(sum(fault.at_ms < plan.heal_ms for fault in plan.faults), "fault"),
+        format_count(sum(1 for _ in outcome.history.of(Invoked)), "publish"),
     ]
     speed = f"{outcome.simulated_ns / SECOND:,.0f} s simulated in {outcome.cpu_seconds:.2f} s of CPU time"
     console.print(f"{', '.join(sizes)}; {speed}", style="dim", soft_wrap=True)

@@ -9,8 +9,8 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from refjs.terminal import printable
-from sim.checkers.scope import is_checked, not_checked, summary, why_not
+from refjs.terminal import escape_control_chars
+from sim.checkers.scope import is_checked, summary, unchecked_properties, unchecked_reason
 from sim.checkers.verdict import CheckResult, Kind, Verdict
 from sim.histories.history import History
 
@@ -29,10 +29,11 @@ def show(console: Console, result: CheckResult, *, verbose: bool = False) -> Non
     for verdict in result.verdicts:
         for finding in verdict.findings:
             console.print(
-                Text.assemble((f"{verdict.property_id}: ", COLORS[verdict.kind]), printable(finding)), soft_wrap=True
+                Text.assemble((f"{verdict.property_id}: ", COLORS[verdict.kind]), escape_control_chars(finding)),
+                soft_wrap=True,
             )
     for note in dict.fromkeys(v.note for v in result.verdicts if v.kind is Kind.ALLOWED_LOSS and v.note):
-        console.print(Text(f"No cluster could prevent this loss: {printable(note)}."), soft_wrap=True)
+        console.print(Text(f"No cluster could prevent this loss: {escape_control_chars(note)}."), soft_wrap=True)
     if verbose:
         console.print(_build_table(result))
     hint = "" if verbose else " (--verbose lists them)"
@@ -50,21 +51,21 @@ def _build_table(result: CheckResult) -> Table:
             Text(verdict.property_id),
             _format_status(verdict),
             f"{verdict.examined:,}",
-            printable(_format_title(verdict)),
+            escape_control_chars(_format_title(verdict)),
         )
     present = {verdict.property_id for verdict in result.verdicts}
-    for name, reason in not_checked(result).items():
+    for name, reason in unchecked_properties(result).items():
         if name not in present:
             table.add_row(name, Text("not checked", style="dim"), "0", f"({reason})")
     return table
 
 
 def _format_status(verdict: Verdict) -> Text:
-    return Text(verdict.word, style=COLORS[verdict.kind] if verdict.examined or not verdict.ok else "dim")
+    return Text(verdict.label, style=COLORS[verdict.kind] if verdict.examined or not verdict.ok else "dim")
 
 
 def _format_title(verdict: Verdict) -> str:
-    note = why_not(verdict) or verdict.note
+    note = unchecked_reason(verdict) or verdict.note
     return f"{verdict.title} ({note})" if note else verdict.title
 
 
@@ -79,7 +80,7 @@ def as_json(result: CheckResult, history: History, **more: object) -> str:
             for v in result.verdicts
         ],
         "judged": sum(map(is_checked, result.verdicts)),
-        "not_judged": not_checked(result),
+        "not_judged": unchecked_properties(result),
         "history": history.fingerprint(),
     }
     return msgspec.json.encode(record).decode()

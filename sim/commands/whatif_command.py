@@ -10,14 +10,14 @@ from pathlib import Path
 import msgspec
 
 from refjs.terminal import Progress, make_console
-from sim.campaigns.pool import Pool, termination_interrupts
+from sim.campaigns.pool import Pool, sigterm_as_interrupt
 from sim.checkers.verdict import Exit
 from sim.plans.plan import Plan
 from sim.whatif.failures import FAILURES, Failure
 from sim.whatif.inputs import read_files
 from sim.whatif.report import COMPARED_RELEASE, Report, Study
 from sim.whatif.settings import BadSettingsError, Load
-from sim.whatif.text import about_the_model, print_introduction, print_report
+from sim.whatif.text import describe_model, print_introduction, print_report
 from sim.whatif.trials import Trial
 from sim.world.releases import Release
 
@@ -40,7 +40,7 @@ def run_whatif(args: Namespace) -> int:
         args.plans.mkdir(parents=True, exist_ok=True)
     reports: list[Report] = []
     with (
-        termination_interrupts(),
+        sigterm_as_interrupt(),
         nullcontext() if args.jobs == 1 else Pool[Trial](args.jobs) as pool,
         Progress("simulating failures", unit="runs") as progress,
     ):
@@ -57,7 +57,7 @@ def run_whatif(args: Namespace) -> int:
             if args.plans:
                 _save_plans(args.plans, settings.stream, plans)
     if args.json:
-        about = {"model": about_the_model(release), "profile": release, "seeds": args.seeds, "load": load}
+        about = {"model": describe_model(release), "profile": release, "seeds": args.seeds, "load": load}
         print(msgspec.json.encode(about | {"streams": reports}).decode())
         return Exit.OK
     console = make_console()

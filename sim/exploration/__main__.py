@@ -10,13 +10,19 @@ from pathlib import Path
 from time import monotonic, time_ns
 
 from refjs.core_build import COMPILED
-from refjs.terminal import Progress, printable
+from refjs.terminal import Progress, escape_control_chars
 from refjs.types.rng import Rng
 from sim.bad_input import BadInputError
 from sim.exploration.corpus import Corpus
 from sim.exploration.mutators import SHARES
-from sim.exploration.search import explore, plans
-from sim.exploration.sites import CANDIDATES, every_script, minimize, play_instrumented, sites
+from sim.exploration.search import explore, generate_plans
+from sim.exploration.sites import (
+    CANDIDATES,
+    conformance_script_plans,
+    minimize_corpus,
+    one_mutant_per_site,
+    play_instrumented,
+)
 from sim.former_names import current_name
 from sim.plans.seed_corpus import read_seed_corpus, write_seed_corpus
 
@@ -41,11 +47,11 @@ def main() -> int:
         return 2
     with closing(corpus):
         violations = _explore(corpus, args)
-    chosen = minimize(corpus.entries)
+    chosen = minimize_corpus(corpus.entries)
     write_seed_corpus(chosen)
-    missed = [site for site in sites() if not corpus.hits[site.name]]
+    missed = [site for site in one_mutant_per_site() if not corpus.hits[site.name]]
     (args.out / "missed.txt").write_text("".join(f"{site.name}: {site.before}\n" for site in missed), encoding="utf-8")
-    covered = f"{len(sites()) - len(missed):,} of {len(sites()):,} mutation sites"
+    covered = f"{len(one_mutant_per_site()) - len(missed):,} of {len(one_mutant_per_site()):,} mutation sites"
     print(f"{len(chosen)} plans cover {covered}; the uncovered sites are listed in {args.out / 'missed.txt'}")
     return int(violations > 0)
 
@@ -54,8 +60,8 @@ def _explore(corpus: Corpus, args: Namespace) -> int:
     """Run the initial plans, then explore for ``--minutes``.  Return the number of distinct violations."""
     rng, seeds, until, violations = Rng(time_ns()), read_seed_corpus(), inf, 0
     with Progress("exploring", unit="runs") as progress:
-        first = [*([] if corpus.entries else seeds), *(every_script(rng) if args.scripts else [])]
-        generated = plans(rng, corpus, args.scenario or list(SHARES), seeds, is_new=False)
+        first = [*([] if corpus.entries else seeds), *(conformance_script_plans(rng) if args.scripts else [])]
+        generated = generate_plans(rng, corpus, args.scenario or list(SHARES), seeds, is_new=False)
         with closing(explore(corpus, chain(first, generated), playing=play_instrumented, shrinks=False)) as runs:
             for number, run in enumerate(runs):
                 progress.advance()
@@ -66,7 +72,7 @@ def _explore(corpus: Corpus, args: Namespace) -> int:
                     path = args.out / f"{run.plan.scenario}-{run.plan.seed}.yaml"
                     path.write_text(run.plan.dump(), encoding="utf-8")
                     with progress.paused():
-                        print(printable(f"{path}: {', '.join(run.violated)}: {run.finding}"), flush=True)
+                        print(escape_control_chars(f"{path}: {', '.join(run.violated)}: {run.finding}"), flush=True)
                 if monotonic() > until:
                     break
     return violations

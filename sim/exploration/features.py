@@ -70,7 +70,7 @@ class Features:
     _read: int = 0
     _codec: GroupCodec = field(default_factory=GroupCodec)
 
-    def watching(self, deploy: Deploy) -> Deploy:
+    def wrap_deploy(self, deploy: Deploy) -> Deploy:
         """Wrap a function that builds a cluster, so that coverage is collected from the cluster's committed entries."""
 
         def build(
@@ -84,7 +84,7 @@ class Features:
 
         return build
 
-    def covered(self, history: History) -> frozenset[str]:
+    def collect_features(self, history: History) -> frozenset[str]:
         """Return the coverage features of the finished run."""
         self._process_new_records(history.records)
         transitions = {

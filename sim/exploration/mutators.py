@@ -14,18 +14,18 @@ from sim.former_names import current_name
 from sim.plans.actions import Action, AddConsumer, AddStream, Backup, Burst, Delete, Play
 from sim.plans.plan import BadPlanError, Plan, check
 from sim.scenarios.coincidences import with_coincidence
-from sim.scenarios.field_generator import CannotGenerateError, any_size, one, regenerated
+from sim.scenarios.field_generator import CannotGenerateError, one, random_size, regenerate_one_field
 from sim.scenarios.fuzz import with_scripts
 from sim.scenarios.plan_generator import (
     BEGIN_MS,
     SNAPSHOTS,
-    consumer_config,
-    is_covered,
+    is_feasible_and_survivable,
+    random_consumer_config,
+    random_stream_config,
     scope_of,
-    stream_config,
-    with_action,
     with_ambush,
-    with_fault,
+    with_random_action,
+    with_random_fault,
 )
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import generate_plan
@@ -61,7 +61,7 @@ _ATTEMPTS: Final = 10
 _SHIFT_MS: Final = 50
 
 
-def fresh(rng: Rng, scenarios: Sequence[str]) -> Plan:
+def generate_random_plan(rng: Rng, scenarios: Sequence[str]) -> Plan:
     """Generate a plan for one of ``scenarios``, weighted by ``SHARES``.
 
     If the generated plan runs several conformance scripts, only one randomly chosen script is kept.
@@ -72,7 +72,7 @@ def fresh(rng: Rng, scenarios: Sequence[str]) -> Plan:
     return plan if playing is None else with_scripts(plan, (one(rng, playing.scripts),))
 
 
-def mutated(rng: Rng, plan: Plan, other: Plan) -> Plan:
+def mutate_plan(rng: Rng, plan: Plan, other: Plan) -> Plan:
     """Return a random variation of ``plan`` for the same scenario."""
     playing = _find_play_action(plan)
     if playing is not None:
@@ -80,11 +80,11 @@ def mutated(rng: Rng, plan: Plan, other: Plan) -> Plan:
 
         name = one(rng, playing.scripts)
         name = name if rng.below(2) else one(rng, similar_cases(name))
-        return with_scripts(fresh(rng, [plan.scenario]), (name,), playing.traces)
+        return with_scripts(generate_random_plan(rng, [plan.scenario]), (name,), playing.traces)
     if plan.scenario.startswith(FUZZ):
-        return changed(rng, plan, other if other.scenario.startswith(FUZZ) else plan)
+        return apply_mutators(rng, plan, other if other.scenario.startswith(FUZZ) else plan)
     if plan.scenario.startswith(CONFIGURATIONS):
-        return changed(rng, plan, other, _OF_FAULTS)
+        return apply_mutators(rng, plan, other, _OF_FAULTS)
     plan = replace(plan, seed=rng.below(1 << 32), came_to=None)
     return replace(plan, faults=tuple(_delay_fault(rng, fault, plan.heal_ms) for fault in plan.faults))
 
@@ -95,10 +95,10 @@ def _find_play_action(plan: Plan) -> Play | None:
 
 def _delay_fault(rng: Rng, fault: Fault, heal_ms: int) -> Fault:
     """Return the fault, delayed by a small random time."""
-    return replace(fault, at_ms=min(fault.at_ms + any_size(rng, _SHIFT_MS) - 1, heal_ms))
+    return replace(fault, at_ms=min(fault.at_ms + random_size(rng, _SHIFT_MS) - 1, heal_ms))
 
 
-def changed(rng: Rng, plan: Plan, other: Plan, mutators: Sequence[Mutator] = ()) -> Plan:
+def apply_mutators(rng: Rng, plan: Plan, other: Plan, mutators: Sequence[Mutator] = ()) -> Plan:
     """Apply up to three mutators to ``plan``, or generate a new plan if no attempt produces a valid plan.
 
     The mutated plan also gets a new seed, so the same faults run with different timing. By default, any mutator
@@ -110,9 +110,9 @@ def changed(rng: Rng, plan: Plan, other: Plan, mutators: Sequence[Mutator] = ())
             new = _drop_rejected_requests(one(rng, mutators or _MUTATORS)(rng, new, other))
         with suppress(BadPlanError):
             check(new)
-            if is_covered(new):
+            if is_feasible_and_survivable(new):
                 return new
-    return fresh(rng, [current_name(plan.scenario or FUZZ)])
+    return generate_random_plan(rng, [current_name(plan.scenario or FUZZ)])
 
 
 def _drop_rejected_requests(plan: Plan) -> Plan:
@@ -126,7 +126,7 @@ def _drop_rejected_requests(plan: Plan) -> Plan:
 
 def _add_fault(rng: Rng, plan: Plan, other: Plan) -> Plan:
     del other
-    return with_fault(rng, plan)
+    return with_random_fault(rng, plan)
 
 
 def _add_ambush(rng: Rng, plan: Plan, other: Plan) -> Plan:
@@ -148,11 +148,16 @@ def _remove_fault(rng: Rng, plan: Plan, other: Plan) -> Plan:
 def _replace_fault(rng: Rng, plan: Plan, other: Plan) -> Plan:
     del other
     if not plan.faults:
-        return with_fault(rng, plan)
+        return with_random_fault(rng, plan)
     at = rng.below(len(plan.faults))
     with suppress(CannotGenerateError):
         return replace(
-            plan, faults=(*plan.faults[:at], regenerated(rng, plan.faults[at], scope_of(plan)), *plan.faults[at + 1 :])
+            plan,
+            faults=(
+                *plan.faults[:at],
+                regenerate_one_field(rng, plan.faults[at], scope_of(plan)),
+                *plan.faults[at + 1 :],
+            ),
         )
     return plan
 
@@ -160,7 +165,7 @@ def _replace_fault(rng: Rng, plan: Plan, other: Plan) -> Plan:
 def _repeat_fault(rng: Rng, plan: Plan, other: Plan) -> Plan:
     del other
     if not plan.faults:
-        return with_fault(rng, plan)
+        return with_random_fault(rng, plan)
     fault = one(rng, plan.faults)
     later = fault.at_ms + fault.lasting_ms + rng.below(1_500)
     return replace(plan, faults=(*plan.faults, replace(fault, at_ms=min(later, plan.heal_ms))))
@@ -173,7 +178,7 @@ def _copy_other_plans_faults(rng: Rng, plan: Plan, other: Plan) -> Plan:
 
 def _add_action(rng: Rng, plan: Plan, other: Plan) -> Plan:
     del other
-    return with_action(rng, plan)
+    return with_random_action(rng, plan)
 
 
 def _remove_action(rng: Rng, plan: Plan, other: Plan) -> Plan:
@@ -197,14 +202,14 @@ def _regenerate_action(rng: Rng, action: Action, plan: Plan) -> Action:
     match action:
         case AddStream():
             kept = {name: value for name, value in action.config.items() if name == "retention"}
-            fresh = {name: value for name, value in stream_config(rng).items() if name != "retention"}
+            fresh = {name: value for name, value in random_stream_config(rng).items() if name != "retention"}
             return replace(action, config=kept | fresh)
         case AddConsumer():
             streams = [a for a in plan.clients or () if isinstance(a, AddStream) and a.stream == action.stream]
-            return replace(action, config=consumer_config(rng, streams[0], action.consumer))
+            return replace(action, config=random_consumer_config(rng, streams[0], action.consumer))
         case _:
             with suppress(CannotGenerateError):
-                return regenerated(rng, action, scope_of(plan))
+                return regenerate_one_field(rng, action, scope_of(plan))
             return action
 
 

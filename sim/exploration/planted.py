@@ -24,7 +24,7 @@ from refjs.types.rng import Rng
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import Kind
 from sim.exploration.corpus import Corpus
-from sim.exploration.search import Execution, explore, plans, play, runnable, smallest
+from sim.exploration.search import Execution, explore, fuzzable_scenarios, generate_plans, play, shrink_plan
 from sim.mutants.patch import Mutant, TimeLimitError, applied, time_limit
 from sim.mutants.runner import TIMEOUT, Result, Target, append_results, main, read_results
 from sim.plans.plan import Plan, in_words
@@ -55,7 +55,7 @@ class Exploration(Target):
         with applied(*mutants):  # Reject overlapping patches and a compiled core before any worker starts.
             alive = {mutant.name: mutant for mutant in mutants}
         corpus, cores, spent = Corpus(), cpu_count() or 1, 0.0
-        generated = plans(Rng(args.seed), corpus, runnable(), read_seed_corpus(), is_new=True)
+        generated = generate_plans(Rng(args.seed), corpus, fuzzable_scenarios(), read_seed_corpus(), is_new=True)
         with TemporaryDirectory() as folder:
             # The worker processes share their results through the file ``kills.jsonl``.
             kills = Path(folder, "kills.jsonl")
@@ -76,7 +76,7 @@ class Exploration(Target):
 def _shrink_killing_plan(mutant: Mutant, kill: Result) -> Plan:
     assert kill.smallest is not None
     with suppress(TimeLimitError, NothingToShrinkError), applied(mutant), time_limit(10 * _RUN_SECONDS_MAX):
-        return smallest(kill.smallest).plan
+        return shrink_plan(kill.smallest).plan
     return kill.smallest
 
 

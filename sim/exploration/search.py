@@ -20,10 +20,10 @@ from refjs.core_build import COMPILED
 from refjs.types.rng import Rng
 from sim.campaigns.pool import Pool
 from sim.checkers.verdict import Kind
-from sim.conformance_pass import the_round
+from sim.conformance_pass import conformance_plans
 from sim.exploration.corpus import Corpus
 from sim.exploration.features import Features
-from sim.exploration.mutators import FUZZ, SHARES, fresh, mutated
+from sim.exploration.mutators import FUZZ, SHARES, generate_random_plan, mutate_plan
 from sim.plans.actions import Play
 from sim.plans.plan import Plan, RecordedResult
 from sim.scenarios.field_generator import one
@@ -83,23 +83,25 @@ def play(plan: Plan) -> Execution:
     collect_garbage()
     features = Features()
     scenario = scenario_named(plan.scenario or FUZZ)
-    outcome = run(replace_record(scenario, deploy=features.watching(scenario.deploy)), plan.seed or 0, plan)
-    return _summarize_run(outcome, features.covered(outcome.history))
+    outcome = run(replace_record(scenario, deploy=features.wrap_deploy(scenario.deploy)), plan.seed or 0, plan)
+    return _summarize_run(outcome, features.collect_features(outcome.history))
 
 
-def smallest(plan: Plan) -> Execution:
+def shrink_plan(plan: Plan) -> Execution:
     """Return the smallest plan found within ``SHRINK_SECONDS`` that fails in the same way as ``plan``."""
     until = process_time() + SHRINK_SECONDS
     (last,) = deque(shrink(_rerun_plan(plan), _rerun_plan, is_over=lambda: process_time() > until), maxlen=1)
     return replace(_summarize_run(last.best, frozenset()), is_smallest=True)
 
 
-def runnable() -> list[str]:
+def fuzzable_scenarios() -> list[str]:
     """Return the scenarios that can be fuzzed. The ``_small`` scenarios cannot run on a build compiled with mypyc."""
     return [name for name in SHARES if not (COMPILED and name.endswith("_small"))]
 
 
-def plans(rng: Rng, corpus: Corpus, scenarios: Sequence[str], seeds: Sequence[Plan], *, is_new: bool) -> Iterator[Plan]:
+def generate_plans(
+    rng: Rng, corpus: Corpus, scenarios: Sequence[str], seeds: Sequence[Plan], *, is_new: bool
+) -> Iterator[Plan]:
     """Yield an endless sequence of plans to run.
 
     A new fuzzing session takes turns between the seed corpus, the plans from ``sim.conformance_pass`` and generated
@@ -120,19 +122,19 @@ def plans(rng: Rng, corpus: Corpus, scenarios: Sequence[str], seeds: Sequence[Pl
 
 
 def _conformance_pass(rng: Rng, scenarios: Sequence[str]) -> Iterator[Plan]:
-    yield from the_round(rng, scenarios)
+    yield from conformance_plans(rng, scenarios)
 
 
 def _generate_plans(rng: Rng, corpus: Corpus, scenarios: Sequence[str], known: Sequence[Plan]) -> Iterator[Plan]:
     """Yield new plans, mutations of the seed corpus, and mutations of the plans that covered rare features."""
     while True:
-        plan = fresh(rng, scenarios)
+        plan = generate_random_plan(rng, scenarios)
         like = [each for each in known if each.scenario == plan.scenario]
         way = rng.below(_WAYS)
         if way == 0 and like:
-            plan = mutated(rng, one(rng, like), one(rng, like))
+            plan = mutate_plan(rng, one(rng, like), one(rng, like))
         elif way == 1 and plan.scenario in corpus.scenarios:
-            plan = mutated(rng, corpus.choose(rng, plan.scenario), corpus.choose(rng, plan.scenario))
+            plan = mutate_plan(rng, corpus.choose(rng, plan.scenario), corpus.choose(rng, plan.scenario))
         yield plan
 
 
@@ -172,7 +174,7 @@ def explore(
                     known.add(execution.signature)
                     execution = replace(execution, is_new_failure=True)
                     if shrinks:
-                        _submit_plan(pool, smallest, execution.plan)
+                        _submit_plan(pool, shrink_plan, execution.plan)
             yield execution
 
 

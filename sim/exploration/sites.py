@@ -20,13 +20,13 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
-from refjs.conform.traces.run import try_here
+from refjs.conform.traces.run import try_play_on_refjs
 from refjs.conform.traces.trace import Trace
 from refjs.types.rng import Rng
-from sim.clients.scripts import all_recorded
+from sim.clients.scripts import recorded_scripts
 from sim.conformance_pass import conversations
 from sim.exploration.corpus import Entry
-from sim.exploration.mutators import fresh
+from sim.exploration.mutators import generate_random_plan
 from sim.exploration.search import Execution, play
 from sim.mutants.coverage import core_modules, simulated_mutants
 from sim.mutants.patch import Mutant
@@ -47,7 +47,7 @@ _LEAST_SECONDS: Final = 0.05
 
 
 @cache
-def sites() -> Sequence[Mutant]:
+def one_mutant_per_site() -> Sequence[Mutant]:
     """Return one mutant for each mutation site.
 
     Mutants that change the same code share a mutation site. A boundary mutant, such as ``<`` in place of ``<=``, gets
@@ -82,7 +82,7 @@ class _Instrumentation:
         The trace runs on an in-memory server, which is five times as fast as a full simulation.
         """
         self._begin_run()
-        try_here(trace)
+        try_play_on_refjs(trace)
         return bool(self._collect_rare_sites())
 
     def _collect_rare_sites(self) -> frozenset[str]:
@@ -98,8 +98,8 @@ class _Instrumentation:
         self._probes.take()
 
     def _install_probes(self) -> Probes:
-        probes = Probes([site for site in sites() if self._hits[site.name] < self._enough])
-        self._stack.enter_context(probes.watching())
+        probes = Probes([site for site in one_mutant_per_site() if self._hits[site.name] < self._enough])
+        self._stack.enter_context(probes.installed())
         return probes
 
 
@@ -113,20 +113,23 @@ def play_instrumented(plan: Plan) -> Execution:
     return _instrumentation().play(plan)
 
 
-def every_script(rng: Rng) -> list[Plan]:
+def conformance_script_plans(rng: Rng) -> list[Plan]:
     """Return plans for all conformance vectors, and for each recorded script that executes rarely covered code."""
     parts = cpu_count() or 1
     with ProcessPoolExecutor(parts, mp_context=get_context("spawn")) as pool:
         names = [name for part in pool.map(partial(_find_rare_site_scripts, parts), range(parts)) for name in part]
-    return [*conversations(), *(with_scripts(fresh(rng, [kind]), (name,)) for name in names for kind in _PLAYING)]
+    return [
+        *conversations(),
+        *(with_scripts(generate_random_plan(rng, [kind]), (name,)) for name in names for kind in _PLAYING),
+    ]
 
 
 def _find_rare_site_scripts(parts: int, part: int) -> list[str]:
     probes = _Instrumentation(1)
-    return [script.name for script in all_recorded()[part::parts] if probes.covers_rare_site(script.trace)]
+    return [script.name for script in recorded_scripts()[part::parts] if probes.covers_rare_site(script.trace)]
 
 
-def minimize(entries: Sequence[Entry]) -> list[Plan]:
+def minimize_corpus(entries: Sequence[Entry]) -> list[Plan]:
     """Greedily choose plans that cover each mutation site ``REDUNDANCY`` times.
 
     Plans are chosen in order of the new coverage that they add per CPU second.

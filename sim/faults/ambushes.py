@@ -11,7 +11,7 @@ from sim.faults.networks import Partition
 from sim.faults.processes import Kill, Pause, PowerFailure
 from sim.faults.targets import LEADER, FaultBase, FaultContext, Heal
 from sim.limits import Count, Millis, Number, PositiveMillis
-from sim.wording import counted
+from sim.wording import format_count
 from sim.world.cues import Cue
 from sim.world.disk import Fate
 
@@ -73,7 +73,7 @@ class Ambush(FaultBase, tag="ambush", frozen=True):
 
     def words(self) -> str:
         cue = self.cue.replace("_", " ") + (
-            f" (after skipping {counted(self.skip, 'occurrence')})" if self.skip else ""
+            f" (after skipping {format_count(self.skip, 'occurrence')})" if self.skip else ""
         )
         late = f" {self.late_ms} ms later" if self.late_ms else ""
         write = f" during write {self.writes}" if self.writes and self.blow is Blow.POWER_FAILURE else ""

@@ -9,9 +9,16 @@ from refjs.types.units import MILLISECOND, Nanos
 from sim.faults.targets import LEADER, FaultBase, FaultContext, Heal, Held, Host
 from sim.histories.records import Mark
 from sim.limits import Count, Millis, Repeats
-from sim.wording import counted
+from sim.wording import format_count
 from sim.world.disk import Fate
-from sim.world.disk_corruption import FileClass, bring_back, cut_short, flip_bits, flip_last_bits, remember
+from sim.world.disk_corruption import (
+    FileClass,
+    flip_bits,
+    flip_last_bits,
+    remember,
+    restore_saved_pages,
+    truncate_files,
+)
 
 _STALE: Final = "an old piece came back"
 CORRUPTIONS: Final = (_STALE, "bits flipped", "files truncated", "writes go astray")
@@ -122,7 +129,7 @@ class BitFlips(FaultBase, tag="bit_flips", frozen=True):
         return (self.target,)
 
     def words(self) -> str:
-        bits = f"{counted(self.bits, 'bit')} {'flips' if self.bits == 1 else 'flip'}"
+        bits = f"{format_count(self.bits, 'bit')} {'flips' if self.bits == 1 else 'flip'}"
         where = "at the end of one" if self.last else "in each"
         return f"{self.target} is killed, and {bits} {where} of its {_FILES[self.files]}"
 
@@ -153,7 +160,7 @@ class Truncation(FaultBase, tag="truncation", frozen=True):
         hosts = context.running([self.target])
         for host in hosts:
             context.kill(host, self)
-            names = cut_short(host.files, context.rng, self.files, self.bytes_max)
+            names = truncate_files(host.files, context.rng, self.files, self.bytes_max)
             context.record_injected([host], f"{len(names)} files truncated")
         return partial(context.bring_back, hosts, self)
 
@@ -180,7 +187,7 @@ class StaleRestore(FaultBase, tag="stale_restore", frozen=True):
         def heal() -> None:
             for host, old in pieces:
                 context.kill(host, self)
-                changed = bring_back(host.files, old)
+                changed = restore_saved_pages(host.files, old)
                 context.record_injected([host], f"{_STALE} in {len(changed)} files")
                 context.bring_back([host], self)
 
@@ -201,7 +208,7 @@ class MisdirectedWrites(FaultBase, tag="misdirected_writes", frozen=True):
         return (self.target,)
 
     def words(self) -> str:
-        writes = f"{counted(self.count, 'write')} of {self.target} {'is' if self.count == 1 else 'are'}"
+        writes = f"{format_count(self.count, 'write')} of {self.target} {'is' if self.count == 1 else 'are'}"
         return f"{writes} misdirected, and then it loses power"
 
     def inject(self, context: FaultContext) -> Heal:

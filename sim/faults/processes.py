@@ -10,7 +10,7 @@ from refjs.types.units import MICROSECOND, Nanos
 from sim.faults.targets import LEADER, FaultBase, FaultContext, Heal, Held, Host, Targets
 from sim.histories.records import Mark
 from sim.limits import Millis, Number, PositiveMillis
-from sim.wording import counted, listed
+from sim.wording import format_count, listed
 from sim.world.disk import Fate
 from sim.world.releases import Release
 from sim.world.server import ProcessState
@@ -321,7 +321,7 @@ class Quota(FaultBase, tag="quota", frozen=True):
     def _describe_limits(self) -> str:
         """Describe the limits. The text is recorded in histories, so changing it would change fingerprints."""
         limits = (self.max_bytes, "byte"), (self.max_streams, "stream"), (self.max_consumers, "consumer")
-        said = [counted(most, what) for most, what in limits if most]
+        said = [format_count(most, what) for most, what in limits if most]
         room = f"room for {listed(said)}" if said else "no limits"
         return f"{room}, and no JetStream on {listed(self.off)}" if self.off else room
 

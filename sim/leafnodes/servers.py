@@ -115,12 +115,12 @@ class SiteServer(Machine[NodeEvent]):
     def stopped(self, *, power: bool) -> None:
         for end in self._links.values():
             if power:
-                end.vanish()
+                end.drop_silently()
             else:
                 end.close()
         for pipe, peer, generation in self._routes.values():
             if not power:
-                pipe.send(partial(peer.close_route, self.name, generation, self.host.generation - 1))
+                pipe.send(partial(peer.on_route_closed, self.name, generation, self.host.generation - 1))
         self.node, self._has_power = None, not power
         self._routes, self._links, self._inbound = {}, {}, {}
 
@@ -137,13 +137,13 @@ class SiteServer(Machine[NodeEvent]):
             self._routes[peer.name] = pipe, peer, theirs
             self.host.receive(PeerFound(ServerId(peer.name)))
 
-    def close_route(self, peer: str, mine: int, theirs: int) -> None:
+    def on_route_closed(self, peer: str, mine: int, theirs: int) -> None:
         """Notice that the peer's process ``theirs`` has closed its route."""
         if self._has_route(peer, mine, theirs):
             del self._routes[peer]
             self.host.receive(PeerLost(ServerId(peer)))
 
-    def read_route(self, peer: str, mine: int, theirs: int, frame: bytes) -> None:
+    def receive_route_frame(self, peer: str, mine: int, theirs: int, frame: bytes) -> None:
         """Receive a frame, unless its route has been closed or replaced."""
         if self._has_route(peer, mine, theirs):
             self.host.receive(PeerReceived(codec.decode(frame)))
@@ -155,7 +155,7 @@ class SiteServer(Machine[NodeEvent]):
         if effect.peer in self._routes:
             pipe, peer, generation = self._routes[effect.peer]
             frame = codec.encode(effect.message)
-            pipe.send(partial(peer.read_route, self.name, generation, self.host.generation, frame))
+            pipe.send(partial(peer.receive_route_frame, self.name, generation, self.host.generation, frame))
 
     # -- inbound leaf node connections (``sim.world.tcp.Listener``) -----------------------------------------------
 
@@ -174,7 +174,7 @@ class SiteServer(Machine[NodeEvent]):
 
     def hung_up(self, connection: TcpConnection) -> None:
         """Notify the server that a leaf node has closed its connection."""
-        self.lose_link(self._inbound[connection])
+        self.on_leaf_link_closed(self._inbound[connection])
 
     def powered(self) -> bool:
         """Return whether the server's machine has power."""
@@ -205,7 +205,7 @@ class SiteServer(Machine[NodeEvent]):
         end = self._links[self._last_conn] = _LinkEnd(self, self._last_conn, is_inbound=is_inbound)
         return end
 
-    def lose_link(self, end: _LinkEnd) -> None:
+    def on_leaf_link_closed(self, end: _LinkEnd) -> None:
         """Notify the server that the other side has closed a leaf node connection."""
         if end.conn in self._links:
             self.host.receive(ConnectionClosed(self._remove_link(end, 0).conn))
@@ -246,7 +246,7 @@ class _LinkEnd:
             self._server.host.receive(LeafReceived(self.conn, operations))
 
     def disconnected(self, _connection: TcpConnection) -> None:
-        self._server.lose_link(self)
+        self._server.on_leaf_link_closed(self)
 
     def write(self, data: bytes) -> None:
         assert self.connection is not None
@@ -262,10 +262,10 @@ class _LinkEnd:
         else:
             self.connection.hang_up()
 
-    def vanish(self) -> None:
+    def drop_silently(self) -> None:
         """End the connection without notifying the other side."""
         assert self.connection is not None
         if self.is_inbound:
-            self.connection.vanish()
+            self.connection.drop_silently()
         else:
             self.connection.over = True

@@ -63,7 +63,7 @@ class Campaign(Target):
             yield known[mutant.name]
         if not args.sources and _PAGE.exists():
             head = _PAGE.read_text(encoding="utf-8").partition(_MARKER)[0]
-            _PAGE.write_text(head + _MARKER + table(load(), known), encoding="utf-8")
+            _PAGE.write_text(head + _MARKER + format_evidence_table(load(), known), encoding="utf-8")
 
 
 def kill(mutant: Mutant, *, seeds: int, shrink_seconds: float) -> Result:
@@ -74,7 +74,7 @@ def kill(mutant: Mutant, *, seeds: int, shrink_seconds: float) -> Result:
     began = process_time()
     for seed in range(seeds):
         try:
-            failing = attempt(mutant, seed)
+            failing = run_mutant(mutant, seed)
         except TimeLimitError:
             return Result(mutant.name, (TIMEOUT,), "", seed, seed + 1, process_time() - began)
         if bad := [verdict for verdict in failing.result.verdicts if not verdict.ok]:
@@ -85,7 +85,7 @@ def kill(mutant: Mutant, *, seeds: int, shrink_seconds: float) -> Result:
     return Result(mutant.name, runs=seeds, cpu_seconds=process_time() - began)
 
 
-def attempt(mutant: Mutant, seed: int, plan: Plan | None = None) -> Run:
+def run_mutant(mutant: Mutant, seed: int, plan: Plan | None = None) -> Run:
     """Run one seed with the mutant, and drop the violations that the unmutated build also has."""
     with applied(mutant), time_limit(_RUN_SECONDS_MAX):
         outcome = run(scenario_of(mutant.patch), seed, plan)
@@ -103,7 +103,10 @@ def _shrink_failing_plan(mutant: Mutant, failing: Run, deadline: float) -> Plan:
     worst = [verdict.property_id for verdict in failing.result.verdicts if verdict.kind is kind]
     failure = Failure(kind, next((name for name in worst if name in AT_ONCE), worst[0]))
     steps = shrink(
-        failing, lambda plan: attempt(mutant, plan.seed or 0, plan), failure, is_over=lambda: process_time() > deadline
+        failing,
+        lambda plan: run_mutant(mutant, plan.seed or 0, plan),
+        failure,
+        is_over=lambda: process_time() > deadline,
     )
     try:
         return deque(steps, maxlen=1)[0].best.plan
@@ -140,7 +143,7 @@ def scenario_of(patch: Patch) -> Scenario:
     return replace(scenario, deploy=partial(RaftGroup, profile=profile), properties=properties)
 
 
-def table(mutants: Sequence[Mutant], results: Mapping[str, Result]) -> str:
+def format_evidence_table(mutants: Sequence[Mutant], results: Mapping[str, Result]) -> str:
     """Return the generated part of docs/evidence/README.md."""
     rows = [(mutant, results[mutant.name]) for mutant in mutants if mutant.name in results]
     killers = {name for _, result in rows for name in result.killed_by}

@@ -23,10 +23,10 @@ import msgspec
 from refjs.terminal import Progress
 from refjs.types.rng import Rng
 from sim.cluster.jetstream_cluster import JetStreamCluster
-from sim.conformance_pass import the_round
+from sim.conformance_pass import conformance_plans
 from sim.mutants.campaign import raft_rules
 from sim.mutants.operators import mutants_of
-from sim.mutants.patch import Mutant, TimeLimitError, applied, path_of, time_limit
+from sim.mutants.patch import Mutant, TimeLimitError, applied, module_path, time_limit
 from sim.mutants.probes import Probes
 from sim.mutants.runner import TIMEOUT, Result, Target, append_results, read_results
 from sim.plans.plan import Plan
@@ -111,7 +111,7 @@ class Coverage(Target):
         parser.add_argument("--any", action="store_true", help="skip the other scenarios after a mutant is killed")
 
     def select(self, args: Namespace) -> list[Mutant]:
-        generated = [] if args.sources else sampled(args.module or core_modules(), args.rules, args.sample)
+        generated = [] if args.sources else sample_mutants(args.module or core_modules(), args.rules, args.sample)
         return [*super().select(args), *generated]
 
     def run(self, mutants: Sequence[Mutant], args: Namespace) -> Iterable[Result]:
@@ -129,7 +129,7 @@ class Coverage(Target):
         except KeyboardInterrupt:
             print("interrupted: the table shows the runs that were completed")
         append_results(args.results, survey.rows)
-        print(*table([*known, *survey.rows]), sep="\n")
+        print(*format_coverage_table([*known, *survey.rows]), sep="\n")
         return ()
 
 
@@ -137,7 +137,7 @@ def _generate_plans(scenarios: Sequence[str], seeds: int) -> Iterator[tuple[Plan
     if SEED_CORPUS in scenarios:
         yield from ((plan, SEED_CORPUS) for plan in read_seed_corpus())
     if ALL_SCRIPTS in scenarios:
-        yield from ((plan, ALL_SCRIPTS) for plan in the_round(Rng(1)))
+        yield from ((plan, ALL_SCRIPTS) for plan in conformance_plans(Rng(1)))
     for seed, name in product(range(seeds), scenarios):
         if name not in (SEED_CORPUS, ALL_SCRIPTS):
             yield generate_plan(scenario_named(name), seed), name
@@ -149,7 +149,7 @@ def simulated_mutants(modules: Sequence[str]) -> list[Mutant]:
     return [mutant for mutant in everything if mutant.function.rpartition(".")[2] not in _MODEL_ONLY]
 
 
-def sampled(modules: Sequence[str], most: int, seed: int = 1) -> list[Mutant]:
+def sample_mutants(modules: Sequence[str], most: int, seed: int = 1) -> list[Mutant]:
     """Return at most ``most`` generated mutants. The same mutants are chosen until the modules' source changes."""
     everything = simulated_mutants(modules)
     rng = Rng(seed)
@@ -161,7 +161,7 @@ def sampled(modules: Sequence[str], most: int, seed: int = 1) -> list[Mutant]:
 
 def core_modules() -> list[str]:
     """Return the modules of ``PACKAGES`` that simulated servers run."""
-    root = path_of("refjs.core_build").parent
+    root = module_path("refjs.core_build").parent
     files = [file for package in PACKAGES for file in sorted((root / package).rglob("*.py")) if file.stem[0] != "_"]
     names = [".".join(file.relative_to(root).with_suffix("").parts) for file in files]
     return [f"refjs.{name}" for name in names if name not in _NOT_SIMULATED]
@@ -200,7 +200,7 @@ class Survey:
         left = [mutant for mutant in self._mutants if self._key(mutant, scenario) not in self._killed]
         if not left:
             return
-        with self._probes.watching() as covered:
+        with self._probes.installed() as covered:
             unmutated = _run_plan(scenario_named(plan.scenario), plan)
         trial = _Trial(plan, scenario, unmutated)
         shared: dict[bool, dict[tuple[str, str], Mutant]] = {False: {}, True: {}}
@@ -246,7 +246,7 @@ class Survey:
         )
 
 
-def table(rows: Sequence[Counts]) -> Iterator[str]:
+def format_coverage_table(rows: Sequence[Counts]) -> Iterator[str]:
     """Yield a row for each mutant that shows how often each scenario triggered and killed it, and then the totals."""
     by_mutant: dict[str, dict[str, Counts]] = {}
     for row in rows:

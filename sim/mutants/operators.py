@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Final, TypeAlias
 
-from sim.mutants.patch import Edit, Function, Mutant, Source, source_of
+from sim.mutants.patch import Edit, Function, Mutant, Source, module_source
 
 Change: TypeAlias = tuple[str, ast.stmt | ast.expr, ast.stmt | ast.expr]
 """A mutation, given as the operator's name, the original AST node and its replacement."""
@@ -39,14 +39,14 @@ _UNOBSERVABLE: Final = frozenset({"__repr__", "__str__", "check_invariants"})
 
 def mutants_of(module: str, source: Source | None = None) -> list[Mutant]:
     """Return every mutant of a module, in line order."""
-    source = source or source_of(module)
+    source = source or module_source(module)
     seen: Counter[str] = Counter()
 
     def numbered(name: str) -> str:
         seen[name] += 1
         return f"{name} ({seen[name]})" if seen[name] > 1 else name
 
-    mutants, lines = [], source.without_prose().decode().splitlines()
+    mutants, lines = [], source.without_comments().decode().splitlines()
     for function, node in source.functions:
         for operator, old, new in () if node.name in _UNOBSERVABLE else _generate_mutations(node):
             before, after, line = ast.unparse(old), ast.unparse(new), old.lineno
@@ -58,7 +58,7 @@ def mutants_of(module: str, source: Source | None = None) -> list[Mutant]:
     return sorted(mutants, key=lambda mutant: mutant.line)
 
 
-def sample(module: str, size: int, seed: int) -> list[Mutant]:
+def sample_mutants(module: str, size: int, seed: int) -> list[Mutant]:
     """Return ``size`` random mutants of a module in line order, or all of them if ``size`` is 0."""
     mutants = mutants_of(module)
     rng = random.Random(f"{module} {seed}")

@@ -119,7 +119,7 @@ class Source:
         assert node.end_col_offset is not None
         return self.starts[node.lineno] + node.col_offset, self.starts[node.end_lineno] + node.end_col_offset
 
-    def without_prose(self) -> bytes:
+    def without_comments(self) -> bytes:
         """Return the text with spaces in place of comments and docstrings, so that all offsets stay valid."""
         spans = [self.span(node) for node in ast.walk(self.tree) if _is_docstring(node) and isinstance(node, ast.Expr)]
         for token in tokenize.tokenize(io.BytesIO(self.data).readline):
@@ -131,7 +131,7 @@ class Source:
             code[begin:end] = re.sub(rb".", b" ", code[begin:end])
         return bytes(code)
 
-    def edited(self, edits: Sequence[Edit]) -> bytes:
+    def with_edits(self, edits: Sequence[Edit]) -> bytes:
         """Return the source text with the edits applied, or raise ``BadInputError`` if two edits overlap."""
         data, ordered = self.data, sorted(edits)
         if any(first.end > second.begin for first, second in pairwise(ordered)):
@@ -141,7 +141,7 @@ class Source:
         return data
 
 
-def path_of(module: str) -> Path:
+def module_path(module: str) -> Path:
     """Return the path of a module's source without importing the module."""
     top, *rest = module.split(".")
     package = find_spec(top) if top else None
@@ -153,9 +153,9 @@ def path_of(module: str) -> Path:
 
 
 @cache
-def source_of(module: str) -> Source:
+def module_source(module: str) -> Source:
     """Return the source of a module."""
-    return Source(path_of(module).read_text(encoding="utf-8"))
+    return Source(module_path(module).read_text(encoding="utf-8"))
 
 
 def read_patches(path: Path) -> list[Patch]:
@@ -172,13 +172,13 @@ def load(path: Path = CATALOGUE) -> list[Mutant]:
     mutants = []
     for number, patch in enumerate(read_patches(path), 1):
         try:
-            mutants.append(locate(patch, f"patch {number}"))
+            mutants.append(locate_patch(patch, f"patch {number}"))
         except (BadInputError, SyntaxError, ValueError) as error:
             raise BadInputError(f"{path}: {patch.name or f'patch {number}'} does not apply: {error}") from error
     return mutants
 
 
-def locate(patch: Patch, name: str = "patch", source: Source | None = None) -> Mutant:
+def locate_patch(patch: Patch, name: str = "patch", source: Source | None = None) -> Mutant:
     """Locate a patch in its module and return the mutant. ``name`` is used if the patch has no name."""
     name = patch.name or name
     if [patch.faulty is not None, *map(bool, (patch.insert, patch.append, patch.switch))].count(True) != 1:
@@ -187,12 +187,12 @@ def locate(patch: Patch, name: str = "patch", source: Source | None = None) -> M
         return Mutant(name, patch=patch)
     if not (patch.sound or (patch.function and patch.faulty is None)):
         raise BadInputError("a patch needs `sound`, the source text to search for")
-    source = source or source_of(patch.module)
+    source = source or module_source(patch.module)
     scope = next((node for each, node in source.functions if each == patch.function), None)
     if patch.function and scope is None:
         raise BadInputError(f"{patch.module} has no function {patch.function}")
     edit = _build_edit(patch, source, scope)
-    ast.parse(source.edited([edit]))
+    ast.parse(source.with_edits([edit]))
     line = source.data[: edit.end].rstrip().count(b"\n") + 1
     around = (each for each, node in source.functions if node.lineno <= line <= (node.end_lineno or 0))
     function = patch.function or next(around, "")
@@ -215,7 +215,7 @@ def _build_edit(patch: Patch, source: Source, scope: Function | None) -> Edit:
     faulty = patch.faulty or ""
     if len(found) != 1:  # Search again, ignoring comments, docstrings and whitespace.
         tokens = map(re.escape, re.findall(rb"\w+|\S", patch.sound.encode()))
-        found = list(re.compile(rb"\s*".join(tokens)).finditer(source.without_prose(), begin, end))
+        found = list(re.compile(rb"\s*".join(tokens)).finditer(source.without_comments(), begin, end))
         faulty = faulty.strip()
     if len(found) != 1:
         raise BadInputError(f"{patch.function or patch.module} contains {patch.sound!r} {len(found)} times, not once")
@@ -257,10 +257,12 @@ def applied(*mutants: Mutant) -> Iterator[None]:
 
 @lru_cache(maxsize=4096)
 def _mutated_code(module: str, function: str, edits: tuple[Edit, ...]) -> CodeType:
-    return code_of(compile(source_of(module).edited(edits), path_of(module), "exec", dont_inherit=True), function)
+    return function_code(
+        compile(module_source(module).with_edits(edits), module_path(module), "exec", dont_inherit=True), function
+    )
 
 
-def code_of(module: CodeType, function: str) -> CodeType:
+def function_code(module: CodeType, function: str) -> CodeType:
     """Return the code object of a function or method, given the code object of its module."""
     code = module
     for name in function.split("."):

@@ -14,7 +14,7 @@ from importlib import import_module
 from types import CodeType
 from typing import Final, TypeAlias, TypeVar, final
 
-from sim.mutants.patch import Mutant, code_of, path_of, running
+from sim.mutants.patch import Mutant, function_code, module_path, running
 
 T = TypeVar("T")
 _Sites: TypeAlias = dict[tuple[int, str], list[tuple[int, Mutant]]]
@@ -38,10 +38,12 @@ class Probes:
         for number, mutant in enumerate(mutants):
             sites.setdefault(mutant.module, {}).setdefault((mutant.line, mutant.before), []).append((number, mutant))
         modules = {module: _compile_with_probes(module, here) for module, here in sites.items()}
-        self._codes = {(each.module, each.function): code_of(modules[each.module], each.function) for each in mutants}
+        self._codes = {
+            (each.module, each.function): function_code(modules[each.module], each.function) for each in mutants
+        }
 
     @contextmanager
-    def watching(self) -> Iterator[set[str]]:
+    def installed(self) -> Iterator[set[str]]:
         """Install the probes for the duration of the block.
 
         After the block, the yielded set holds the names of the covered mutants that ``take`` has not already returned.
@@ -78,7 +80,7 @@ class Probes:
 
 def _compile_with_probes(module: str, sites: _Sites) -> CodeType:
     """Return a module's code with a probe for each of its mutants."""
-    path = path_of(module)
+    path = module_path(module)
     tree = ast.parse(path.read_text(encoding="utf-8"))
     _Prober(sites).generic_visit(tree)
     return compile(ast.fix_missing_locations(tree), path, "exec", dont_inherit=True)

@@ -17,9 +17,9 @@ from typing import Final, TypeVar, final
 
 import msgspec
 
-from refjs.terminal import Progress, printable
+from refjs.terminal import Progress, escape_control_chars
 from sim.bad_input import BadInputError
-from sim.mutants.operators import sample
+from sim.mutants.operators import sample_mutants
 from sim.mutants.patch import CATALOGUE, Mutant, load
 from sim.plans.plan import Plan
 
@@ -82,7 +82,7 @@ class Target:
 
 def _load_mutants(source: str, args: Namespace) -> list[Mutant]:
     if source.startswith(("refjs.", "sim.")) and not Path(source).exists():
-        return sample(source, max(args.sample, 0), args.seed)
+        return sample_mutants(source, max(args.sample, 0), args.seed)
     return load(Path(source))
 
 
@@ -95,7 +95,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         mutants = _select_mutants(target, args)
         return _report_results(mutants, target.run(mutants, args), args.score)
     except (BadInputError, OSError) as error:
-        print(f"sim.mutants: {printable(str(error))}", file=sys.stderr)
+        print(f"sim.mutants: {escape_control_chars(str(error))}", file=sys.stderr)
         return 2
     except KeyboardInterrupt:
         raise SystemExit("sim.mutants: interrupted") from None
@@ -155,7 +155,10 @@ def _report_results(mutants: Sequence[Mutant], results: Iterable[Result], score:
             outcome = f"killed by {', '.join(result.killed_by)}" if result.killed_by else "SURVIVED"
             details = result.finding if result.killed_by else f"{stories[result.name]} {result.finding}"
             with progress.paused():
-                print(printable(f"{result.name}: {outcome}: {details}".rstrip(": "), multiline=True), flush=True)
+                print(
+                    escape_control_chars(f"{result.name}: {outcome}: {details}".rstrip(": "), multiline=True),
+                    flush=True,
+                )
             progress.advance()
     if total:
         print(f"{killed} of {total} mutants killed ({100 * killed / total:.1f} %)")

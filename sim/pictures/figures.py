@@ -12,7 +12,7 @@ from typing import Final, Literal, TypeAlias
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
-from refjs.terminal import printable
+from refjs.terminal import escape_control_chars
 from refjs.types.units import SECOND
 from sim.analysis.fault_intervals import fault_intervals, stretches
 from sim.analysis.lanes import groups
@@ -35,7 +35,7 @@ def literal(text: str, length: int = _LABEL_LENGTH) -> str:
 
     matplotlib reads text between dollar signs as a formula, and a control character makes an SVG file invalid.
     """
-    shown = printable(text)
+    shown = escape_control_chars(text)
     shown = shown if len(shown) <= length else shown[: length - 1] + "\u2026"
     return shown.replace("$", r"\$")
 

@@ -24,7 +24,7 @@ from sim.histories.history import History
 from sim.histories.records import Began, Mark, Outcome
 from sim.plans.actions import Converse, Play
 from sim.plans.plan import Plan, plan_of
-from sim.wording import counted
+from sim.wording import format_count
 from sim.world.world import NEVER
 
 INCIDENTS_MAX: Final = 9
@@ -92,7 +92,9 @@ def narrate(history: History, result: CheckResult) -> list[str]:
     reported = sorted(sorted(incidents, key=lambda incident: -incident.cost)[:INCIDENTS_MAX], key=lambda one: one.begin)
     lines = [_describe_setup(history, evidence), *(incident.text for incident in reported)]
     if len(reported) < len(incidents):
-        lines.append(f"Not shown: {counted(len(incidents) - len(reported), 'more fault period')} with less impact.")
+        lines.append(
+            f"Not shown: {format_count(len(incidents) - len(reported), 'more fault period')} with less impact."
+        )
     if evidence.quiet_at is not None and (plan is None or plan.faults):
         lines.append(f"{_format_time_prefix(evidence.quiet_at)} all faults are healed.")
     lines += [kills.explanation] if kills.explanation else []
@@ -105,9 +107,9 @@ def script_steps(plan: Plan | None) -> list[str]:
     excerpts = [each for each in (plan and plan.clients) or () if isinstance(each, Play) and each.steps]
     if not excerpts:
         return []
-    from sim.clients.script_steps import steps_in_words  # noqa: PLC0415 - the scripts are slow to load
+    from sim.clients.script_steps import describe_steps  # noqa: PLC0415 - the scripts are slow to load
 
-    return [f"{action.client}, {line}" for action in excerpts for line in steps_in_words(action)]
+    return [f"{action.client}, {line}" for action in excerpts for line in describe_steps(action)]
 
 
 def _describe_setup(history: History, evidence: Evidence) -> str:
@@ -115,7 +117,7 @@ def _describe_setup(history: History, evidence: Evidence) -> str:
     name = f"{began.scenario}, seed {began.seed}: " if began is not None else ""
     publishers = {publish.client for publishes in evidence.publishes.values() for publish in publishes}
     founders = len(evidence.servers) - sum(mark.mark is Mark.JOINED for mark in evidence.marks)
-    cast = f"{counted(founders, 'server')} and {counted(len(publishers), 'publisher')}"
+    cast = f"{format_count(founders, 'server')} and {format_count(len(publishers), 'publisher')}"
     return f"{name}{cast} ran for {_format_seconds(evidence.ended_at)}.{_describe_first_leader(history, evidence)}"
 
 
@@ -166,9 +168,9 @@ def _describe_incident(
     unanswered = sum(publish.outcome is Outcome.UNKNOWN for publish in met)
     long = [wait for wait in waits if wait > _LONG_NS]
     if long:
-        sentences.append(f"{counted(len(long), 'publish')} took over 1 s (max {_format_seconds(max(long))}).")
+        sentences.append(f"{format_count(len(long), 'publish')} took over 1 s (max {_format_seconds(max(long))}).")
     if unanswered:
-        sentences.append(f"{counted(unanswered, 'publish')} got no response.")
+        sentences.append(f"{format_count(unanswered, 'publish')} got no response.")
     return Incident(begin, " ".join(sentences), max(waits, default=0) + unanswered * _RECOVERY_NS)
 
 
@@ -184,7 +186,7 @@ def _describe_faults(fault_text: list[FaultInterval], leaders: list[tuple[Span, 
         lasting = f" for {_format_seconds(fault.end - fault.begin)}" if fault.end > fault.begin else ""
         words.append(f"{whom} {_fault_phrase(fault)}{lasting}".strip())
     more = len(fault_text) - _FAULTS_NAMED
-    return "; ".join([*words, *([f"plus {counted(more, 'more fault')}"] if more > 0 else [])])
+    return "; ".join([*words, *([f"plus {format_count(more, 'more fault')}"] if more > 0 else [])])
 
 
 def _fault_phrase(fault: FaultInterval) -> str:
@@ -215,7 +217,7 @@ def _summarize_outcomes(evidence: Evidence, plan: Plan | None) -> str:
     parts += [f"{became[fate]:,} {_outcome_label(fate, became[fate])}" for fate in _OUTCOMES_SHOWN if became[fate]]
     times = [p.completed - p.invoked for ps in evidence.publishes.values() for p in ps if p.outcome is Outcome.OK]
     slowest = f" The slowest acknowledgement took {_format_duration(max(times))}." if times else ""
-    return f"{counted(became.total(), 'publish')}: {'; '.join(parts)}.{slowest}{_describe_deliveries(evidence)}"
+    return f"{format_count(became.total(), 'publish')}: {'; '.join(parts)}.{slowest}{_describe_deliveries(evidence)}"
 
 
 def _outcome_label(fate: PublishOutcome, number: int) -> str:
@@ -226,7 +228,7 @@ def _describe_deliveries(evidence: Evidence) -> str:
     if not evidence.delivered:
         return ""
     again = sum(record.delivery > 1 for record in evidence.delivered)
-    return f" {counted(len(evidence.delivered), 'delivery')}, {f'{again:,}' if again else 'none'} redelivered."
+    return f" {format_count(len(evidence.delivered), 'delivery')}, {f'{again:,}' if again else 'none'} redelivered."
 
 
 def _describe_verdict(result: CheckResult) -> str:

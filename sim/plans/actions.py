@@ -13,7 +13,7 @@ from typing import Annotated, Final, TypeAlias, final
 import msgspec
 
 from sim.limits import Count, HeaderText, Millis, Name, Number, Padding, PositiveMillis, Repeats, Text, Token
-from sim.wording import counted
+from sim.wording import format_count
 
 STREAM: Final = "ORDERS"
 CONSUMER: Final = "worker"
@@ -552,15 +552,15 @@ def describe_action(action: Action) -> str:
 def _describe_test_action(action: Examination) -> str:
     match action:
         case Converse():
-            return f"runs {counted(len(action.vectors), 'conformance vector')}"
+            return f"runs {format_count(len(action.vectors), 'conformance vector')}"
         case Play():
             return _describe_play(action)
         case Backup():
-            before = f" after {counted(action.damaged, 'corrupted attempt')}" if action.damaged else ""
+            before = f" after {format_count(action.damaged, 'corrupted attempt')}" if action.damaged else ""
             how = " compressed" if action.compressed else ""
             return f"backs up {action.stream} and restores it{how} as {action.copy}{before}"
         case Meddle():
-            return f"makes {counted(action.count, 'random change')} to its own streams"
+            return f"makes {format_count(action.count, 'random change')} to its own streams"
 
 
 def _describe_workload_action(action: Serving) -> str:
@@ -573,24 +573,27 @@ def _describe_workload_action(action: Serving) -> str:
             messages = f"{action.count:,} messages" if action.count > 1 else "one message"
             return f"publishes {messages} to {action.stream}{pace}{ids}"
         case Contend():
-            often, keys = counted(action.count, "time"), counted(action.keys, "key")
+            often, keys = format_count(action.count, "time"), format_count(action.keys, "key")
             return f"attempts compare-and-set {often} on {keys} of {action.stream}"
         case KeyValue():
-            often, keys = counted(action.count, "time"), counted(action.keys, "key")
+            often, keys = format_count(action.count, "time"), format_count(action.keys, "key")
             return f"writes {often} to {keys} of the bucket {action.stream}"
         case Burst():
-            bursts = counted(action.count, "atomic batch" if action.atomic else "burst")
-            return f"publishes {bursts} of {counted(action.size, 'message')} to {action.stream}"
+            bursts = format_count(action.count, "atomic batch" if action.atomic else "burst")
+            return f"publishes {bursts} of {format_count(action.size, 'message')} to {action.stream}"
         case Send():
             asked = f" with the headers {', '.join(action.headers)}" if action.headers else ""
-            messages = f"{counted(action.count, 'message')}{' in fast batches' if action.fast else ''}"
+            messages = f"{format_count(action.count, 'message')}{' in fast batches' if action.fast else ''}"
             erasing = f", and erases one in {action.erase_one_in}" if action.erase_one_in else ""
             return f"sends {messages} to its own stream {action.stream}{_format_config(action.config)}{asked}{erasing}"
         case Vary():
             names = dict.fromkeys(name for each in action.headers for name in each)
             asked = f", with the headers {', '.join(names)}" if names else ""
-            more = f"{counted(len(action.consumers), 'consumer')} and {counted(len(action.requests), 'API request')}"
-            messages = counted(action.count, "message")
+            more = (
+                f"{format_count(len(action.consumers), 'consumer')} and "
+                f"{format_count(len(action.requests), 'API request')}"
+            )
+            messages = format_count(action.count, "message")
             return f"sends {messages} to its own stream {action.stream}{_format_config(action.config)}{asked}, {more}"
         case Pull():
             slowly = f", working {action.work_ms / 1000:g} s on each message" if action.work_ms else ""
@@ -607,7 +610,7 @@ def _describe_administration(action: Administration) -> str:
     match action:
         case Purge():
             what = f"{action.subject} in {action.stream}" if action.subject else action.stream
-            kept = f", keeping the last {counted(action.keep, 'message')}" if action.keep else ""
+            kept = f", keeping the last {format_count(action.keep, 'message')}" if action.keep else ""
             before = f" before sequence {action.seq}" if action.seq else ""
             return f"{what} is purged{kept}{before}"
         case Update():
@@ -623,7 +626,7 @@ def _describe_administration(action: Administration) -> str:
             return f"{action.server} is removed as a peer of {action.stream}"
         case DeleteMessages():
             each = f", in steps of {action.step}" if action.count > 1 and action.step > 1 else ""
-            messages = counted(action.count, "message")
+            messages = format_count(action.count, "message")
             verb = "is" if action.count == 1 else "are"
             return f"{messages} of {action.stream} {verb} deleted, starting at sequence {action.first}{each}"
 
@@ -644,8 +647,8 @@ def _describe_ack_behaviour(work: Work) -> str:
 
 def _describe_play(action: Play) -> str:
     scripts = action.scripts[0] if len(action.scripts) == 1 else f"{len(action.scripts)} scripts"
-    steps = f"{counted(len(action.steps), 'step')} of " if action.steps else ""
-    times = [f"{counted(action.restarts, 'time')} per script"] if action.restarts else []
+    steps = f"{format_count(len(action.steps), 'step')} of " if action.steps else ""
+    times = [f"{format_count(action.restarts, 'time')} per script"] if action.restarts else []
     times += [f"before step {number}" for number in action.restart_before]
     restarts = f", and {_ENDINGS[action.ending]} {' and '.join(times)}" if times else ""
     return f"plays {steps}{scripts} with {_format_replicas(action.replicas)}{restarts}"

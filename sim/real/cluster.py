@@ -21,7 +21,7 @@ from sim.histories.records import Failed, Mark, Outcome
 from sim.plans.actions import Action
 from sim.real.fleet import Fleet
 from sim.real.monitoring import Monitor
-from sim.real.playable import readable
+from sim.real.playable import with_allow_direct
 from sim.real.processes import RealHost
 from sim.world.releases import Release
 from sim.world.settings import ServerSettings, Settings
@@ -40,7 +40,7 @@ class RealCluster:
         """The last error of each kind of operator request, or an empty string if one such request succeeded."""
         self.monitor = Monitor(live, history, is_cluster=fleet.is_cluster)
         app = Application(live, self, history, fleet.setup.server_names, epoch_ns=live.epoch_ns)
-        self.workload = Workload(app, readable(actions))
+        self.workload = Workload(app, with_allow_direct(actions))
         self._live = live
         self._history = history
         self._fleet = fleet
@@ -56,7 +56,7 @@ class RealCluster:
     def start(self) -> None:
         """Start the clients and the monitoring. The servers are already running."""
         for host in self.hosts:
-            self.monitor.watch(host)
+            self.monitor.start_sampling(host)
         self.workload.start()
         self._supervise_servers()
 
@@ -117,7 +117,7 @@ class RealCluster:
 
     def step_down(self) -> None:
         """Ask the stream's leader to step down."""
-        self.workload.ask_for_another_leader()
+        self.workload.request_leader_step_down()
 
     def reshape(self, members: tuple[str, ...]) -> None:
         """Scale the stream to ``len(members)`` replicas. The cluster chooses the servers."""
@@ -149,7 +149,7 @@ class RealCluster:
         shared = [backends for backends in self._backends.values() if instead_of in backends]
         backends = shared[0] if shared else min(self._backends.values(), key=len)
         backends[:] = [host.name, *(each for each in backends if each not in gone)]
-        self.monitor.watch(host)
+        self.monitor.start_sampling(host)
         return host
 
     def give_up(self, server: str) -> None:

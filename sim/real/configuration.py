@@ -19,7 +19,7 @@ from refjs.testing.sockets import LOOPBACK
 from sim.bad_input import BadInputError
 from sim.cluster.configuration import OPERATOR
 from sim.real.processes import RealHost
-from sim.whatif.nats_conf import without_values
+from sim.whatif.nats_conf import redact_parser_error
 from sim.world.settings import ServerSettings
 
 _TUNING: Final = {
@@ -75,7 +75,7 @@ def read_tuning(path: Path) -> Tuning:
     except OSError as error:
         raise BadInputError(f"cannot read the configuration {path}: {error.strerror}") from None
     except ConfigError as error:
-        raise BadInputError(without_values(str(error), str(path))) from None
+        raise BadInputError(redact_parser_error(str(error), str(path))) from None
     blocks: dict[str, dict[str, object]] = {}
     ignored: list[str] = []
 
@@ -101,7 +101,7 @@ def _to_plain_data(content: Content) -> object:
     return content.text if isinstance(content, Date) else content
 
 
-def render(
+def render_server_config(
     host: RealHost, tuning: Tuning, settings: ServerSettings, proxy_ports: Mapping[str, int], *, accounts: bool
 ) -> str:
     """Return a server's configuration as JSON, which is a subset of the configuration syntax.

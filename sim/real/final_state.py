@@ -63,7 +63,7 @@ class FinalState:
             return []
         self._session.open()
         self._live.run_until(
-            self._live.now + API_TIMEOUT_NS, unless=lambda: bool(self._session and self._session.usable)
+            self._live.now + API_TIMEOUT_NS, unless=lambda: bool(self._session and self._session.is_usable)
         )
         names = {*streams, *(name for page in self._pages().values() for name in page or ())}
         for name in sorted(names):

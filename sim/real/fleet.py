@@ -15,7 +15,7 @@ from refjs.types.units import MILLISECOND, SECOND, Nanos
 from sim.bad_input import BadInputError
 from sim.clients.real_time import Live
 from sim.plans.plan import Plan
-from sim.real.configuration import Tuning, render
+from sim.real.configuration import Tuning, render_server_config
 from sim.real.monitoring import JSZ, SAMPLE_NS, Jsz, fetch
 from sim.real.processes import RealHost, Supervisor
 from sim.world.network import Network
@@ -157,4 +157,4 @@ class Fleet:
         settings = self.settings.get(host.name, ServerSettings())
         settings = replace(settings, tags=(*self.setup.tags.get(host.name, ()), *settings.tags))
         ports = {each.name: self.relay.ports[each.name] for each in self.hosts if self.is_cluster}
-        return render(host, self._tuning, settings, ports, accounts=self._has_accounts)
+        return render_server_config(host, self._tuning, settings, ports, accounts=self._has_accounts)

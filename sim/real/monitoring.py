@@ -136,7 +136,7 @@ class Monitor:
         self._terms: dict[tuple[RealHost, int], dict[str, int]] = {}
         """The groups that each process leads, with their terms."""
 
-    def watch(self, host: RealHost, number: int = 0) -> None:
+    def start_sampling(self, host: RealHost, number: int = 0) -> None:
         """Sample a server now and at regular intervals."""
         if self.is_stopped:
             return
@@ -147,7 +147,7 @@ class Monitor:
             for path in ("/raftz", "/raftz?acc=$G") if self._is_cluster else ():
                 note = partial(self._note_leaders, host, is_meta=path == "/raftz")
                 fetch(self._live, host, path, dict[str, dict[str, _Group]], note)
-        self._live.after(SAMPLE_NS, partial(self.watch, host, number + 1))
+        self._live.after(SAMPLE_NS, partial(self.start_sampling, host, number + 1))
 
     def leader(self, stream: str = "") -> str | None:
         """Return the running leader with the highest term of a stream, or by default of the metadata group."""

@@ -45,7 +45,7 @@ class NotPlayed:
         return f"{self.step} ({self.reason}{self.instead and '; played as '}{self.instead})"
 
 
-def playable(plan: Plan, *, can_upgrade: bool) -> tuple[Plan, list[NotPlayed]]:
+def playable_plan(plan: Plan, *, can_upgrade: bool) -> tuple[Plan, list[NotPlayed]]:
     """Return the plan to play, and the steps that were dropped or replaced."""
     setup, omitted = plan.setup or Setup(), list[NotPlayed]()
     actions: list[Action] = []
@@ -88,7 +88,7 @@ def _substitute_fault(fault: f.Fault, *, can_upgrade: bool) -> tuple[tuple[f.Fau
             return (), _REASONS.get(type(fault), "only the simulator implements this fault"), ""
 
 
-def readable(actions: tuple[Action, ...]) -> tuple[Action, ...]:
+def with_allow_direct(actions: tuple[Action, ...]) -> tuple[Action, ...]:
     """Return the actions with ``allow_direct`` enabled on new streams, so that each replica can be read at the end.
 
     The origin of a mirror gets the setting only at the end, because the mirror would otherwise answer in its place.

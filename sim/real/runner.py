@@ -30,7 +30,7 @@ from sim.real.cluster import RealCluster
 from sim.real.configuration import Tuning, read_tuning
 from sim.real.final_state import FinalState
 from sim.real.fleet import Fleet, Installation
-from sim.real.playable import NotPlayed, playable
+from sim.real.playable import NotPlayed, playable_plan
 from sim.real.processes import Supervisor, parse_command
 from sim.scenarios.run_checks import check_run
 from sim.scenarios.scenario import DRAIN_NS, Run, Scenario, complete, generate_plan, promised
@@ -94,7 +94,7 @@ def run_real(  # noqa: PLR0913 - the arguments of ``run``, and one keyword for e
     tuning = Tuning() if config is None else read_tuning(config)
     whole = generate_plan(scenario, seed) if plan is None else complete(scenario, seed, plan)
     check(whole)
-    plan, not_played = playable(whole, can_upgrade=bool(upgrade_to))
+    plan, not_played = playable_plan(whole, can_upgrade=bool(upgrade_to))
     _check_playable(scenario, plan, upgrades=bool(upgrade_to))
     folder, started, is_kept = _make_folder(keep), process_time(), keep is not None
     try:

@@ -16,11 +16,11 @@ from sim.analysis.kills import KillKind, kill_kind
 from sim.analysis.lanes import groups, lanes
 from sim.analysis.outcomes import PublishOutcome, publish_outcomes
 from sim.checkers.evidence import Evidence, collect
-from sim.checkers.scope import summary, why_not
+from sim.checkers.scope import summary, unchecked_reason
 from sim.checkers.verdict import CheckResult, Kind
 from sim.histories.history import History
 from sim.histories.records import Began, Mark
-from sim.wording import counted, listed
+from sim.wording import format_count, listed
 from sim.world.capture import Capture
 from sim.world.world import NEVER
 
@@ -154,7 +154,7 @@ def content(history: History, result: CheckResult, question: str = "") -> Conten
         groups={group: _build_server_lanes(evidence, group, capture) for group in groups(evidence) or [""]},
         verdict=result.kind,
         properties=[
-            Property(v.property_id, v.title, v.kind, v.examined, v.findings, v.note or why_not(v), v.word)
+            Property(v.property_id, v.title, v.kind, v.examined, v.findings, v.note or unchecked_reason(v), v.label)
             for v in result.verdicts
         ],
         facts=_summarize_run(evidence, began, capture),
@@ -175,9 +175,9 @@ def _summarize_run(evidence: Evidence, began: Began, capture: Capture | None) ->
         "publish": sum(map(len, evidence.publishes.values())),
         "fault": len(fault_intervals(evidence)),
     }
-    parts = [counted(number, what) for what, number in numbers.items()]
+    parts = [format_count(number, what) for what, number in numbers.items()]
     if capture is not None:
-        parts.append(counted(len(capture.messages), "message"))
+        parts.append(format_count(len(capture.messages), "message"))
     return f"{listed(parts)} in {evidence.ended_at / SECOND:.0f} s"
 
 

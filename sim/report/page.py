@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from refjs.terminal import printable
+from refjs.terminal import escape_control_chars
 from sim.checkers.verdict import CheckResult
 from sim.histories.history import History
 from sim.report.content import Content, content
@@ -25,7 +25,7 @@ def render(shown: Content) -> str:
     """Return the report as a self-contained HTML page."""
     data = compress(msgspec.json.encode(shown), compresslevel=6, mtime=0)
     return Template((_HERE / "page.html").read_text("utf-8")).substitute(
-        title=escape(printable(f"{shown.scenario}, seed {shown.seed}")),
+        title=escape(escape_control_chars(f"{shown.scenario}, seed {shown.seed}")),
         style=(_HERE / "page.css").read_text("utf-8"),
         script="\n".join((_HERE / name).read_text("utf-8") for name in SCRIPTS),
         data=b64encode(data).decode(),

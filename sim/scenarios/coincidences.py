@@ -27,8 +27,8 @@ from sim.faults import (
 )
 from sim.plans.actions import AddStream, Administration, Scale, Send, Vary
 from sim.plans.plan import Plan
-from sim.scenarios.field_generator import ELECTION_MS, any_size, one
-from sim.scenarios.plan_generator import BEGIN_MS, SNAPSHOTS, is_covered, with_action
+from sim.scenarios.field_generator import ELECTION_MS, one, random_size
+from sim.scenarios.plan_generator import BEGIN_MS, SNAPSHOTS, is_feasible_and_survivable, with_random_action
 from sim.world.setup import Setup
 
 _READY_MS: Final = BEGIN_MS + 400
@@ -44,7 +44,7 @@ def with_coincidence(rng: Rng, plan: Plan) -> Plan:
     patterns = _OF_ONE if (plan.setup or Setup()).servers == 1 else _OF_MANY
     more = one(rng, patterns)(rng, plan)
     more = replace(more, faults=tuple(fault for fault in more.faults if fault.at_ms < plan.heal_ms))
-    return more if is_covered(more) else plan
+    return more if is_feasible_and_survivable(more) else plan
 
 
 def _server_names(plan: Plan) -> tuple[str, ...]:
@@ -59,7 +59,7 @@ def _generate_failure(rng: Rng, at: int, server: str, plan: Plan) -> Fault:
     """Generate a fault that takes a server out of the cluster for about one election, or restarts it at once."""
     lasting = rng.between(*ELECTION_MS)
     crashes: tuple[Fault, ...] = (
-        Kill(at, any_size(rng, lasting), server),
+        Kill(at, random_size(rng, lasting), server),
         PowerFailure(at, lasting, (server,), one(rng, tuple(Fate))),
     )
     stalls: tuple[Fault, ...] = (
@@ -91,17 +91,17 @@ def _fail_during_request(rng: Rng, plan: Plan) -> Plan:
     for _ in range(_ATTEMPTS):
         if _request_times(plan) or not any(isinstance(each, AddStream) for each in plan.clients or ()):
             break
-        plan = with_action(rng, plan)
+        plan = with_random_action(rng, plan)
     at = one(rng, _request_times(plan) or [_READY_MS]) + rng.below(_COMMIT_MS)
     if rng.below(3) == 0:
-        return _with_faults(plan, PowerFailure(at, any_size(rng, 300), _server_names(plan), one(rng, tuple(Fate))))
+        return _with_faults(plan, PowerFailure(at, random_size(rng, 300), _server_names(plan), one(rng, tuple(Fate))))
     return _with_faults(plan, _generate_failure(rng, at, one(rng, (LEADER, *_server_names(plan))), plan))
 
 
 def _add_late_restart(rng: Rng, plan: Plan) -> Plan:
     """Restart every server after most of the work is done, sometimes twice, so that all state comes from disk."""
     at = rng.between((_READY_MS + plan.heal_ms) // 2, max(_READY_MS, plan.heal_ms - 50))
-    times = (at, at + 60 + any_size(rng, 1_500))[: rng.between(1, 2)]
+    times = (at, at + 60 + random_size(rng, 1_500))[: rng.between(1, 2)]
     return _with_faults(plan, *(Kill(when, 50, server) for when in times for server in _server_names(plan)))
 
 
@@ -140,7 +140,7 @@ def _fail_common_leader(rng: Rng, plan: Plan) -> Plan:
     server = one(rng, _server_names(plan))
     at = rng.between(_READY_MS, max(_READY_MS, plan.heal_ms - 2 * ELECTION_MS[0]))
     fails = at + rng.between(100, 500)
-    slow = [SlowDisk(at, fails - at, server, any_size(rng, 1_000))] if rng.below(3) == 0 else []
+    slow = [SlowDisk(at, fails - at, server, random_size(rng, 1_000))] if rng.below(3) == 0 else []
     return _with_faults(plan, *_handover_faults(plan, at, server), *slow, _generate_failure(rng, fails, server, plan))
 
 

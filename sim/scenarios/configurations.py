@@ -20,16 +20,16 @@ from sim.plans.actions import Action, AddConsumer, AddStream, DeleteMessages, Id
 from sim.plans.plan import Plan
 from sim.scenarios import options
 from sim.scenarios.coincidences import with_coincidence, with_entries_in_flight, with_isolated_leader
-from sim.scenarios.field_generator import any_size, one, shuffled
-from sim.scenarios.options import Config, accepted_consumer, accepted_stream, merged
+from sim.scenarios.field_generator import one, random_size, shuffled
+from sim.scenarios.options import Config, accepted_consumer_config, accepted_stream_config, merge_random_options
 from sim.scenarios.plan_generator import (
     BEGIN_MS,
     QUIET_MS,
     SNAPSHOTS,
     generate_fault_free,
-    stream_config,
+    random_stream_config,
     with_ambush,
-    with_fault,
+    with_random_fault,
 )
 from sim.world.setup import Setup, server_name
 
@@ -46,11 +46,13 @@ Request = tuple[str, Config]
 def generate(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
     """Generate a plan with a random workload, and with faults that coincide with the workload's events."""
     del servers
-    plan = one(rng, (any_options, any_options, _generate_sourcing_plan, _generate_neutral_plan))(rng)
+    plan = one(
+        rng, (generate_random_options, generate_random_options, _generate_sourcing_plan, _generate_neutral_plan)
+    )(rng)
     for _ in range(rng.between(1, 2) - bool(plan.faults)):
         plan = with_coincidence(rng, plan)
     for _ in range(one(rng, (0, 0, 1, 2))):
-        plan = with_fault(rng, plan)
+        plan = with_random_fault(rng, plan)
     return with_ambush(rng, plan, BEGIN_MS) if rng.below(4) == 0 else plan
 
 
@@ -59,7 +61,7 @@ def _generate_setup(rng: Rng, servers: int) -> Setup:
     return Setup(servers, quicker=8, snapshot_entries=entries, snapshot_part=part, routes_end=rng.below(2) == 0)
 
 
-def any_options(rng: Rng) -> Plan:
+def generate_random_options(rng: Rng) -> Plan:
     """Generate a fault-free plan whose streams, consumers and headers use any options that the API accepts."""
     setup, heal_ms = _generate_setup(rng, one(rng, (1, 1, 3))), BEGIN_MS + 4_000
     # A standalone server is cheap to simulate, so it gets more streams.
@@ -86,9 +88,9 @@ def _generate_source(rng: Rng, kind: str, origin: str, choices: tuple[Config, ..
     """Generate the configuration of a mirror or a source."""
 
     def accepts(source: Config) -> bool:
-        return accepted_stream({"name": "COPY", **_mirror_or_sources_config(kind, [source])}) is not None
+        return accepted_stream_config({"name": "COPY", **_mirror_or_sources_config(kind, [source])}) is not None
 
-    return merged(rng, {"name": origin}, choices, origin, accepts) if rng.below(3) else {"name": origin}
+    return merge_random_options(rng, {"name": origin}, choices, origin, accepts) if rng.below(3) else {"name": origin}
 
 
 def _generate_varied_client(rng: Rng, name: str, servers: int, base: Config) -> Vary:
@@ -96,13 +98,13 @@ def _generate_varied_client(rng: Rng, name: str, servers: int, base: Config) -> 
     action = Vary(BEGIN_MS, name.lower(), _STEPS, one(rng, (20, 50, 70)), name, one(rng, (min(3, servers),) * 3 + (1,)))
 
     def accepts(config: Config) -> bool:
-        return accepted_stream(replace(action, config=config).whole_config()) is not None
+        return accepted_stream_config(replace(action, config=config).whole_config()) is not None
 
-    action = replace(action, config=merged(rng, base, options.STREAM_OPTIONS, name, accepts))
-    stream = accepted_stream(action.whole_config())
+    action = replace(action, config=merge_random_options(rng, base, options.STREAM_OPTIONS, name, accepts))
+    stream = accepted_stream_config(action.whole_config())
     assert stream is not None, "the base configuration is valid"
     consumers = tuple(_generate_consumer(rng, stream, f"v{number}") for number in range(rng.below(3)))
-    action = replace(action, consumers=consumers, headers=options.header_sets(rng, stream))
+    action = replace(action, consumers=consumers, headers=options.random_header_sets(rng, stream))
     requests = tuple(_generate_request(rng, action, stream) for _ in range(rng.below(5)))
     return replace(action, requests=requests, keys=one(rng, (1, 3, 3, 7)), padding=one(rng, (0, 10, 300)))
 
@@ -110,7 +112,9 @@ def _generate_varied_client(rng: Rng, name: str, servers: int, base: Config) -> 
 def _generate_consumer(rng: Rng, stream: StreamConfig, name: str) -> Config:
     base: Config = {"name": name, "durable_name": name, "ack_policy": "explicit", "ack_wait": 500 * MILLISECOND}
     base |= {"deliver_subject": f"out.{stream.name.lower()}-{name}"} if rng.below(3) == 0 else {}
-    return merged(rng, base, options.CONSUMER_OPTIONS, stream.name, lambda c: accepted_consumer(c, stream) is not None)
+    return merge_random_options(
+        rng, base, options.CONSUMER_OPTIONS, stream.name, lambda c: accepted_consumer_config(c, stream) is not None
+    )
 
 
 def _generate_request(rng: Rng, action: Vary, stream: StreamConfig) -> Request:
@@ -123,7 +127,9 @@ def _generate_request(rng: Rng, action: Vary, stream: StreamConfig) -> Request:
         if "mirror" in whole and rng.below(3) == 0:
             whole = replace(action, config={}).whole_config() | {"storage": stream.storage.value}
         updates = tuple(option for option in options.STREAM_OPTIONS if "placement" not in option)
-        updated = merged(rng, whole, updates, name, lambda each: accepted_stream(each, stream) is not None)
+        updated = merge_random_options(
+            rng, whole, updates, name, lambda each: accepted_stream_config(each, stream) is not None
+        )
         return f"STREAM.UPDATE.{name}", updated
     subject = f"{name.lower()}.{rng.below(2)}"
     purges: tuple[Config, ...] = {}, {"filter": subject}, {"seq": seq}, {"keep": 2}, {"filter": subject, "keep": 1}
@@ -132,9 +138,11 @@ def _generate_request(rng: Rng, action: Vary, stream: StreamConfig) -> Request:
 
 
 def _generate_consumer_request(rng: Rng, config: Config, stream: StreamConfig, seq: int) -> Request:
-    name, old = f"{stream.name}.{config['name']}", accepted_consumer(config, stream)
-    accepts = partial(accepted_consumer, stream=stream, old=old)
-    new = merged(rng, config, options.CONSUMER_OPTIONS, stream.name, lambda each: accepts(each) is not None)
+    name, old = f"{stream.name}.{config['name']}", accepted_consumer_config(config, stream)
+    accepts = partial(accepted_consumer_config, stream=stream, old=old)
+    new = merge_random_options(
+        rng, config, options.CONSUMER_OPTIONS, stream.name, lambda each: accepts(each) is not None
+    )
     update: Request = f"CONSUMER.CREATE.{name}", {"stream_name": stream.name, "config": new}
     others: tuple[Request, ...] = (
         (f"CONSUMER.PAUSE.{name}", {"pause_until": f"2026-01-01T00:00:0{rng.between(2, 7)}Z"}),
@@ -153,7 +161,9 @@ def _generate_sourcing_plan(rng: Rng) -> Plan:
     actions: list[Action] = []
     for name in names:
         config: Config = (
-            stream_config(rng) if rng.below(4) == 0 else {"retention": one(rng, ("limits", "workqueue", "interest"))}
+            random_stream_config(rng)
+            if rng.below(4) == 0
+            else {"retention": one(rng, ("limits", "workqueue", "interest"))}
         )
         actions.append(AddStream(BEGIN_MS, name, one(rng, replicas), config=config))
     # The first copy that acknowledges a work queue's message removes it, so a work queue gets only one copy.
@@ -177,7 +187,7 @@ def _generate_sourcing_plan(rng: Rng) -> Plan:
         (),
         consumer,
         (Purge(at, "S1", keep=rng.below(3)),),
-        (DeleteMessages(at, any_size(rng, 40), 3, 2, "S1"),),
+        (DeleteMessages(at, random_size(rng, 40), 3, 2, "S1"),),
     )
     end_ms = heal_ms + _ELECTED_MS + RESUME_NS // MILLISECOND
     return _add_sourcing_fault(rng, Plan(heal_ms, end_ms, (), (*actions, *one(rng, extras)), setup))
@@ -204,10 +214,10 @@ def _generate_neutral_plan(rng: Rng) -> Plan:
     plan, actions = generate_fault_free(rng), list[Action]()
     for action in plan.clients or ():
         if isinstance(action, AddStream) and not (action.mirror or action.sources):
-            more = merged(rng, {}, options.NEUTRAL_STREAM_OPTIONS, action.stream, lambda _config: True)
+            more = merge_random_options(rng, {}, options.NEUTRAL_STREAM_OPTIONS, action.stream, lambda _config: True)
             actions.append(replace(action, config=more | action.config))
         elif isinstance(action, AddConsumer) and "deliver_subject" not in action.config:
-            more = merged(rng, {}, options.NEUTRAL_CONSUMER_OPTIONS, action.stream, lambda _config: True)
+            more = merge_random_options(rng, {}, options.NEUTRAL_CONSUMER_OPTIONS, action.stream, lambda _config: True)
             actions.append(replace(action, config=more | action.config))
         else:
             actions.append(action)

@@ -9,7 +9,7 @@ from typing import Final
 
 from refjs.types.units import Nanos
 from sim.histories.records import Failed
-from sim.wording import clipped
+from sim.wording import truncate_for_quote
 
 _CALLERS_SHOWN: Final = 2
 
@@ -31,7 +31,7 @@ def crash_record(at: Nanos, error: Exception) -> Failed:
         what = f"the assertion `{condition}` failed" + (f": {error}" if str(error) else "")
     functions = ", called by ".join(dict.fromkeys(each.name for each in (frame, *reversed(callers[-_CALLERS_SHOWN:]))))
     where = f"{frame.filename.rpartition('/')[2]}:{frame.lineno}, in {functions}"
-    return Failed(at, "core", (f"{clipped(what)} ({where})",), clipped(notes[0]) if notes else "")
+    return Failed(at, "core", (f"{truncate_for_quote(what)} ({where})",), truncate_for_quote(notes[0]) if notes else "")
 
 
 def _find_assert_condition(frame: FrameSummary) -> str:

@@ -37,7 +37,7 @@ class BadScenarioError(BadInputError):
     """A user's scenario is missing or broken. The error message is one sentence."""
 
 
-def file_of(name: str) -> Path | None:
+def scenario_file(name: str) -> Path | None:
     """Return the file part of a name such as ``FILE.py:NAME``, or None if the name has no file part."""
     found = _NAME.fullmatch(name)
     return Path(found["file"]) if found else None

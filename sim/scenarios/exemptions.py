@@ -20,6 +20,6 @@ BEYOND_REPAIR: Final = {
 }
 
 
-def all_except(*exemptions: Exemption) -> tuple[str, ...]:
+def properties_except(*exemptions: Exemption) -> tuple[str, ...]:
     """Return the ID of every property that none of ``exemptions`` names."""
     return tuple(name for name in PROPERTY_IDS if not any(name in exemption for exemption in exemptions))

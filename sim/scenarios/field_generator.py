@@ -47,7 +47,7 @@ def one(rng: Rng, choices: Sequence[T]) -> T:
     return choices[rng.below(len(choices))]
 
 
-def some(rng: Rng, choices: Sequence[T]) -> tuple[T, ...]:
+def random_subset(rng: Rng, choices: Sequence[T]) -> tuple[T, ...]:
     """Return a random non-empty subset of ``choices``, in the original order."""
     chosen = tuple(each for each in choices if rng.below(2))
     return chosen or (one(rng, choices),)
@@ -61,21 +61,21 @@ def shuffled(rng: Rng, choices: Sequence[T]) -> tuple[T, ...]:
     return tuple(order)
 
 
-def any_size(rng: Rng, most: int) -> int:
+def random_size(rng: Rng, most: int) -> int:
     """Return a random number from 1 to ``most``, with a roughly logarithmic distribution that favours small values."""
     return 1 + rng.below(min(most, 1 << rng.below(most.bit_length() + 1)))
 
 
-def soon_after(rng: Rng, earlier: Sequence[Fault]) -> int:
+def time_soon_after_fault(rng: Rng, earlier: Sequence[Fault]) -> int:
     """Return a random time just after a recent fault starts or ends, while servers are still reacting to it."""
     before = one(rng, earlier[-3:])
-    return before.at_ms + one(rng, (0, before.lasting_ms, before.lasting_ms)) + any_size(rng, 400) - 1
+    return before.at_ms + one(rng, (0, before.lasting_ms, before.lasting_ms)) + random_size(rng, 400) - 1
 
 
-def once_more(rng: Rng, earlier: Sequence[Fault]) -> Fault:
+def repeat_recent_fault(rng: Rng, earlier: Sequence[Fault]) -> Fault:
     """Repeat a recent fault just after it ends, to interrupt the cluster's recovery."""
     before = one(rng, earlier[-3:])
-    return msgspec.structs.replace(before, at_ms=before.at_ms + before.lasting_ms + any_size(rng, 400))
+    return msgspec.structs.replace(before, at_ms=before.at_ms + before.lasting_ms + random_size(rng, 400))
 
 
 _THEMES: Final = {
@@ -101,7 +101,7 @@ def _choice_generator(*choices: object) -> FieldGenerator:
 
 
 def _size_generator(most: int, least: int = 0) -> FieldGenerator:
-    return lambda rng, _scope: least + any_size(rng, most - least)
+    return lambda rng, _scope: least + random_size(rng, most - least)
 
 
 def _choose_target(rng: Rng, scope: Scope) -> str:
@@ -110,23 +110,23 @@ def _choose_target(rng: Rng, scope: Scope) -> str:
 
 def _choose_targets(rng: Rng, scope: Scope) -> tuple[str, ...]:
     servers = scope.servers + scope.joining
-    return one(rng, ((LEADER,), servers, some(rng, servers)))
+    return one(rng, ((LEADER,), servers, random_subset(rng, servers)))
 
 
 _KNOWN: Final[Mapping[str, FieldGenerator]] = {
     "at_ms": lambda rng, scope: rng.between(scope.from_ms, scope.until_ms),
-    "lasting_ms": lambda rng, _scope: one(rng, (50 + any_size(rng, 4_000), rng.between(*ELECTION_MS))),
+    "lasting_ms": lambda rng, _scope: one(rng, (50 + random_size(rng, 4_000), rng.between(*ELECTION_MS))),
     "target": _choose_target,
     "targets": _choose_targets,
     "isolated": _choose_targets,
     "server": lambda rng, scope: one(rng, scope.servers + scope.joining),
     "to": lambda rng, scope: one(rng, ("", one(rng, scope.servers + scope.joining))),
-    "members": lambda rng, scope: some(rng, scope.servers),
+    "members": lambda rng, scope: random_subset(rng, scope.servers),
     "order": lambda rng, scope: shuffled(rng, scope.servers),
     "back": lambda rng, scope: shuffled(rng, scope.servers),
     "client": lambda rng, scope: one(rng, scope.clients),
     "stream": lambda rng, scope: one(rng, scope.streams),
-    "writes": lambda rng, _scope: any_size(rng, one(rng, (4, 60))),
+    "writes": lambda rng, _scope: random_size(rng, one(rng, (4, 60))),
     "fate": _choice_generator(*Fate, Fate.TORN),
     "by_ms": lambda rng, _scope: rng.between(-5_000, 5_000),
     "drift_ppm": lambda rng, _scope: rng.between(-300_000, 300_000),
@@ -146,7 +146,7 @@ _KNOWN: Final[Mapping[str, FieldGenerator]] = {
     "max_bytes": _size_generator(50_000, 500),
     "max_streams": _choice_generator(0, 0, 1, 2),
     "max_consumers": _choice_generator(0, 0, 1, 2),
-    "off": lambda rng, scope: one(rng, ((), (), some(rng, scope.servers))),
+    "off": lambda rng, scope: one(rng, ((), (), random_subset(rng, scope.servers))),
     "tags": _choice_generator((), (), ("!jetstream",), ("new",)),
     "sync_interval_ms": _choice_generator(0, 20, 500),
     "every_ms": _choice_generator(5, 20, 20, 50, 50, 200),
@@ -197,7 +197,7 @@ def generate_instance(rng: Rng, kind: type[S], scope: Scope, **given: object) ->
     return msgspec.convert(values, kind, str_keys=True, strict=False)
 
 
-def regenerated(rng: Rng, step: S, scope: Scope) -> S:
+def regenerate_one_field(rng: Rng, step: S, scope: Scope) -> S:
     """Return a copy of a fault or action with a new random value in one field."""
     field = one(rng, msgspec.structs.fields(type(step)))
     if field.name in {"client", "consumer", "consumers", "stream", "subject", "ids"}:
@@ -216,6 +216,6 @@ def _generate_field_value(rng: Rng, field: msgspec.structs.FieldInfo, scope: Sco
     if field.required:
         if kind is not int:
             raise CannotGenerateError(field.name)
-        return any_size(rng, 1_000 if field.name.endswith("_ms") else 20)
+        return random_size(rng, 1_000 if field.name.endswith("_ms") else 20)
     default: object = field.default if field.default is not msgspec.NODEFAULT else field.default_factory()
-    return any_size(rng, 2 * default + 2) if kind is int and isinstance(default, int) and rng.below(2) else default
+    return random_size(rng, 2 * default + 2) if kind is int and isinstance(default, int) and rng.below(2) else default

@@ -33,7 +33,7 @@ from sim.plans.actions import Action, AddConsumer, AddStream, Ask, Converse, End
 from sim.plans.plan import Plan
 from sim.scenarios import configurations, outages
 from sim.scenarios.exemptions import BEYOND_REPAIR, STANDALONE
-from sim.scenarios.field_generator import any_size, generate_instance, one, some, vectors
+from sim.scenarios.field_generator import generate_instance, one, random_size, random_subset, vectors
 from sim.scenarios.plan_generator import (
     BEGIN_MS,
     FAULT_FREE_MS,
@@ -45,7 +45,7 @@ from sim.scenarios.plan_generator import (
     random_script,
     scope_of,
     with_ambush,
-    with_fault,
+    with_random_fault,
 )
 from sim.scenarios.run_checks import FOLLOWS
 from sim.scenarios.scenario import DRAIN_NS, Scenario
@@ -184,7 +184,7 @@ def with_scripts(plan: Plan, names: tuple[str, ...], traces: Mapping[str, dict[s
     return replace(plan, clients=(replace(playing, scripts=names, traces=dict(traces or {})),), end_ms=end_ms)
 
 
-def single_trace(playing: Play, servers: int, snapshot_entries: int = 10, spare_ms: int = 60_000) -> Plan:
+def single_trace_plan(playing: Play, servers: int, snapshot_entries: int = 10, spare_ms: int = 60_000) -> Plan:
     """Return a ``conformance_traces`` plan that lasts until ``playing`` has played the one trace that it contains.
 
     ``spare_ms`` is the additional time for requests that get no response on the simulated servers.
@@ -200,7 +200,7 @@ def _setup_for_scripts(servers: int, snapshot_entries: int) -> Setup:
     return replace(setup, snapshot_entries=snapshot_entries, exact_clocks=servers > 1)
 
 
-def single_vector(vector: str, servers: int) -> Plan:
+def single_vector_plan(vector: str, servers: int) -> Plan:
     """Return a ``conformance_vectors`` plan that runs one vector and has no other workload."""
     setup = Setup(servers=servers, quicker=8, snapshot_entries=10)
     return Plan(1, _LAST_MS, (), (Converse(FAULT_FREE_MS, "x1", (vector,)),), setup, "vectors", 0)
@@ -210,7 +210,7 @@ def _generate_admin_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
     """Generate a plan with random server tags, request rate, account limits and faults."""
     del servers
     count, every_ms = one(rng, (1, 3, 3, 4, 4, 5)), one(rng, (3, 20, 100))
-    tags = {server_name(number): some(rng, TAGS) for number in range(1, count + 1)}
+    tags = {server_name(number): random_subset(rng, TAGS) for number in range(1, count + 1)}
     setup = Setup(count, quicker=8, snapshot_entries=one(rng, SNAPSHOTS), routes_end=rng.below(2) == 0, tags=tags)
     heal_ms = BEGIN_MS + _ROUNDS * max(every_ms, 20)
     try_ms = heal_ms + _STABLE_MS
@@ -219,7 +219,7 @@ def _generate_admin_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
     if rng.below(3) == 0:
         plan = replace(plan, faults=(generate_instance(rng, Quota, scope_of(plan)),))
     for _ in range(rng.below(4)):
-        plan = with_fault(rng, plan)
+        plan = with_random_fault(rng, plan)
     return with_ambush(rng, plan, BEGIN_MS) if rng.below(2) else plan
 
 
@@ -229,7 +229,7 @@ def _generate_damage_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
     plan = generate_fault_free(rng)
     scope = dataclasses.replace(scope_of(plan), from_ms=BEGIN_MS + _PASSING_MS)
     faults: list[Fault] = []
-    for _ in range(any_size(rng, 4)):
+    for _ in range(random_size(rng, 4)):
         lasting = {"lasting_ms": rng.between(50, 500), "target": one(rng, scope.servers)}
         faults.append(generate_instance(rng, one(rng, _DAMAGES), scope, **lasting))
         if rng.below(2):

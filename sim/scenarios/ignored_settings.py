@@ -10,7 +10,7 @@ import sys
 from collections.abc import Iterator
 from typing import Final, NamedTuple, final
 
-from refjs.terminal import printable
+from refjs.terminal import escape_control_chars
 from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.cluster.raft_group import RaftGroup
 from sim.cluster.raft_steps import RaftSteps
@@ -86,7 +86,7 @@ def ignored_settings(scenario: Scenario, plan: Plan) -> list[str]:
 def print_ignored_settings(scenario: Scenario, plan: Plan) -> None:
     """Print the sentences of ``ignored_settings`` to standard error."""
     for note in ignored_settings(scenario, plan):
-        print(printable(f"note: {note}"), file=sys.stderr)
+        print(escape_control_chars(f"note: {note}"), file=sys.stderr)
 
 
 def _find_ignored_settings(plan: Plan, unsupported: _Unsupported) -> Iterator[str]:

@@ -1,6 +1,6 @@
 """Scenarios that replace and reconfigure servers, move and scale streams, and lower storage limits.
 
-This module also generates the operator actions of fuzzed plans (``with_operator``).
+This module also generates the operator actions of fuzzed plans (``with_operator_actions``).
 """
 
 from __future__ import annotations
@@ -42,9 +42,9 @@ from sim.plans.actions import (
     Work,
 )
 from sim.plans.plan import Plan
-from sim.scenarios.field_generator import Scope, any_size, generate_instance, one, shuffled
+from sim.scenarios.field_generator import Scope, generate_instance, one, random_size, shuffled
 from sim.scenarios.scenario import Scenario
-from sim.scenarios.survivable_faults import survivable
+from sim.scenarios.survivable_faults import assess_survivability
 from sim.world.setup import Setup, server_name
 
 _HEAL_MS: Final = 45_000
@@ -141,27 +141,27 @@ def _generate_removal_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
     return Plan(_HEAL_MS, _END_MS, tuple(faults), clients=(*_CLIENTS, *orders))
 
 
-def with_time(plan: Plan) -> Plan:
+def with_catch_up_time(plan: Plan) -> Plan:
     """Extend the plan so that newly joined servers have time to receive their streams."""
     return replace(plan, end_ms=max(plan.end_ms, plan.heal_ms + _STABLE_MS)) if max_joining(plan.faults) else plan
 
 
-def can_be_operated(plan: Plan) -> bool:
+def can_run_operator_actions(plan: Plan) -> bool:
     """Return whether the plan has enough servers and lasts long enough for its operator actions."""
     if (plan.setup or Setup()).servers == 1:
         return not any(isinstance(fault, Operation) for fault in plan.faults)
-    return max_joining(plan.faults) <= _JOINING_MAX and with_time(plan) == plan
+    return max_joining(plan.faults) <= _JOINING_MAX and with_catch_up_time(plan) == plan
 
 
-def with_operator(rng: Rng, plan: Plan, scope_of: Callable[[Plan], Scope]) -> Plan:
+def with_operator_actions(rng: Rng, plan: Plan, scope_of: Callable[[Plan], Scope]) -> Plan:
     """Extend a fault-free plan with operator actions that change servers, stream placement and limits."""
     setup = plan.setup or Setup()
     if setup.servers == 1:
         return _with_extra_fault(plan, generate_instance(rng, one(rng, _OF_ONE), scope_of(plan)))
     plan = _with_r1_consumers(rng, plan)
-    for _ in range(any_size(rng, 4)):
+    for _ in range(random_size(rng, 4)):
         more = _with_extra_fault(plan, generate_instance(rng, one(rng, _KINDS), scope_of(plan)))
-        if can_be_operated(more) and survivable(more, setup).survivable:
+        if can_run_operator_actions(more) and assess_survivability(more, setup).survivable:
             plan = more
     return _with_placement(rng, plan, scope_of(plan)) if len(plan.server_names) > _REPLICAS else plan
 
@@ -172,7 +172,7 @@ def _with_extra_fault(plan: Plan, fault: Fault) -> Plan:
         fault = replace(fault, lasting_ms=fault.lasting_ms + _EMPTIED_MS)
     later = max(0, fault.at_ms + _EMPTIED_MS - plan.heal_ms) if max_joining([fault]) else 0
     plan = replace(plan, heal_ms=plan.heal_ms + later, end_ms=plan.end_ms + later)
-    return with_time(replace(plan, faults=(*plan.faults, fault)))
+    return with_catch_up_time(replace(plan, faults=(*plan.faults, fault)))
 
 
 def _with_r1_consumers(rng: Rng, plan: Plan) -> Plan:

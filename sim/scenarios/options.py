@@ -184,7 +184,9 @@ def named(value: object, stream: str) -> object:
     return msgspec.json.decode(text)
 
 
-def merged(rng: Rng, base: Config, options: Sequence[Config], stream: str, accepts: Callable[[Config], bool]) -> Config:
+def merge_random_options(
+    rng: Rng, base: Config, options: Sequence[Config], stream: str, accepts: Callable[[Config], bool]
+) -> Config:
     """Merge a random number of ``options`` for a stream into ``base``, except those that ``accepts`` rejects."""
     config, most = base, max(1, len(options) // one(rng, (3, 6, 12)))
     for option in shuffled(rng, options)[: rng.between(1, most + 1)]:
@@ -194,7 +196,7 @@ def merged(rng: Rng, base: Config, options: Sequence[Config], stream: str, accep
     return config
 
 
-def accepted_stream(config: Config, old: StreamConfig | None = None) -> StreamConfig | None:
+def accepted_stream_config(config: Config, old: StreamConfig | None = None) -> StreamConfig | None:
     """Return the configuration that results from a create request or an update of ``old``, or None if it is refused."""
     asked = decode_stream_config(msgspec.json.encode(config), DEFAULT)
     if isinstance(asked, ApiError) or (old is None and stream_rules.check_create(asked.config) is not None):
@@ -205,7 +207,9 @@ def accepted_stream(config: Config, old: StreamConfig | None = None) -> StreamCo
     return None if isinstance(filled, ApiError) else filled
 
 
-def accepted_consumer(config: Config, stream: StreamConfig, old: ConsumerConfig | None = None) -> ConsumerConfig | None:
+def accepted_consumer_config(
+    config: Config, stream: StreamConfig, old: ConsumerConfig | None = None
+) -> ConsumerConfig | None:
     """Return the configuration that results from a create request or an update of ``old``, or None if it is refused."""
     asked = decode_consumer_create(msgspec.json.encode({"stream_name": stream.name, "config": config}), DEFAULT)
     if isinstance(asked, ApiError) or apply_create_subject(asked, [stream.name, str(config["name"])]) is not None:
@@ -217,7 +221,7 @@ def accepted_consumer(config: Config, stream: StreamConfig, old: ConsumerConfig 
     return None if error or (old is not None and consumer_rules.check_update(old, filled)) else filled
 
 
-def header_sets(rng: Rng, stream: StreamConfig) -> tuple[Headers, ...]:
+def random_header_sets(rng: Rng, stream: StreamConfig) -> tuple[Headers, ...]:
     """Generate the headers of consecutive messages, with some special values for every feature that a stream allows."""
     chosen: list[tuple[Headers, ...]] = [({},)] * rng.below(4)
     for option, choices in HEADERS.items():

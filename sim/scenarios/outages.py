@@ -10,7 +10,7 @@ from sim.checkers.availability import STEP_DOWN_NS
 from sim.faults import LEADER, Bridge, Clog, Fault, HandOver, Kill, Partition, Pause, PowerFailure
 from sim.plans.actions import AddConsumer, AddStream, Publish, Pull
 from sim.plans.plan import Plan
-from sim.scenarios.field_generator import any_size, one, shuffled
+from sim.scenarios.field_generator import one, random_size, shuffled
 from sim.scenarios.plan_generator import BEGIN_MS, QUIET_MS, SNAPSHOTS
 from sim.world.setup import Setup
 
@@ -32,7 +32,7 @@ def generate(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
     outage = _generate_outage(rng, at, minority)
     before: tuple[tuple[Fault, ...], ...] = (
         (),
-        (Kill(at - 1_000, 1_000 + any_size(rng, 300) - 150, other),),
+        (Kill(at - 1_000, 1_000 + random_size(rng, 300) - 150, other),),
         (Partition(at - 1_200, 1_200, (other,)),),
         (HandOver(at - rng.below(5), 0, "S1", to=one(rng, (first, other))),),
         (PowerFailure(at - 100, 100, setup.server_names),),

@@ -63,16 +63,16 @@ from sim.scenarios.field_generator import (
     ELECTION_MS,
     CannotGenerateError,
     Scope,
-    any_size,
     generate_instance,
-    once_more,
     one,
+    random_size,
+    repeat_recent_fault,
     shuffled,
-    soon_after,
+    time_soon_after_fault,
     vectors,
 )
-from sim.scenarios.maintenance import can_be_operated, with_operator, with_time
-from sim.scenarios.survivable_faults import damages, survivable
+from sim.scenarios.maintenance import can_run_operator_actions, with_catch_up_time, with_operator_actions
+from sim.scenarios.survivable_faults import assess_survivability, destroys_synced_data
 from sim.world.setup import Setup
 
 BEGIN_MS: Final = 1_200
@@ -155,14 +155,14 @@ def generate(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
         return with_changing_leaders(rng, _generate_concurrent_plan(rng))
     plan = generate_fault_free(rng)
     if rng.below(4) == 0:
-        plan = with_operator(rng, plan, scope_of)
+        plan = with_operator_actions(rng, plan, scope_of)
     heal_ms, clients = plan.heal_ms, plan.clients or ()
-    for _ in range(any_size(rng, 8) if rng.below(16) else 0):
-        plan = with_fault(rng, plan)
+    for _ in range(random_size(rng, 8) if rng.below(16) else 0):
+        plan = with_random_fault(rng, plan)
     if (plan.setup or Setup()).servers > 1 and rng.below(3) == 0:
         plan = with_changing_leaders(rng, plan)
     if (plan.setup or Setup()).servers > 1 and rng.below(6) == 0:
-        plan = with_loose_contact(rng, plan, BEGIN_MS)
+        plan = with_flapping_partition(rng, plan, BEGIN_MS)
     if rng.below(6) == 0:
         plan = _with_blackout(rng, plan)
     while rng.below(3) == 0:
@@ -218,13 +218,13 @@ def scope_of(plan: Plan) -> Scope:
     )
 
 
-def with_fault(rng: Rng, plan: Plan) -> Plan:
+def with_random_fault(rng: Rng, plan: Plan) -> Plan:
     """Add a random survivable fault to the plan, or leave the plan unchanged if three attempts fail."""
     for _ in range(3):
         with suppress(CannotGenerateError):
             fault = _generate_next_fault(rng, plan)
-            more = with_time(replace(plan, faults=(*plan.faults, fault)))
-            if fault.at_ms <= plan.heal_ms and is_covered(more):
+            more = with_catch_up_time(replace(plan, faults=(*plan.faults, fault)))
+            if fault.at_ms <= plan.heal_ms and is_feasible_and_survivable(more):
                 return more
     return plan
 
@@ -233,8 +233,8 @@ def _generate_next_fault(rng: Rng, plan: Plan) -> Fault:
     """Generate a fault that starts at a random time, closely follows an earlier fault, or repeats an earlier fault."""
     way = rng.below(6) if plan.faults else -1
     if way == 0:
-        return once_more(rng, plan.faults)
-    timing = {"at_ms": soon_after(rng, plan.faults)} if way in {1, 2} else {}
+        return repeat_recent_fault(rng, plan.faults)
+    timing = {"at_ms": time_soon_after_fault(rng, plan.faults)} if way in {1, 2} else {}
     fault: Fault = generate_instance(rng, one(rng, _FAULTS), scope_of(plan), **timing)
     return fault
 
@@ -250,11 +250,11 @@ def with_changing_leaders(rng: Rng, plan: Plan) -> Plan:
         cut_off = Partition(at, lasting), Partition(at, lasting, heard=True)
         ways: tuple[Fault, ...] = (*cut_off, Pause(at, lasting), StepDown(at, 300, 100))
         faults.append(one(rng, ways))
-        at += faults[-1].lasting_ms + any_size(rng, 500)
+        at += faults[-1].lasting_ms + random_size(rng, 500)
     return replace(plan, faults=tuple(faults))
 
 
-def with_loose_contact(rng: Rng, plan: Plan, from_ms: int) -> Plan:
+def with_flapping_partition(rng: Rng, plan: Plan, from_ms: int) -> Plan:
     """Add repeated partitions that interrupt one server each time it starts to catch up."""
     setup = plan.setup or Setup()
     server, trip_ms = one(rng, setup.server_names), 2 * setup.latency_ns // MILLISECOND
@@ -269,11 +269,14 @@ def _with_blackout(rng: Rng, plan: Plan) -> Plan:
     """Add a cluster-wide power failure that occurs while a disk is slow or soon after a disk is lost."""
     servers = (plan.setup or Setup()).server_names
     at, server = rng.between(BEGIN_MS + 300, plan.heal_ms - 100), one(rng, servers)
-    before = SlowDisk(at - 300, 1_000, server, any_size(rng, 1_000)), LostDisk(at - 300, rng.between(50, 300), server)
+    before = (
+        SlowDisk(at - 300, 1_000, server, random_size(rng, 1_000)),
+        LostDisk(at - 300, rng.between(50, 300), server),
+    )
     cut = PowerFailure(at, rng.between(50, 1_000), servers, one(rng, tuple(Fate)))
     for first in (one(rng, before), before[0]):
         more = replace(plan, faults=(*plan.faults, first, cut))
-        if is_covered(more):
+        if is_feasible_and_survivable(more):
             return more
     return plan
 
@@ -293,15 +296,15 @@ def with_ambush(rng: Rng, plan: Plan, from_ms: int) -> Plan:
         cue=cue,
         blow=blow,
         victim=one(rng, (Victim.ITSELF, Victim.ITSELF, Victim.LEADER, *Victim)),
-        down_ms=one(rng, (any_size(rng, 100), rng.between(100, ELECTION_MS[1]))),
-        writes=one(rng, (0, any_size(rng, 8))) if blow is Blow.POWER_FAILURE else 0,
+        down_ms=one(rng, (random_size(rng, 100), rng.between(100, ELECTION_MS[1]))),
+        writes=one(rng, (0, random_size(rng, 8))) if blow is Blow.POWER_FAILURE else 0,
     )
-    slow = [SlowDisk(at, ambush.lasting_ms, name, any_size(rng, 100)) for name in setup.server_names]
+    slow = [SlowDisk(at, ambush.lasting_ms, name, random_size(rng, 100)) for name in setup.server_names]
     faults = (*_provoke_cue(rng, cue, at, setup.server_names), ambush, *(slow if rng.below(4) == 0 else ()))
     if cue in (*_OF_SNAPSHOTS, Cue.COMPACTS_ITS_LOG):
         setup = replace(setup, snapshot_entries=one(rng, SNAPSHOTS[:3]), snapshot_part=one(rng, (128, 512)))
     more = replace(plan, faults=(*plan.faults, *faults), setup=setup)
-    return more if is_covered(more) else plan
+    return more if is_feasible_and_survivable(more) else plan
 
 
 def _provoke_cue(rng: Rng, cue: Cue, at: int, servers: tuple[str, ...]) -> tuple[Fault, ...]:
@@ -312,8 +315,8 @@ def _provoke_cue(rng: Rng, cue: Cue, at: int, servers: tuple[str, ...]) -> tuple
     if cue in _OF_SNAPSHOTS + _OF_ELECTIONS:
         return (one(rng, lags if cue in _OF_SNAPSHOTS else falls),)
     baits: dict[Cue, Fault] = {
-        Cue.STARTS: Kill(at + 1, any_size(rng, 100), server),
-        Cue.TRUNCATES_A_FILE: PowerFailure(at, 100, servers, Fate.TORN, any_size(rng, 8)),
+        Cue.STARTS: Kill(at + 1, random_size(rng, 100), server),
+        Cue.TRUNCATES_A_FILE: PowerFailure(at, 100, servers, Fate.TORN, random_size(rng, 8)),
         Cue.HANDS_OVER: StepDown(at, 300, 100),
         Cue.CHANGES_MEMBERS: Reshape(at, away, shuffled(rng, servers)[: rng.between(1, len(servers))]),
         Cue.REFILLS_ITS_LOG: LostDisk(at, 100, server),
@@ -321,14 +324,16 @@ def _provoke_cue(rng: Rng, cue: Cue, at: int, servers: tuple[str, ...]) -> tuple
     return (baits[cue],) if cue in baits else ()
 
 
-def is_covered(plan: Plan) -> bool:
+def is_feasible_and_survivable(plan: Plan) -> bool:
     """Return whether the plan's operator actions are feasible and its faults are survivable."""
-    if not can_be_operated(plan):
+    if not can_run_operator_actions(plan):
         return False
-    return not any(map(damages, plan.faults)) or survivable(plan, plan.setup or Setup()).survivable
+    return (
+        not any(map(destroys_synced_data, plan.faults)) or assess_survivability(plan, plan.setup or Setup()).survivable
+    )
 
 
-def with_action(rng: Rng, plan: Plan) -> Plan:
+def with_random_action(rng: Rng, plan: Plan) -> Plan:
     """Add a random client action to the plan, or leave the plan unchanged if generation fails."""
     actions = plan.clients or ()
     with suppress(CannotGenerateError):
@@ -356,7 +361,7 @@ def _generate_action(rng: Rng, plan: Plan, name: str) -> Action:
     if kind is Purge:
         given["subject"] = one(rng, ("", f"{stream.lower()}.{one(rng, _TOKENS)}"))
         if rng.below(2):
-            given |= {"keep": 0, "seq": any_size(rng, 200)}
+            given |= {"keep": 0, "seq": random_size(rng, 200)}
     if kind is Burst:
         given["atomic"] = "allow_atomic" in config
     action: Action = generate_instance(rng, kind, scope, **given)
@@ -400,7 +405,7 @@ def _generate_clients(rng: Rng, setup: Setup, heal_ms: int) -> tuple[Action, ...
     actions = _generate_mixed_workload(rng, setup, heal_ms) if special is None else special(rng, setup.servers)
     plan = Plan(heal_ms, heal_ms + 1, (), actions, setup)
     for _ in range(rng.below(5)):
-        plan = with_action(rng, plan)
+        plan = with_random_action(rng, plan)
     return plan.clients or ()
 
 
@@ -425,9 +430,9 @@ def _generate_late_acker(rng: Rng, servers: int) -> tuple[Action, ...]:
     """Generate a client that acknowledges each message only after the ack wait has expired."""
     stream, consumer, wait = _STREAMS[0], _CONSUMERS[0], one(rng, (50, 200))
     config: dict[str, object] = {"ack_wait": wait * MILLISECOND, "max_deliver": one(rng, (-1, -1, 3))}
-    late = {"work_ms": wait + any_size(rng, wait), "nak_delay_ms": one(rng, (0, 500, 1_000)), "nak_one_in": 2}
+    late = {"work_ms": wait + random_size(rng, wait), "nak_delay_ms": one(rng, (0, 500, 1_000)), "nak_one_in": 2}
     return (
-        AddStream(BEGIN_MS, stream, one(rng, (1, min(3, servers))), config=stream_config(rng)),
+        AddStream(BEGIN_MS, stream, one(rng, (1, min(3, servers))), config=random_stream_config(rng)),
         AddConsumer(BEGIN_MS, stream, consumer, config),
         Publish(0, "p1", 12, 100, stream=stream, subject=f"{stream.lower()}.{_TOKENS[0]}"),
         replace(Work(0, "q1", one(rng, (1, 1, 3)), term_one_in=5, stream=stream, consumer=consumer), **late),
@@ -464,7 +469,7 @@ def _generate_mixed_workload(rng: Rng, setup: Setup, heal_ms: int) -> tuple[Acti
     ]
     consumers = [
         AddConsumer(
-            BEGIN_MS, stream.stream, name, _vary_consumer_config(rng, stream, consumer_config(rng, stream, name))
+            BEGIN_MS, stream.stream, name, _vary_consumer_config(rng, stream, random_consumer_config(rng, stream, name))
         )
         for stream in streams
         for name in _choose_consumer_names(rng, stream)
@@ -598,7 +603,7 @@ def _choose_consumer_names(rng: Rng, stream: AddStream) -> tuple[str, ...]:
 def add_stream(rng: Rng, name: str, servers: int) -> AddStream:
     """Generate a stream whose limits can be reached within seconds."""
     replicas = one(rng, tuple(number for number in (1, 3, 3, 3, 5) if number <= servers))
-    return AddStream(BEGIN_MS, name, replicas, config=stream_config(rng))
+    return AddStream(BEGIN_MS, name, replicas, config=random_stream_config(rng))
 
 
 def _enable_random_features(rng: Rng, stream: AddStream) -> AddStream:
@@ -611,7 +616,7 @@ def _enable_random_features(rng: Rng, stream: AddStream) -> AddStream:
     return replace(stream, config=stream.config | more)
 
 
-def stream_config(rng: Rng) -> dict[str, object]:
+def random_stream_config(rng: Rng) -> dict[str, object]:
     """Generate a stream configuration with random retention, limits and duplicate window."""
     config: dict[str, object] = {}
     retention = one(rng, ("limits", "limits", "workqueue", "interest"))
@@ -620,11 +625,11 @@ def stream_config(rng: Rng) -> dict[str, object]:
     if rng.below(4) == 0:
         config["storage"] = "memory"
     if rng.below(3) == 0:
-        config["max_msgs"] = any_size(rng, 100)
+        config["max_msgs"] = random_size(rng, 100)
     if rng.below(6) == 0:
-        config["max_bytes"] = 5_000 + any_size(rng, 50_000)
+        config["max_bytes"] = 5_000 + random_size(rng, 50_000)
     if rng.below(4) == 0:
-        config["max_msgs_per_subject"] = any_size(rng, 30)
+        config["max_msgs_per_subject"] = random_size(rng, 30)
     if rng.below(4) == 0 and ("max_msgs" in config or "max_bytes" in config):
         config["discard"] = "new"
     window = one(rng, (100, 300, 1_000, 3_000)) * MILLISECOND if rng.below(2) else 0
@@ -637,15 +642,15 @@ def stream_config(rng: Rng) -> dict[str, object]:
     return config
 
 
-def consumer_config(rng: Rng, stream: AddStream, name: str) -> dict[str, object]:
+def random_consumer_config(rng: Rng, stream: AddStream, name: str) -> dict[str, object]:
     """Generate a consumer configuration with a random ack wait, delivery limits and filter."""
     config: dict[str, object] = {"ack_wait": one(rng, (50, 200, 500, 1_000, 3_000)) * MILLISECOND}
     if name == _PUSHED:
         config |= {"deliver_subject": f"out.{stream.stream.lower()}", "deliver_group": "clerks"}
     if rng.below(3) == 0:
-        config["max_deliver"] = any_size(rng, 6)
+        config["max_deliver"] = random_size(rng, 6)
     if rng.below(3) == 0:
-        config["max_ack_pending"] = any_size(rng, 30)
+        config["max_ack_pending"] = random_size(rng, 30)
     if stream.config.get("retention") == "workqueue":
         return config
     if rng.below(5) == 0:
@@ -665,7 +670,7 @@ def _vary_consumer_config(rng: Rng, stream: AddStream, config: dict[str, object]
     if "filter_subject" in config and rng.below(2):
         more["filter_subject"] = f"{stream.stream.lower()}.*"
     if "deliver_policy" not in config and "retention" not in stream.config and rng.below(8) == 0:
-        more |= {"deliver_policy": "by_start_sequence", "opt_start_seq": any_size(rng, 50)}
+        more |= {"deliver_policy": "by_start_sequence", "opt_start_seq": random_size(rng, 50)}
     if isinstance(wait, int) and isinstance(most, int) and most > len(_LONGER) and rng.below(2):
         more["backoff"] = [wait * times for times in _LONGER]
     if rng.below(8) == 0:
@@ -689,12 +694,12 @@ def _generate_rare_action(rng: Rng, plan: Plan) -> tuple[Action, ...]:
     late = rng.between(scope.until_ms // 2, scope.until_ms + _LATE_MS)
     kind = one(rng, (Crash, Scale, Update, _generate_limit_decrease, Delete))
     if kind is Crash:
-        return (Crash(at, one(rng, scope.clients), any_size(rng, 3_000)),)
+        return (Crash(at, one(rng, scope.clients), random_size(rng, 3_000)),)
     if kind is Scale:
         replicas = one(rng, tuple(number for number in (1, 3, 5) if number <= len(scope.servers)))
         return (Scale(at, replicas, stream),)
     if kind is Update:
-        config = {"max_msgs": any_size(rng, 100)} | stream_config(rng)
+        config = {"max_msgs": random_size(rng, 100)} | random_stream_config(rng)
         return (Update(at, {name: value for name, value in config.items() if name not in _DURATIONS}, stream),)
     return (
         (_generate_limit_decrease(rng, late, stream),)
@@ -707,8 +712,8 @@ def _generate_limit_decrease(rng: Rng, at: int, stream: str) -> Update:
     """Generate an update that lowers a stream limit late in the run, when no later publish will trigger the limit."""
     age = one(rng, (200, 1_000)) * MILLISECOND
     limits: tuple[dict[str, object], ...] = (
-        {"max_msgs": any_size(rng, 50)},
-        {"max_msgs_per_subject": any_size(rng, 20)},
+        {"max_msgs": random_size(rng, 50)},
+        {"max_msgs_per_subject": random_size(rng, 20)},
         {"max_age": age, "duplicate_window": age},
     )
     return Update(at, one(rng, limits), stream)
@@ -722,5 +727,5 @@ def _generate_deletion(rng: Rng, plan: Plan, at: int) -> tuple[Action, ...]:
         return (Delete(at, stream, consumer),)
     stream = one(rng, scope.streams)
     created = [action for action in plan.clients or () if isinstance(action, AddStream) and action.stream == stream]
-    again = [replace(action, at_ms=at + any_size(rng, 2_000)) for action in created[:1] if rng.below(2)]
+    again = [replace(action, at_ms=at + random_size(rng, 2_000)) for action in created[:1] if rng.below(2)]
     return Delete(at, stream), *again

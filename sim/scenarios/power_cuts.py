@@ -14,7 +14,7 @@ from sim.cluster.standalone_server import StandaloneServer
 from sim.faults import LEADER, Fault, PowerFailure
 from sim.plans.actions import Action, AddConsumer, AddStream, Burst, Publish, Pull
 from sim.plans.plan import Plan
-from sim.scenarios.exemptions import SHORT_RUN, STANDALONE, all_except
+from sim.scenarios.exemptions import SHORT_RUN, STANDALONE, properties_except
 from sim.scenarios.scenario import Scenario
 from sim.world.disk import Fate
 from sim.world.setup import Setup
@@ -38,7 +38,7 @@ def standalone() -> Scenario:
         partial(_generate_plan, 0),
         clients=_build_workload(1, 0),
         setup=Setup(servers=1),
-        properties=all_except(STANDALONE),
+        properties=properties_except(STANDALONE),
     )
 
 
@@ -51,7 +51,7 @@ def power_cuts() -> Scenario:
         partial(JetStreamCluster, quicker=_QUICKER),
         partial(_generate_plan, _ELECTED_MS),
         clients=_build_workload(3, _ELECTED_MS),
-        properties=all_except(SHORT_RUN),
+        properties=properties_except(SHORT_RUN),
     )
 
 

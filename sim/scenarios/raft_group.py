@@ -41,9 +41,16 @@ from sim.histories.history import History
 from sim.plans.actions import Action, appending
 from sim.plans.plan import Plan
 from sim.scenarios.chaos_plan import chaos
-from sim.scenarios.exemptions import SHORT_RUN, all_except
-from sim.scenarios.field_generator import Scope, any_size, generate_instance, once_more, one, soon_after
-from sim.scenarios.plan_generator import is_covered, with_ambush, with_loose_contact
+from sim.scenarios.exemptions import SHORT_RUN, properties_except
+from sim.scenarios.field_generator import (
+    Scope,
+    generate_instance,
+    one,
+    random_size,
+    repeat_recent_fault,
+    time_soon_after_fault,
+)
+from sim.scenarios.plan_generator import is_feasible_and_survivable, with_ambush, with_flapping_partition
 from sim.scenarios.scenario import Scenario
 from sim.world.network import Network
 from sim.world.setup import Setup
@@ -106,7 +113,7 @@ def raft_fuzz() -> Scenario:
         question="A bare Raft group runs with random settings and back-to-back faults. Do all properties hold?",
         deploy=_deploy_with_random_config,
         plan=_generate_plan,
-        properties=all_except(SHORT_RUN),
+        properties=properties_except(SHORT_RUN),
     )
 
 
@@ -149,19 +156,19 @@ def _generate_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
     ambushes = one(rng, (0, 1, 2, 3))
     for _ in range(ambushes):
         plan = with_ambush(rng, plan, _BEGIN_MS)
-    for _ in range(any_size(rng, _FAULTS_MAX) if ambushes else rng.between(4, _FAULTS_MAX)):
+    for _ in range(random_size(rng, _FAULTS_MAX) if ambushes else rng.between(4, _FAULTS_MAX)):
         kind = one(rng, kinds)
         fault: Fault = generate_instance(
             rng, kind, scope, **_generate_fault_timing(rng, plan.faults), **_generate_delays(rng, kind)
         )
         if plan.faults and rng.below(4) == 0:
-            fault = once_more(rng, plan.faults)
+            fault = repeat_recent_fault(rng, plan.faults)
         more = replace(plan, faults=(*plan.faults, fault))
-        if fault.at_ms < _HEAL_MS and is_covered(more):
+        if fault.at_ms < _HEAL_MS and is_feasible_and_survivable(more):
             plan = more
     if rng.below(8) == 0:
         plan = replace(plan, faults=(*plan.faults, _isolate_new_leaders(rng)))
-    return with_loose_contact(rng, plan, _BEGIN_MS) if rng.below(4) == 0 else plan
+    return with_flapping_partition(rng, plan, _BEGIN_MS) if rng.below(4) == 0 else plan
 
 
 def _isolate_new_leaders(rng: Rng) -> Ambush:
@@ -179,7 +186,7 @@ def _generate_delays(rng: Rng, kind: type[Fault]) -> dict[str, int]:
 
 def _generate_fault_timing(rng: Rng, earlier: tuple[Fault, ...]) -> dict[str, int]:
     """Generate a fault's start time and duration. A fault is either very short or lasts several election timeouts."""
-    timing = {"lasting_ms": one(rng, (any_size(rng, _ELECTION_MS), rng.between(_ELECTION_MS, 8 * _ELECTION_MS)))}
+    timing = {"lasting_ms": one(rng, (random_size(rng, _ELECTION_MS), rng.between(_ELECTION_MS, 8 * _ELECTION_MS)))}
     if earlier and rng.below(4):
-        timing["at_ms"] = soon_after(rng, earlier)
+        timing["at_ms"] = time_soon_after_fault(rng, earlier)
     return timing

@@ -20,7 +20,7 @@ from sim.scenarios.cluster import (
     upgrade,
 )
 from sim.scenarios.concurrent_writes import concurrent_writes
-from sim.scenarios.custom import file_of, load_scenario
+from sim.scenarios.custom import load_scenario, scenario_file
 from sim.scenarios.findings import FINDINGS
 from sim.scenarios.fuzz import (
     concurrent_admin,
@@ -137,7 +137,7 @@ def scenario_named(name: str) -> Scenario:
     Raises ``UnknownScenarioError`` for an unknown built-in name, and ``BadScenarioError`` if the file does not define
     the scenario.
     """
-    if file_of(name) is not None:
+    if scenario_file(name) is not None:
         return load_scenario(name)
     scenario = SCENARIOS.get(name) or _FOR_PLANS.get(name)
     if scenario is None:

@@ -16,7 +16,7 @@ from sim.clients.puller import LATE_NS
 from sim.histories.history import History
 from sim.histories.records import AppRan, Began, Ended, Failed
 from sim.plans.plan import plan_of
-from sim.scenarios.survivable_faults import survivable
+from sim.scenarios.survivable_faults import assess_survivability
 from sim.world.setup import Setup
 
 LOSSES: Final = frozenset({"P1", "P2", "P3", "P6", "P12", "C3", "C4", "C6"})
@@ -107,7 +107,7 @@ def _check_with_plan(history: History, properties: Iterable[str]) -> CheckResult
     plan = None if result.kind is Kind.OK else plan_of(history)
     if plan is None:
         return result
-    cover = survivable(plan, plan.setup or Setup())
+    cover = assess_survivability(plan, plan.setup or Setup())
     if cover.survivable or not any(not verdict.ok and verdict.property_id in LOSSES for verdict in result.verdicts):
         return result
     why = "; ".join(cover.reasons)

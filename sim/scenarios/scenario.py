@@ -26,7 +26,7 @@ from sim.plans.nemesis import Deployment, Nemesis
 from sim.plans.plan import BadPlanError, Plan, check, with_trace_files
 from sim.scenarios.crashes import crash_record
 from sim.scenarios.run_checks import CustomChecker, check_run
-from sim.scenarios.survivable_faults import survivable
+from sim.scenarios.survivable_faults import assess_survivability
 from sim.world.capture import Capture
 from sim.world.network import Network
 from sim.world.releases import Release
@@ -192,7 +192,7 @@ def promised(scenario: Scenario, plan: Plan) -> tuple[str, ...]:
     first, properties = setup.profile, scenario.properties
     if setup.servers == 1:
         properties = tuple(each for each in properties if each not in scenario.only_of_groups)
-    if scenario.only_if_survivable and not survivable(plan, setup).survivable:
+    if scenario.only_if_survivable and not assess_survivability(plan, setup).survivable:
         properties = tuple(each for each in properties if each not in scenario.only_if_survivable)
     releases = {first or Release.SAFE, *(fault.profile for fault in plan.faults if isinstance(fault, Upgrade))}
     if releases != {Release.SAFE}:

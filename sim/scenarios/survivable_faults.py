@@ -53,7 +53,7 @@ class Cover:
     reasons: tuple[str, ...] = ()
 
 
-def survivable(plan: Plan, setup: Setup) -> Cover:
+def assess_survivability(plan: Plan, setup: Setup) -> Cover:
     """Determine whether all acknowledged data must survive ``plan``."""
     reasons = [_BYZANTINE.format(who=fault.target) for fault in plan.faults if isinstance(fault, StaleRestore)]
     reasons += [
@@ -72,7 +72,7 @@ def survivable(plan: Plan, setup: Setup) -> Cover:
     return Cover(not reasons, tuple(dict.fromkeys(reasons)))
 
 
-def damages(fault: Fault) -> bool:
+def destroys_synced_data(fault: Fault) -> bool:
     """Return whether a fault destroys fsynced data."""
     return isinstance(
         fault, LostDisk | BitFlips | Truncation | StaleRestore | MisdirectedWrites | Replace | Decommission
@@ -96,7 +96,7 @@ def _affects_only_metadata(fault: Fault) -> bool:
 
 def _damaged_servers(faults: tuple[Fault, ...], servers: tuple[str, ...]) -> list[str]:
     """Return the damaged servers, counting each fault that targets the leader as a different server."""
-    struck = [target for fault in faults if damages(fault) for target in fault.servers()]
+    struck = [target for fault in faults if destroys_synced_data(fault) for target in fault.servers()]
     named = [server for server in servers if server in struck]
     leaders = [f"the current leader ({number})" for number in range(1, struck.count(LEADER) + 1)]
     return (named + leaders)[: len(servers)]

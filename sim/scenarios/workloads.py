@@ -18,7 +18,7 @@ from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.plans.actions import Action, AddConsumer, AddStream, Burst, Contend, KeyValue, Publish, Pull, Work
 from sim.plans.plan import Plan
 from sim.scenarios.field_generator import one
-from sim.scenarios.plan_generator import BEGIN_MS, QUIET_MS, SNAPSHOTS, with_changing_leaders, with_fault
+from sim.scenarios.plan_generator import BEGIN_MS, QUIET_MS, SNAPSHOTS, with_changing_leaders, with_random_fault
 from sim.scenarios.scenario import Scenario
 from sim.world.setup import Setup
 
@@ -60,7 +60,7 @@ def _generate_plan(choices: Sequence[tuple[Action, ...]], rng: Rng, servers: tup
     setup = Setup(count, quicker=_QUICKER, snapshot_entries=one(rng, SNAPSHOTS), routes_end=rng.below(2) == 0)
     plan = Plan(BEGIN_MS + _ACTIVE_MS, BEGIN_MS + _ACTIVE_MS + QUIET_MS, (), clients, setup)
     for _ in range(rng.below(4)):
-        plan = with_fault(rng, plan)
+        plan = with_random_fault(rng, plan)
     if not plan.faults or rng.below(2):
         plan = with_changing_leaders(rng, plan)
     return _with_inactive_thresholds(plan) if rng.below(4) == 0 else plan

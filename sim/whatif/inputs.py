@@ -22,10 +22,10 @@ from sim.whatif.settings import (
     Provenance,
     Settings,
     Used,
-    duration_text,
-    interval_text,
+    format_short_duration,
+    format_sync_interval,
 )
-from sim.wording import counted
+from sim.wording import format_count
 from sim.workbench import RefusedError, Workbench
 
 FILE_BYTES_MAX: Final = 16 << 20
@@ -90,7 +90,7 @@ def _combine_settings(
     notes.used.append(Used("servers", str(size), why))
     settings = replace(settings, servers=size, sync_interval=_sync_interval(configs, notes))
     origin = stream.path if stream else "assumed, because no stream info was given"
-    window = duration_text(settings.duplicate_window)
+    window = format_short_duration(settings.duplicate_window)
     values = {"num_replicas": settings.num_replicas, "storage": settings.storage, "duplicate_window": window}
     notes.used += [Used(name, str(value), origin) for name, value in values.items()]
     notes.warnings += stream.warnings if stream else ()
@@ -111,7 +111,7 @@ def _cluster_size(configs: list[ServerFile], stream: StreamFile | None) -> tuple
         if config.routes is not None:
             # A list of routes may omit the server itself, or name only a seed. Clusters usually have an odd size.
             size = max(_USUAL_SIZE, config.routes | 1)
-            sizes.append((size, f"inferred from {counted(config.routes, 'route')} in {config.path}"))
+            sizes.append((size, f"inferred from {format_count(config.routes, 'route')} in {config.path}"))
     clustered = sum(config.routes is not None for config in configs)
     if clustered > 1 and all((config.routes or 0) <= clustered for config in configs):
         sizes = [(clustered, "the number of configuration files")]
@@ -129,10 +129,12 @@ def _sync_interval(configs: list[ServerFile], notes: Provenance) -> Nanos:
     interval, origin = max(found, default=(SYNC_INTERVAL, _DEFAULT))
     if len({value for value, _ in found}) > 1:
         notes.warnings.append("The servers differ in `sync_interval`. All of them are simulated with the longest one.")
-    notes.used.append(Used("sync_interval", interval_text(interval), origin))
+    notes.used.append(Used("sync_interval", format_sync_interval(interval), origin))
     simulated = interval and min(max(interval // MILLISECOND * MILLISECOND, _SYNC_MIN), WAIT_MAX)
     if simulated != interval:
-        notes.warnings.append(f"`sync_interval` is simulated as {duration_text(simulated)}. A loss grows with it.")
+        notes.warnings.append(
+            f"`sync_interval` is simulated as {format_short_duration(simulated)}. A loss grows with it."
+        )
     return simulated
 
 
@@ -152,15 +154,15 @@ def _validate_consumer(file: ConsumerFile, settings: Settings, notes: Provenance
         )
     ack_wait, *backoff = (min(max(wait, _ACK_WAIT_MIN), WAIT_MAX) for wait in (consumer.ack_wait, *consumer.backoff))
     if ack_wait != consumer.ack_wait:
-        notes.warnings.append(f"`ack_wait` of {consumer.name} is simulated as {duration_text(ack_wait)}.")
+        notes.warnings.append(f"`ack_wait` of {consumer.name} is simulated as {format_short_duration(ack_wait)}.")
     return replace(consumer, ack_wait=backoff[0] if backoff else ack_wait, backoff=tuple(backoff))
 
 
 def _consumer_settings(consumer: Consumer, origin: str) -> list[Used]:
     values: dict[str, object] = {"mode": "push" if consumer.is_push else "pull", "ack_policy": consumer.ack_policy}
     if consumer.ack_policy != "none":
-        values |= {"ack_wait": duration_text(consumer.ack_wait), "max_ack_pending": consumer.max_ack_pending}
+        values |= {"ack_wait": format_short_duration(consumer.ack_wait), "max_ack_pending": consumer.max_ack_pending}
         values |= {"max_deliver": consumer.max_deliver}
     if consumer.backoff:
-        values["backoff"] = " ".join(map(duration_text, consumer.backoff))
+        values["backoff"] = " ".join(map(format_short_duration, consumer.backoff))
     return [Used(f"{consumer.name}.{name}", str(value), origin) for name, value in values.items()]

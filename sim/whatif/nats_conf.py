@@ -60,10 +60,10 @@ def parse_config(text: str, path: str) -> dict[str, Value]:
     try:
         return parse_text(text, path, _Environment())
     except ConfigError as error:
-        raise BadSettingsError(without_values(str(error), path)) from None
+        raise BadSettingsError(redact_parser_error(str(error), path)) from None
 
 
-def without_values(error: str, path: str) -> str:
+def redact_parser_error(error: str, path: str) -> str:
     """Reduce a parser error to its file and line, because the rest of the error may quote a password."""
     includes = _INCLUDE.match(error)
     assert includes is not None, "the pattern matches the empty string"

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from refjs.types.units import MILLISECOND, MINUTE, SECOND
 from sim.whatif.failures import Failure
 from sim.whatif.inputs import WAIT_MAX
-from sim.whatif.settings import Load, Settings, duration_text
+from sim.whatif.settings import Load, Settings, format_short_duration
 from sim.whatif.trials import Prediction, size
 
 _NOTICEABLE_SECONDS: Final = 0.1
@@ -67,7 +67,7 @@ def _suggest_timers(settings: Settings, load: Load, now: Prediction) -> Iterator
     if now.stored_twice.worst:
         window = max(_WINDOW, 2 * load.down_ms * MILLISECOND + MINUTE)
         if settings.duplicate_window < window:
-            yield f"duplicate_window: {duration_text(window)}", replace(settings, duplicate_window=window)
+            yield f"duplicate_window: {format_short_duration(window)}", replace(settings, duplicate_window=window)
     # A worker needs this long for a full batch, which it gets if a backlog has built up.
     batch = load.batch * load.work_ms * MILLISECOND
     wait = min(WAIT_MAX, max(_ACK_WAIT, 2 * batch))
@@ -75,7 +75,7 @@ def _suggest_timers(settings: Settings, load: Load, now: Prediction) -> Iterator
     if now.duplicates.worst and short:
         longer = (replace(each, ack_wait=wait, backoff=()) if each in short else each for each in settings.consumers)
         without = ", no backoff" if any(each.backoff for each in short) else ""
-        yield f"ack_wait: {duration_text(wait)}{without}", replace(settings, consumers=tuple(longer))
+        yield f"ack_wait: {format_short_duration(wait)}{without}", replace(settings, consumers=tuple(longer))
 
 
 def rules(failure: Failure, settings: Settings, predictions: tuple[Prediction, ...]) -> list[str]:

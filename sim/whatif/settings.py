@@ -84,7 +84,7 @@ class Provenance:
     warnings: list[str] = field(default_factory=list)
 
 
-def duration_text(duration: Nanos) -> str:
+def format_short_duration(duration: Nanos) -> str:
     """Format a duration without trailing zero units, such as ``2m`` or ``1m30s``."""
     text = format_duration(duration)
     for long, short in (("m0s", "m"), ("h0m", "h")):
@@ -92,6 +92,6 @@ def duration_text(duration: Nanos) -> str:
     return text
 
 
-def interval_text(sync_interval: Nanos) -> str:
+def format_sync_interval(sync_interval: Nanos) -> str:
     """Format a ``sync_interval`` as it is written in a configuration file."""
-    return duration_text(sync_interval) if sync_interval else "always"
+    return format_short_duration(sync_interval) if sync_interval else "always"

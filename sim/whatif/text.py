@@ -10,11 +10,11 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from refjs.terminal import printable
+from refjs.terminal import escape_control_chars
 from sim.whatif.report import COMPARED_RELEASE, COMPARED_VERSION, Answer, Report
 from sim.whatif.settings import Load
 from sim.whatif.trials import Prediction, Spread
-from sim.wording import counted, listed
+from sim.wording import format_count, listed
 from sim.world.releases import Release
 
 _WIDTH_MIN: Final = 40
@@ -25,7 +25,7 @@ _CLIENTS: Final = (
 )
 
 
-def about_the_model(release: Release) -> str:
+def describe_model(release: Release) -> str:
     """Return the statement of what the figures are, and of where they were checked."""
     checked = (
         f"For the failures marked *, the model was compared with real runs of nats-server {COMPARED_VERSION} on a few "
@@ -43,11 +43,12 @@ def about_the_model(release: Release) -> str:
 def print_introduction(console: Console, release: Release, load: Load, seeds: int) -> None:
     """Print what is true of every report: the model and the workload."""
     workload = (
-        f"Workload: {counted(load.rate, 'message')} per second, {load.work_ms} ms of work on each, fetched in batches "
+        f"Workload: {format_count(load.rate, 'message')} per second, {load.work_ms} ms of work on each, "
+        "fetched in batches "
         f"of {load.batch}. An outage lasts {load.down_ms / 1000:g} s. {_CLIENTS} Each figure is the median / the worst "
-        f"of {counted(seeds, 'seed')}; more seeds can find a worse case."
+        f"of {format_count(seeds, 'seed')}; more seeds can find a worse case."
     )
-    _print_paragraph(console, about_the_model(release), 0)
+    _print_paragraph(console, describe_model(release), 0)
     console.print()
     _print_paragraph(console, workload, 0)
 
@@ -85,7 +86,7 @@ def print_report(console: Console, report: Report) -> None:
 
 def _print_heading(console: Console, text: str) -> None:
     console.print()
-    console.print(Text(printable(text), style="bold"))
+    console.print(Text(escape_control_chars(text), style="bold"))
 
 
 def _print_paragraph(console: Console, text: str, indent: int = 2, style: str = "") -> None:
@@ -93,7 +94,7 @@ def _print_paragraph(console: Console, text: str, indent: int = 2, style: str = 
     first, rest = " " * indent, " " * (indent and indent + 2)
     width = max(_WIDTH_MIN, min(console.width, _WIDTH_MAX))
     lines = wrap(
-        printable(text),
+        escape_control_chars(text),
         width,
         initial_indent=first,
         subsequent_indent=rest,
@@ -140,7 +141,7 @@ def _describe_details(answer: Answer, average_rate: float | None) -> Iterator[st
         )
         yield f"The worst loss is {seconds:.0f} s of publishing{scaled}."
     if twice := answer.nats_server.stored_twice.worst:
-        yield f"Retries store up to {counted(twice, 'message')} twice."
+        yield f"Retries store up to {format_count(twice, 'message')} twice."
     for change in answer.changes:
         lost, stall, duplicates = cells(change.nats_server)
         yield f"Simulated with `{change.change}`: lost {lost}, stall {stall}, duplicates {duplicates}"

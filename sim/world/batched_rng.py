@@ -54,8 +54,8 @@ class BatchedRng:
         """Scale the current batch of random numbers to a different range."""
         known = self._known.get(bound)
         if known is None:
-            from sim.world.splitmix import below  # noqa: PLC0415 - NumPy is slow to import
+            from sim.world.splitmix import scale_to_bound  # noqa: PLC0415 - NumPy is slow to import
 
             assert self._mixed is not None, "a batch must be generated before it is scaled"
-            known = self._known[bound] = below(self._mixed, bound)
+            known = self._known[bound] = scale_to_bound(self._mixed, bound)
         self._bound, self._below = bound, known

@@ -56,7 +56,7 @@ class Cues:
         """Register ``listener`` to be called whenever the event ``cue`` occurs on a server."""
         self._listeners.append((cue, listener))
 
-    def give(self, cue: Cue, server: str) -> None:
+    def emit(self, cue: Cue, server: str) -> None:
         """Call every listener that is registered for the event ``cue``."""
         for awaited, listener in self._listeners:
             if awaited is cue:

@@ -421,7 +421,7 @@ class SimDisk:
         self._durable[name], self._visible[name] = _File(data), _File(data)
 
     def _signal_cue(self, cue: Cue) -> None:
-        self._world.cues.give(cue, self.server)
+        self._world.cues.emit(cue, self.server)
 
     def _write(self, write: _Write) -> None:
         if self.full and isinstance(write, _Append | _Replace):

@@ -81,14 +81,14 @@ class Piece:
     data: bytes
 
 
-def files_of(disk: Files, kind: FileClass) -> list[str]:
+def files_of_kind(disk: Files, kind: FileClass) -> list[str]:
     """Return the sorted names of the non-empty files in the category ``kind``."""
     return [name for name in disk.list("") if _is_in_file_class(name, kind) and disk.read_part(name, 0, 1)]
 
 
 def flip_bits(disk: Files, rng: Rng, kind: FileClass, bits: int) -> list[str]:
     """Flip ``bits`` random bits in each file of the category ``kind``, and return the file names."""
-    names = files_of(disk, kind)
+    names = files_of_kind(disk, kind)
     for name in names:
         _flip_bits(disk, rng, name, bits)
     return names
@@ -96,7 +96,7 @@ def flip_bits(disk: Files, rng: Rng, kind: FileClass, bits: int) -> list[str]:
 
 def flip_last_bits(disk: Files, rng: Rng, kind: FileClass, bits: int) -> list[str]:
     """Flip bits near the end of one random file of the category ``kind``, and return the file's name, if any."""
-    names = files_of(disk, kind)
+    names = files_of_kind(disk, kind)
     names = [names[rng.below(len(names))]] if names else []
     for name in names:
         _flip_bits(disk, rng, name, bits, _LAST)
@@ -113,9 +113,9 @@ def _flip_bits(disk: Files, rng: Rng, name: str, bits: int, last: int = 0) -> No
     disk.tamper(name, bytes(data))
 
 
-def cut_short(disk: Files, rng: Rng, kind: FileClass, most: int) -> list[str]:
+def truncate_files(disk: Files, rng: Rng, kind: FileClass, most: int) -> list[str]:
     """Truncate each file of the category ``kind`` by 1 to ``most`` bytes, and return the file names."""
-    names = files_of(disk, kind)
+    names = files_of_kind(disk, kind)
     for name in names:
         data = disk.read(name)
         disk.tamper(name, data[: -rng.between(1, min(most, len(data)))])
@@ -125,14 +125,14 @@ def cut_short(disk: Files, rng: Rng, kind: FileClass, most: int) -> list[str]:
 def remember(disk: Files, rng: Rng, kind: FileClass) -> list[Piece]:
     """Return a copy of one random page from each file of the category ``kind``."""
     pieces: list[Piece] = []
-    for name in files_of(disk, kind):
+    for name in files_of_kind(disk, kind):
         data = disk.read(name)
         at = rng.below(len(data) // CHUNK + 1) * CHUNK
         pieces.append(Piece(name, at, data[at : at + CHUNK]))
     return pieces
 
 
-def bring_back(disk: Files, pieces: list[Piece]) -> list[str]:
+def restore_saved_pages(disk: Files, pieces: list[Piece]) -> list[str]:
     """Write saved pages back to their original offsets, and return the names of the files that changed."""
     changed: list[str] = []
     for piece in pieces:

@@ -9,7 +9,7 @@ from refjs.raft.messages import AppendEntries, InstallSnapshot, Message
 _FRAME_BYTES: Final = 40
 
 
-def weight(message: Message) -> int:
+def estimate_wire_size(message: Message) -> int:
     """Return the approximate size of a message on the wire, in bytes."""
     if isinstance(message, AppendEntries):
         return _FRAME_BYTES + sum(_FRAME_BYTES + len(entry.data) for entry in message.entries)

@@ -57,7 +57,7 @@ class Frame:
     text: str
 
 
-def of_event(event: object) -> str:
+def describe_event(event: object) -> str:
     """Describe an event that a server handles, for the report of an exception."""
     match event:
         case Received():
@@ -65,7 +65,7 @@ def of_event(event: object) -> str:
             return f"{', '.join(sent)} from a client"
         case PeerReceived() | PeersReceived():
             messages = [event.message] if isinstance(event, PeerReceived) else event.messages
-            frames = [of_peer(each) for each in messages[:_ENTRIES_SHOWN]]
+            frames = [label_peer_message(each) for each in messages[:_ENTRIES_SHOWN]]
             return "; ".join(f"a peer's message ({frame.kind}, {frame.text})" for frame in frames)
         case DeadlineReached():
             return "a timer"
@@ -81,11 +81,11 @@ def _describe_operation(operation: object) -> str:
     return type(operation).__name__.upper()
 
 
-def of_peer(message: PeerMessage) -> Frame:
+def label_peer_message(message: PeerMessage) -> Frame:
     """Return the label for a message between two servers of a cluster."""
     match message:
         case GroupMessage():
-            frame = of_raft(message.message)
+            frame = label_raft_message(message.message)
             return Frame(frame.kind, f"{message.group}: {frame.text}")
         case ReplicaNote(topic=Topic.PART):
             return Frame("snapshot", f"{message.group}: part of a snapshot, {len(message.body)} bytes")
@@ -111,7 +111,7 @@ def of_peer(message: PeerMessage) -> Frame:
             assert_never(message)
 
 
-def of_raft(message: Message) -> Frame:
+def label_raft_message(message: Message) -> Frame:
     """Return the label for a message between two replicas of a Raft group."""
     term = f"term {message.term}"
     match message:
@@ -145,7 +145,7 @@ def of_raft(message: Message) -> Frame:
             assert_never(message)
 
 
-def of_client(data: bytes) -> Frame:
+def label_client_data(data: bytes) -> Frame:
     """Return the label for NATS protocol data sent between a client and a server, in either direction."""
     verb, _, rest = data.partition(b" ")
     subject = rest.partition(b" ")[0]

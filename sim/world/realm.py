@@ -9,8 +9,8 @@ import json
 from hashlib import sha256, sha512
 from typing import Final, final
 
-from refjs.account.claims.jwt import write_token
-from refjs.account.claims.nkey import Role, decode_public, encode_public
+from refjs.account.claims.jwt import encode_jwt
+from refjs.account.claims.nkey import Role, decode_public_key, encode_public_key
 from refjs.account.config import SecurityConfig, TrustConfig
 from refjs.account.external_services import LOOKUP_TIMEOUT
 from refjs.types.units import MINUTE, SECOND, Nanos
@@ -21,13 +21,13 @@ _JETSTREAM: Final = dict.fromkeys(("mem_storage", "disk_storage", "streams", "co
 
 
 def _derive_public_key(role: Role, name: str) -> str:
-    return encode_public(role, sha256(name.encode()).digest())
+    return encode_public_key(role, sha256(name.encode()).digest())
 
 
 def _issue_jwt(kind: str, subject: str, issuer: str, at: Nanos, body: dict[str, object]) -> str:
     claims = {"iat": (EPOCH_NS + at) // SECOND, "iss": issuer, "sub": subject}
     payload = json.dumps({**claims, "nats": {**body, "type": kind, "version": 2}}).encode()
-    return write_token(payload, lambda message: sha512(decode_public(issuer)[1] + message).digest())
+    return encode_jwt(payload, lambda message: sha512(decode_public_key(issuer)[1] + message).digest())
 
 
 _OPERATOR: Final = _derive_public_key(Role.OPERATOR, "operator")

@@ -121,7 +121,7 @@ class Replica:
         self.raft = Raft.start(config, store, recovered, rng, now)
 
     @property
-    def leads_in(self) -> int:
+    def leader_term(self) -> int:
         """The term in which this server acts as leader, or 0 if the server is not the leader."""
         return self.raft.term if self.raft.role is Role.LEADER else 0
 
@@ -171,7 +171,7 @@ class Replica:
 
     def restore(self, snapshot: Snapshot) -> None:
         """Replace all applied values with the values from a snapshot."""
-        self.values = unpack(snapshot.data)
+        self.values = decode_snapshot(snapshot.data)
 
     def apply(self, entry: Entry) -> None:
         """Append the value of a committed entry to the list of applied values."""
@@ -198,10 +198,10 @@ class Replica:
     def _compact_log(self, first: int, last: int) -> None:
         """Compact the log into a snapshot after every ``compact_every`` applied entries."""
         if last // self._compact_every > (first - 1) // self._compact_every:
-            self.raft.compact(last, pack(self.values))
+            self.raft.compact(last, encode_snapshot(self.values))
 
 
-def pack(values: list[tuple[int, bytes]]) -> bytes:
+def encode_snapshot(values: list[tuple[int, bytes]]) -> bytes:
     """Serialise values and their log indexes as snapshot data.
 
     The newest value is serialised first, so that an older snapshot is never a prefix of a newer snapshot. If a bug
@@ -210,7 +210,7 @@ def pack(values: list[tuple[int, bytes]]) -> bytes:
     return b"\n".join(b"%d %b" % pair for pair in reversed(values))
 
 
-def unpack(data: bytes) -> list[tuple[int, bytes]]:
-    """Parse snapshot data produced by ``pack`` into values and their log indexes."""
+def decode_snapshot(data: bytes) -> list[tuple[int, bytes]]:
+    """Parse snapshot data produced by ``encode_snapshot`` into values and their log indexes."""
     pairs = [line.split(b" ", 1) for line in reversed(data.splitlines())]
     return [(int(index), value) for index, value in pairs]

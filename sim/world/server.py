@@ -18,7 +18,7 @@ from refjs.types.units import Nanos
 from sim.world.clock import Clock
 from sim.world.cues import Cue
 from sim.world.disk import Fate, PowerCut, SimDisk
-from sim.world.message_text import of_event
+from sim.world.message_text import describe_event
 from sim.world.world import NEVER, World
 
 E = TypeVar("E")
@@ -136,7 +136,7 @@ class Server(Generic[E]):
             return
         assert self._machine is not None, "install() must be called before the server starts"
         self.life = ProcessState.RUNNING
-        self._world.cues.give(Cue.STARTS, self.name)
+        self._world.cues.emit(Cue.STARTS, self.name)
         try:
             self._machine.boot(self.now())
         except PowerCut:
@@ -260,7 +260,7 @@ class Server(Generic[E]):
         except PowerCut:
             self._cut_power_in_write()
         except Exception as error:
-            error.add_note(f"{self.name} handling {of_event(event)}")
+            error.add_note(f"{self.name} handling {describe_event(event)}")
             raise
 
     def _arm_timer(self) -> None:

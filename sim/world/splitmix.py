@@ -32,7 +32,7 @@ def roll(state: int) -> tuple[Numbers, int]:
     return mixed ^ (mixed >> _LAST_SHIFT), last
 
 
-def below(mixed: Numbers, bound: int) -> list[int]:
+def scale_to_bound(mixed: Numbers, bound: int) -> list[int]:
     """Scale 64-bit numbers into ``[0, bound)`` by taking the upper 64 bits of ``number * bound``.
 
     If the bound fits in 32 bits, NumPy computes the products by long multiplication on 32-bit halves.

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Protocol, final
 
 from sim.world.capture import Capture
-from sim.world.message_text import of_client
+from sim.world.message_text import label_client_data
 from sim.world.network import Deliver, Network
 
 
@@ -70,7 +70,7 @@ class TcpConnection:
         if not self.over:
             deliver: Deliver = partial(self._deliver_to_server, data)
             if self.capture is not None:
-                deliver = self.capture.follow(self.client, self.server, of_client(data), deliver)
+                deliver = self.capture.follow(self.client, self.server, label_client_data(data), deliver)
             self._up.send(deliver, len(data))
 
     def hang_up(self) -> None:
@@ -87,7 +87,7 @@ class TcpConnection:
         if not self.dead:
             deliver: Deliver = partial(self._deliver_to_client, data)
             if self.capture is not None:
-                deliver = self.capture.follow(self.server, self.client, of_client(data), deliver)
+                deliver = self.capture.follow(self.server, self.client, label_client_data(data), deliver)
             self._down.send(deliver, len(data))
 
     def close(self) -> None:
@@ -96,7 +96,7 @@ class TcpConnection:
             self.dead = True
             self._down.send(self._notify_disconnected)
 
-    def vanish(self) -> None:
+    def drop_silently(self) -> None:
         """Drop the server's side without notifying the client. Data that was already sent still arrives."""
         self.dead = True
 

@@ -14,7 +14,7 @@ from refjs.conform import vector
 from refjs.conform.check_server import link_factory
 from refjs.conform.corpus import Entry
 from refjs.conform.reports import generated
-from refjs.conform.reports.as_vector import NoVectorError, as_vector
+from refjs.conform.reports.as_vector import NoVectorError, convert_to_vector
 from refjs.conform.run import run
 from refjs.conform.traces.builder import Case, TraceBuilder
 from refjs.testing.peer import RealServer
@@ -71,7 +71,7 @@ def _entries(cases: Iterable[Case]) -> list[Entry]:
     entries = []
     for case in cases:
         with suppress(NoVectorError):
-            text = json.dumps(as_vector(case))
+            text = json.dumps(convert_to_vector(case))
             entries.append(Entry("generated", case.name, vector.parse(text.encode())))
     return entries
 

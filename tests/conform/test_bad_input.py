@@ -23,9 +23,9 @@ from refjs.cli.main import main
 from refjs.conform import OwnedServer, TargetError, VectorError, run_vectors
 from refjs.conform.deviation import Deviation
 from refjs.conform.hunting.hunt import Hunt
-from refjs.conform.matching import assign
+from refjs.conform.matching import pair_patterns_to_values
 from refjs.conform.owned.server_pool import ServerPool
-from refjs.conform.redaction import Secrets, public_command
+from refjs.conform.redaction import Secrets, redact_command
 
 SECRET: Final = "hunter2"
 ODD: Final = "[/dev] :smile: \x1b]0;x\x07\x9b\nforged"
@@ -187,7 +187,7 @@ def test_no_error_contains_a_secret(words: list[str], capsys: pytest.CaptureFixt
 )
 def test_a_start_command_is_shown_without_its_secrets(command: str, shown: str) -> None:
     """Secret options and URL logins are removed, and a command without them is unchanged."""
-    assert public_command(command) == shown
+    assert redact_command(command) == shown
 
 
 def test_a_short_password_does_not_garble_other_words() -> None:
@@ -241,12 +241,12 @@ def test_starting_a_server_without_unix_signals_is_refused(monkeypatch: pytest.M
 
 def test_many_unordered_patterns_are_matched_quickly() -> None:
     """Patterns that are all alike except the last do not make the matcher try every permutation."""
-    assert assign(300, 300, lambda pattern, _value: pattern < 299) is None
-    assert assign(300, 300, lambda pattern, value: pattern < 299 or value == 0) is not None
+    assert pair_patterns_to_values(300, 300, lambda pattern, _value: pattern < 299) is None
+    assert pair_patterns_to_values(300, 300, lambda pattern, value: pattern < 299 or value == 0) is not None
 
 
 @given(st.sets(st.tuples(st.integers(0, 3), st.integers(0, 3))))
 def test_an_unordered_match_is_found_if_one_exists(pairs: set[tuple[int, int]]) -> None:
     """The matcher agrees with a search through all permutations."""
     solutions = [list(order) for order in permutations(range(4)) if set(enumerate(order)) <= pairs]
-    assert assign(4, 4, lambda pattern, value: (pattern, value) in pairs) in (solutions or [None])
+    assert pair_patterns_to_values(4, 4, lambda pattern, value: (pattern, value) in pairs) in (solutions or [None])

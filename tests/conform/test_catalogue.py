@@ -99,10 +99,10 @@ def test_the_catalogue_is_found_in_a_clone_without_symbolic_links(repository: Pa
     package = repository / "refjs/conform"
     package.mkdir(parents=True, exist_ok=True)
     (package / "spec").write_text("../../docs/spec")
-    assert "STR-DUP-001" in catalogue.load(catalogue.installed(package))
+    assert "STR-DUP-001" in catalogue.load(catalogue.catalogue_directory(package))
     (package / "spec").unlink()
     (package / "spec").mkdir()
-    assert catalogue.installed(package) == package / "spec"
+    assert catalogue.catalogue_directory(package) == package / "spec"
 
 
 def test_empty_catalogue_or_duplicate_rule_id_is_refused(tmp_path: Path) -> None:

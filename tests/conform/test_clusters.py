@@ -22,7 +22,7 @@ from refjs.conform.generator.faulty_requests import REQUESTS
 from refjs.conform.generator.operators import ActionGenerator
 from refjs.conform.hunting import known_bugs
 from refjs.conform.hunting.cluster_search import ClusterPlayer
-from refjs.conform.hunting.reproduction import Result, attempt
+from refjs.conform.hunting.reproduction import Result, run_reproduction_once
 from refjs.conform.reports import failures, scripts
 from refjs.conform.reports.as_json import finding_json
 from refjs.conform.reports.summary import sentence
@@ -63,7 +63,7 @@ def test_simulated_clusters_agree_despite_different_leaders(number: int) -> None
     assert comparison.begin() == []
     for _ in range(12):
         assert comparison.play(generator.draw(comparison.overview)) == []
-    assert actions.from_json(actions.as_json(comparison.trace)) == comparison.trace
+    assert actions.cluster_trace_from_json(actions.cluster_trace_to_json(comparison.trace)) == comparison.trace
 
 
 def test_generator_draws_every_action_and_connection_type() -> None:
@@ -131,12 +131,12 @@ def test_a_faulty_cluster_is_reported(
     fault(target, monkeypatch)
     difference = first_difference(target, *steps)
     assert difference is not None
-    failure = failures.of_cluster(difference)
+    failure = failures.from_cluster_difference(difference)
     described = finding_json(failure, None)
     assert words in sentence(failure)
     assert (described["level"], len(described["steps"])) == ("clustering", len(steps) + 1)
-    assert actions.from_json(described["cluster_trace"]) == ClusterTrace(layout=THREE, actions=steps)
-    assert "--start" in scripts.reproduction_of(failure, None)
+    assert actions.cluster_trace_from_json(described["cluster_trace"]) == ClusterTrace(layout=THREE, actions=steps)
+    assert "--start" in scripts.reproduction_script(failure, None)
 
 
 def test_an_impossible_action_is_skipped() -> None:
@@ -147,7 +147,7 @@ def test_an_impossible_action_is_skipped() -> None:
 def test_invalid_cluster_trace_gets_a_clear_error() -> None:
     """Users may edit a reproduction program, so an invalid trace must get a clear error."""
     with pytest.raises(TraceError, match="not valid: Invalid enum value 'explode'"):
-        actions.from_json({"layout": {"servers": {}}, "actions": [{"do": "explode"}]})
+        actions.cluster_trace_from_json({"layout": {"servers": {}}, "actions": [{"do": "explode"}]})
 
 
 @pytest.mark.peer
@@ -162,12 +162,12 @@ def test_a_known_bug_of_nats_server_is_recognised_and_has_a_reproduction(monkeyp
         assert [comparison.begin(), comparison.play(create()), comparison.play(PUBLISH)] == [[], [], []]
         monkeypatch.setattr(comparison, "_patience", 2 * SECOND)
         difference, *_ = comparison.play(REMOVE_LEADER)
-    bug, failure = known_bugs.match_in_cluster(difference), failures.of_cluster(difference)
+    bug, failure = known_bugs.find_known_cluster_bug(difference), failures.from_cluster_difference(difference)
     assert bug is not None
     assert (bug.id, failure.severity) == ("cluster-peer-remove-empties", Severity.DATA)
-    test = scripts.test_of(failure, None)
+    test = scripts.reproduction_test(failure, None)
     assert test is not None
-    assert attempt(test, None, None).result is Result.UNDECIDED
+    assert run_reproduction_once(test, None, None).result is Result.UNDECIDED
 
 
 @pytest.mark.long

@@ -8,7 +8,7 @@ from refjs.conform.hunting.causes import Causes
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.compare import ANY_TIME, Mismatch, Observations, compare
-from refjs.conform.traces.differences import find_all
+from refjs.conform.traces.differences import first_mismatch_per_lane
 from refjs.conform.traces.normalize import without_tied_heartbeats
 from refjs.conform.traces.player import Player
 from refjs.conform.traces.run import Finding
@@ -30,7 +30,7 @@ def test_ignored_field_is_reported_only_if_nothing_else_differs(
 ) -> None:
     """The ack floor differs in all three cases."""
     ours, theirs = _consumer_info(4, 1), _consumer_info(0, pending)
-    found = find_all(Trace(steps=[], end=0), DEFAULT, ours, theirs, ANY_TIME, strict=True, passed=passed)
+    found = first_mismatch_per_lane(Trace(steps=[], end=0), DEFAULT, ours, theirs, ANY_TIME, strict=True, passed=passed)
     assert [each.place for each in found] == [f"[0].json.{place}"]
 
 
@@ -78,7 +78,7 @@ def test_wrong_reply_is_reported_before_wrong_republished_message() -> None:
         "any republished": [{"at": "@499", "subject": "r.a", "text": "a"}, early],
         "ask": [{"at": "@500", "json": {"seq": 2}}],
     }
-    found = find_all(Trace(steps=[], end=0), DEFAULT, ours, theirs, 100, strict=True)
+    found = first_mismatch_per_lane(Trace(steps=[], end=0), DEFAULT, ours, theirs, 100, strict=True)
     assert [each.lane for each in found] == ["ask", "any republished"]
 
 
@@ -93,9 +93,9 @@ def test_a_trace_stops_waiting_for_a_server_that_answers_nothing() -> None:
     """Fifty timeouts of five seconds would use up much of a hunt's budget."""
     builder = TraceBuilder()
     for _ in range(50):
-        builder.look()
+        builder.request_stream_info()
     player, now = Player(builder.trace(), "x", checks=True), 0
     while not player.finished:
         now = player.due()
-        player.act(now)
+        player.start_next_step(now)
     assert 10 * SECOND < now < 30 * SECOND

@@ -9,10 +9,10 @@ import pytest
 
 from refjs.conform import catalogue
 from refjs.conform.families import cases
-from refjs.conform.families.needs import needed_level
-from refjs.conform.families.streams.histories import every_row
+from refjs.conform.families.needs import required_api_level
+from refjs.conform.families.streams.histories import de_bruijn_sequence
 from refjs.conform.traces import trace
-from refjs.conform.traces.run import play_here
+from refjs.conform.traces.run import play_on_refjs
 from refjs.conform.traces.trace import Request
 from refjs.types.profile import profile
 
@@ -43,7 +43,7 @@ def test_titles_are_sentences() -> None:
 def test_old_release_gets_no_cases_for_newer_features() -> None:
     """An old release gets no cases for features that were added later, so it has fewer cases than the newest."""
     old, new = profile("2.10.25"), profile("2.15.3")
-    assert all(needed_level(case.trace) == 0 for case in cases(old))
+    assert all(required_api_level(case.trace) == 0 for case in cases(old))
     assert 0 < len(list(cases(old))) < len(list(cases(new)))
 
 
@@ -65,11 +65,11 @@ def test_sampled_cases_round_trip_and_run_on_refjs() -> None:
     for case in list(cases())[::SAMPLE]:
         written = trace.encode(case.trace)
         assert trace.encode(trace.decode(written)) == written
-        assert any(play_here(case.trace).values()), case.name
+        assert any(play_on_refjs(case.trace).values()), case.name
 
 
 def test_every_sequence_of_three_changes_is_generated() -> None:
     """The generated stream histories contain every possible sequence of three changes."""
-    rows = list(every_row(4, 3))
+    rows = list(de_bruijn_sequence(4, 3))
     around = [*rows, *rows[:2]]
     assert len({tuple(around[position : position + 3]) for position in range(len(rows))}) == len(rows) == 4**3

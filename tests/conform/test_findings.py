@@ -14,9 +14,9 @@ from refjs.conform.corpus import Entry
 from refjs.conform.deviation import Deviation, Severity
 from refjs.conform.inprocess import in_process
 from refjs.conform.reports import baseline
-from refjs.conform.reports.failures import of_crash, of_vectors
-from refjs.conform.reports.grouping import deviations_of, findings_of, with_crashes_merged
-from refjs.conform.reports.steps import settings_in_words, steps_in_words
+from refjs.conform.reports.failures import from_crash, of_vectors
+from refjs.conform.reports.grouping import findings_of_vector_run, group_into_findings, with_crashes_merged
+from refjs.conform.reports.steps import describe_shared_settings, describe_steps
 from refjs.conform.reports.summary import sentence
 from refjs.conform.run import Report, run
 from refjs.conform.traces.builder import Case
@@ -35,12 +35,12 @@ def _harmful(findings: Sequence[Deviation]) -> list[Deviation]:
 
 
 def _new(accepted: Mapping[str, str], report: Report) -> list[Deviation]:
-    findings = baseline.findings_under(accepted, of_vectors(report, {}), report)
+    findings = baseline.findings_with_baseline(accepted, of_vectors(report, {}), report)
     return [each for each in findings if each.excused is None]
 
 
 def _written(tmp_path: Path, report: Report) -> dict[str, str]:
-    baseline.write(tmp_path / "baseline.json", deviations_of(report, {}))
+    baseline.write(tmp_path / "baseline.json", findings_of_vector_run(report, {}))
     return dict(json.loads((tmp_path / "baseline.json").read_text()))
 
 
@@ -83,7 +83,7 @@ def test_a_baseline_does_not_hide_the_same_failure_in_another_vector(tmp_path: P
     assert _new(accepted, one) == []
     [finding] = _new(accepted, several)
     assert finding.vector != "STR-DUP-001/1"
-    assert _new({deviations_of(one, {})[0].id: "known"}, several) == []
+    assert _new({findings_of_vector_run(one, {})[0].id: "known"}, several) == []
 
 
 def test_vector_excused_for_cosmetics_still_fails_for_a_real_bug() -> None:
@@ -99,9 +99,12 @@ def test_old_baseline_entry_excuses_a_trace_only_under_its_own_rule() -> None:
     """The same symptom is a different bug after a restart than after a purge."""
     purge, restart = failure_of(_purged(keep=1), _state(messages=3)), failure_of(_restarted(), _state(messages=0))
     accepted = {"STR-PRG-006:STREAM.INFO:value:state.messages": "known"}
-    assert [each.excused for each in baseline.findings_under(accepted, [purge], None)] == ["known"]
-    assert [each.excused for each in baseline.findings_under(accepted, [restart], None)] == [None]
-    assert [each.excused is None for each in baseline.findings_under(accepted, [purge, restart], None)] == [True, False]
+    assert [each.excused for each in baseline.findings_with_baseline(accepted, [purge], None)] == ["known"]
+    assert [each.excused for each in baseline.findings_with_baseline(accepted, [restart], None)] == [None]
+    assert [each.excused is None for each in baseline.findings_with_baseline(accepted, [purge, restart], None)] == [
+        True,
+        False,
+    ]
 
 
 def test_another_trace_of_a_known_cause_is_excused_unless_it_is_worse() -> None:
@@ -112,9 +115,9 @@ def test_another_trace_of_a_known_cause_is_excused_unless_it_is_worse() -> None:
     longer.api("STREAM.INFO.%S")
     known, other = (failure_of(each, _state(messages=3)) for each in (_purged(keep=1), longer.trace()))
     accepted = {f"{known.id}@trace": "known"}
-    assert [each.excused for each in baseline.findings_under(accepted, [known, other], None)] == ["known"]
+    assert [each.excused for each in baseline.findings_with_baseline(accepted, [known, other], None)] == ["known"]
     worse = replace(other, severity=Severity.DATA)
-    assert [each.excused for each in baseline.findings_under(accepted, [known, worse], None)] == [None]
+    assert [each.excused for each in baseline.findings_with_baseline(accepted, [known, worse], None)] == [None]
 
 
 # ------------------------------------------------------------------------------------------------ IDs and groups
@@ -122,7 +125,10 @@ def test_another_trace_of_a_known_cause_is_excused_unless_it_is_worse() -> None:
 
 def test_finding_ids_are_stable() -> None:
     """Users keep these IDs in their baselines. They do not depend on values, titles or the ranking of rules."""
-    ids = [each.id for each in deviations_of(disguised(["PRO-OPS-009/1", "PRO-OPS-011/1"], _LOWER_CASE, _NO_OK), {})]
+    ids = [
+        each.id
+        for each in findings_of_vector_run(disguised(["PRO-OPS-009/1", "PRO-OPS-011/1"], _LOWER_CASE, _NO_OK), {})
+    ]
     trace = _purged(keep=1)
     ids += [failure_of(trace, _state(messages=3)).id]
     assert ids == ["recv-value-21345e82", "protocol-error-text-6ebdb69f", "stream-state.messages-76e958d7"]
@@ -136,7 +142,7 @@ def test_restart_loss_and_purge_loss_are_separate_findings() -> None:
     longer.api("STREAM.PURGE.%S", {"keep": 1})
     longer.api("STREAM.INFO.%S")
     lost = [failure_of(trace, _state(messages=0)) for trace in (longer.trace(), _purged(keep=1), _restarted())]
-    findings = findings_of(lost)
+    findings = group_into_findings(lost)
     assert [[each.trace for each in finding.failures] for finding in findings] == [
         [lost[1].trace, lost[0].trace],
         [lost[2].trace],
@@ -152,7 +158,7 @@ def test_refused_config_and_wrong_state_are_separate_findings() -> None:
     case = Case("a", "b", ("STR-LIM-001",), refused)
     wrong_state = replace(failure_of(script.trace(), _state(messages=3), case), minimal=True)
     refusal = failure_of(refused, lambda heard: heard[0].update(json=_GONE), case)
-    assert len(findings_of([wrong_state, refusal])) == 2
+    assert len(group_into_findings([wrong_state, refusal])) == 2
 
 
 def test_wrong_creation_times_of_one_kind_of_object_are_one_finding() -> None:
@@ -161,7 +167,7 @@ def test_wrong_creation_times_of_one_kind_of_object_are_one_finding() -> None:
         failure_of(trace, lambda heard: heard[0]["json"].update(created="@5000"))
         for trace in (_purged(keep=1), _restarted())
     ]
-    [finding] = findings_of(late)
+    [finding] = group_into_findings(late)
     assert len(finding.failures) == 2
     assert (
         sentence(late[1]) == "After a restart, the time in `created` was 5 s too late in the response to STREAM.INFO."
@@ -185,7 +191,7 @@ def test_every_failed_vector_is_in_a_finding_that_cites_its_own_rule() -> None:
     report = disguised(
         ["PRO-INF-*", "PRO-OPS-009/*", "PRO-CON-*", "STR-DUP-*", "STR-EXP-*"], *map(HARMFUL.__getitem__, names)
     )
-    findings = deviations_of(report, {})
+    findings = findings_of_vector_run(report, {})
     assert {each.rules[0] for each in findings[:2]} == {"PRO-INF-002", "PRO-OPS-009"}
     assert {each.rules[0] for each in findings[2:]} == {"STR-DUP-001", "STR-EXP-001"}
     assert len(findings) == len(names)
@@ -216,13 +222,16 @@ def test_a_widespread_failure_does_not_absorb_a_rare_one() -> None:
     create = ("CREATE", {"state": {"bytes": 0}})
     entries = [vector("STR-CRT-001", create), vector("STR-PRG-001", create, ("PURGE", {"purged": 0}))]
     report = run("", lambda: Disguised(in_process()(), Change(in_responses(edit))), entries, salt="")
-    assert sorted(each.place for each in deviations_of(report, {})) == ["[0].json.purged", "[0].json.state.bytes"]
+    assert sorted(each.place for each in findings_of_vector_run(report, {})) == [
+        "[0].json.purged",
+        "[0].json.state.bytes",
+    ]
 
 
 def test_wrong_server_id_finding_cites_the_rule_of_its_vector() -> None:
     """A vector's own rules rank above rules whose text is only similar."""
     report = disguised(["PRO-INF-*"], Change(in_info(lambda info: {**info, "server_id": ""})))
-    assert [each.rules[0] for each in deviations_of(report, {})] == ["PRO-INF-002"]
+    assert [each.rules[0] for each in findings_of_vector_run(report, {})] == ["PRO-INF-002"]
 
 
 def test_extra_response_field_is_the_only_difference_reported() -> None:
@@ -230,13 +239,13 @@ def test_extra_response_field_is_the_only_difference_reported() -> None:
     change = Change(in_responses(lambda value: {**value, "duplicate": True} if value.get("seq") == 1 else None))
     assert {each.place for each in of_vectors(disguised(["STR-LIM-00[12]/*"], change), {})} == {"[0].json"}
     report = disguised(["STR-DUP-*", "STR-LIM-00[12]/*"], HARMLESS["explicit defaults"])
-    [finding] = deviations_of(report, {})
+    [finding] = findings_of_vector_run(report, {})
     assert (finding.severity, finding.came) == (Severity.IMITATION, {"duplicate": False})
 
 
 def test_reworded_errors_are_one_finding() -> None:
     """Reworded errors have one cause, whatever their codes are."""
-    [finding] = deviations_of(disguised(["ERR-100[0-5]*"], HARMLESS["wording"]), {})
+    [finding] = findings_of_vector_run(disguised(["ERR-100[0-5]*"], HARMLESS["wording"]), {})
     assert finding.severity is Severity.IMITATION
     assert finding.explains > 5
 
@@ -337,7 +346,9 @@ def test_failure_gets_a_severity_and_a_plain_description(
 
 def test_missing_second_info_is_not_rated_as_breaking_clients() -> None:
     """No client waits for it. The sentence describes the expected line in words, not as a JSON pattern."""
-    [finding] = deviations_of(disguised(["PRO-INF-006/1"], Change(replacing(rb"\AINFO .*connect_info.*\n", b""))), {})
+    [finding] = findings_of_vector_run(
+        disguised(["PRO-INF-006/1"], Change(replacing(rb"\AINFO .*connect_info.*\n", b""))), {}
+    )
     assert finding.severity is Severity.APPLICATION
     assert sentence(finding).startswith("After the input `CONNECT ")
     assert "the server sent nothing. It should have sent text matching INFO" in sentence(finding)
@@ -346,8 +357,8 @@ def test_missing_second_info_is_not_rated_as_breaking_clients() -> None:
 def test_a_crash_comes_first_in_its_level() -> None:
     """A crash is listed first, followed by lost data and then by smaller differences."""
     found = [failure_of(_purged(keep=1), _state(messages=3)), failure_of(_restarted(), _state(messages=0))]
-    crash = of_crash(_purged(seq=1), "", "The process exited with code 2.")
-    assert [each.id for each in findings_of([*found, crash])] == [crash.id, found[1].id, found[0].id]
+    crash = from_crash(_purged(seq=1), "", "The process exited with code 2.")
+    assert [each.id for each in group_into_findings([*found, crash])] == [crash.id, found[1].id, found[0].id]
     assert sentence(crash) == "The server crashed after STREAM.INFO."
     assert sentence(replace(crash, log="")) == "The server crashed or hung after STREAM.INFO."
 
@@ -356,7 +367,7 @@ def test_crashes_with_the_same_stack_trace_are_one_finding() -> None:
     """Addresses differ between two crashes. Without a stack trace, there is no evidence."""
     log = "The process exited with code 2.\npanic: nil\ngoroutine {0} [running]:\nserver.{1}(0x{0}f)"
     logs = [log.format(1, "purge"), log.format(2, "purge"), log.format(1, "restore"), "Exited.", "Exited."]
-    crashes = [findings_of([of_crash(_restarted(), "", each)])[0] for each in logs]
+    crashes = [group_into_findings([from_crash(_restarted(), "", each)])[0] for each in logs]
     assert [len(each.failures) for each in with_crashes_merged(crashes)] == [2, 1, 1, 1]
 
 
@@ -367,10 +378,10 @@ def test_steps_and_settings_are_in_plain_words() -> None:
     script.wait(500)
     script.api("STREAM.INFO.%S")
     failure = failure_of(script.trace(), _state(messages=0))
-    assert steps_in_words(failure) == [
+    assert describe_steps(failure) == [
         "Create stream S in memory with max_age 90 s.",
         "Publish `x` to test.a with Nats-Msg-Id: 1.",
         "Wait 515 ms.",
         "Get the info of stream S.",
     ]
-    assert settings_in_words(failure) == "stream max_age 90 s, header Nats-Msg-Id 1"
+    assert describe_shared_settings(failure) == "stream max_age 90 s, header Nats-Msg-Id 1"

@@ -17,12 +17,12 @@ from refjs.api_json.cluster_requests import STEP_DOWN
 from refjs.api_json.fields import Record, Struct
 from refjs.conform.endpoint import endpoint_of
 from refjs.conform.generator.draft import Draft, Option
-from refjs.conform.generator.generate import ANY_SERVER, WITH_RESTARTS, generate, random_trace
+from refjs.conform.generator.generate import ANY_SERVER, WITH_RESTARTS, generate_trace, random_trace
 from refjs.conform.generator.streams import get_message
-from refjs.conform.hunting.symptoms import name_of
+from refjs.conform.hunting.symptoms import short_step_name
 from refjs.conform.traces import trace
-from refjs.conform.traces.compare import body_of, compare, observe
-from refjs.conform.traces.run import play_here
+from refjs.conform.traces.compare import compare, json_body_of, normalize_recording
+from refjs.conform.traces.run import play_on_refjs
 from refjs.conform.traces.trace import Request, Restart, Step
 from refjs.jetstream.api import api_service
 from refjs.types.json_syntax import Json
@@ -88,19 +88,19 @@ def test_generator_covers_every_endpoint_field_and_header(monkeypatch: pytest.Mo
 def test_saved_trace_replays_with_the_same_replies() -> None:
     """A hunt reuses the replies from generation without replaying the trace. The same seeds give the same trace."""
     for number in range(25):
-        drawn = generate(2, number)
+        drawn = generate_trace(2, number)
         saved = trace.decode(trace.encode(drawn.trace))
         assert saved == random_trace(2, number) != random_trace(3, number)
-        assert compare(observe(drawn.recording), play_here(saved), 1) is None, number
+        assert compare(normalize_recording(drawn.recording), play_on_refjs(saved), 1) is None, number
 
 
 def test_most_requests_are_valid() -> None:
     """Steps come from the server's state, so they name streams, consumers and sequences that exist."""
     replies = [
-        body_of(heard[0])
+        json_body_of(heard[0])
         for number in range(30)
-        for heard in observe(generate(4, number, ANY_SERVER).recording).values()
-        if heard and body_of(heard[0])
+        for heard in normalize_recording(generate_trace(4, number, ANY_SERVER).recording).values()
+        if heard and json_body_of(heard[0])
     ]
     assert 0.02 < sum("error" in each for each in replies) / len(replies) < 0.3
 
@@ -109,7 +109,7 @@ def test_a_trace_without_jetstream_uses_only_the_core_protocol() -> None:
     """A server that has only core NATS can run such a trace."""
     steps = [step for n in range(20) for step in random_trace(5, n, {**ANY_SERVER, Option.JETSTREAM: False}).steps]
     assert {endpoint_of(step.subject) for step in steps if isinstance(step, Request)} == {"publish"}
-    assert {"connect", "subscribe", "unsubscribe", "send"} <= set(map(name_of, steps))
+    assert {"connect", "subscribe", "unsubscribe", "send"} <= set(map(short_step_name, steps))
 
 
 @pytest.mark.parametrize("kill", [False, True])
@@ -129,4 +129,4 @@ def test_only_a_unique_timestamp_of_a_message_is_used_as_a_start_time(copies: in
     for _ in range(20):
         get_message(draft)
     assert any("message" in draft.reply(step.lane) for step in draft.steps if step.lane)
-    assert bool(draft.noted("read messages %S")) is is_used
+    assert bool(draft.notes_of_kind("read messages %S")) is is_used

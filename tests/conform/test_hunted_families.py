@@ -13,11 +13,11 @@ from refjs.conform import OwnedServer, catalogue
 from refjs.conform.families import hunted
 from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import Target
-from refjs.conform.hunting.scripts import Need, generated, need_of
+from refjs.conform.hunting.scripts import Need, generated, trace_requirement
 from refjs.conform.hunting.trace_command import describe
-from refjs.conform.levels import is_exclusive
-from refjs.conform.traces.compare import body_of
-from refjs.conform.traces.run import play_here
+from refjs.conform.levels import needs_global_subjects
+from refjs.conform.traces.compare import json_body_of
+from refjs.conform.traces.run import play_on_refjs
 from refjs.types.profile import DEFAULT
 
 SAMPLE: Final = int(os.environ.get("REFJS_CASES", "41"))
@@ -29,7 +29,9 @@ def test_cases_are_deterministic_and_well_formed() -> None:
     found, rules = list(hunted.cases()), catalogue.load(catalogue.find(Path(__file__)))
     assert found == list(hunted.cases())
     assert [name for name, count in Counter(case.name for case in found).items() if count > 1] == []
-    assert [case.name for case in found if not rules.keys() >= set(case.rules) or is_exclusive(case.trace)] == []
+    assert [
+        case.name for case in found if not rules.keys() >= set(case.rules) or needs_global_subjects(case.trace)
+    ] == []
 
 
 @pytest.mark.long
@@ -42,8 +44,8 @@ def test_hunt_includes_cases_with_several_restarts() -> None:
 def test_the_invalid_requests_are_refused() -> None:
     """Each request that is meant to be invalid gets an error, so its case tests what its title says."""
     chosen = [case for case in hunted.side_effects.cases() if case.name.endswith("/memory/limits")]
-    answers = {case.name.split("/")[1]: play_here(case.trace)["ask7"] for case in chosen}
-    accepted = {name for name, heard in answers.items() if "error" not in body_of(heard[0])}
+    answers = {case.name.split("/")[1]: play_on_refjs(case.trace)["ask7"] for case in chosen}
+    accepted = {name for name, heard in answers.items() if "error" not in json_body_of(heard[0])}
     assert accepted == {"a purge of an unused subject", "a purge that keeps everything", "an invalid pull"}
 
 
@@ -56,8 +58,9 @@ def test_the_invalid_requests_are_refused() -> None:
 def test_nats_server_agrees_with_refjs_on_hunt_cases(need: Need, nats_server_binary: Path) -> None:
     """No case raises a false alarm on the newest nats-server."""
     traces = {
-        case.name: case.trace for case in [each for each in hunted.cases() if need_of(each.trace) is need][::SAMPLE]
+        case.name: case.trace
+        for case in [each for each in hunted.cases() if trace_requirement(each.trace) is need][::SAMPLE]
     }
     with OwnedServer(f"{nats_server_binary} -c {{config}} {{earlier:{nats_server_binary}}}") as server:
-        differences = check(Target(server.url).owning(server), traces)
+        differences = check(Target(server.url).with_owned_server(server), traces)
     assert not differences, "\n".join(f"{name}\n{describe(finding)}" for name, finding in differences.items())

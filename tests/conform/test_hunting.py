@@ -9,18 +9,18 @@ import pytest
 
 from refjs.conform import corpus
 from refjs.conform.endpoint import endpoint_of
-from refjs.conform.families.needs import applies_to, needed_level
+from refjs.conform.families.needs import is_trace_applicable, required_api_level
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import STREAMS, random_trace
 from refjs.conform.hunting.causes import Cause, Causes
 from refjs.conform.hunting.command import duration
 from refjs.conform.hunting.scheduler import FAST, SLOWEST, UNTIMED, Comparison, Scheduler
-from refjs.conform.hunting.scripts import Need, RandomCases, generated, need_of
+from refjs.conform.hunting.scripts import Need, RandomCases, generated, trace_requirement
 from refjs.conform.hunting.triage import Triage
-from refjs.conform.hunting.verdicts import Operated, portions
+from refjs.conform.hunting.verdicts import Operated, split_into_batches
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.compare import ANY_TIME, compare
-from refjs.conform.traces.run import Finding, play_here
+from refjs.conform.traces.run import Finding, play_on_refjs
 from refjs.conform.traces.trace import Trace
 from refjs.types.profile import DEFAULT, Profile, profile
 from tests.support.stream_scenario import Scenario
@@ -52,7 +52,7 @@ class BetweenReleases(Comparison):
         self.closed = True
 
     def _compare(self, trace: Trace) -> Finding | None:
-        ours, theirs = play_here(trace), play_here(trace, self._other)
+        ours, theirs = play_on_refjs(trace), play_on_refjs(trace, self._other)
         mismatch = compare(ours, theirs, ANY_TIME)
         return None if mismatch is None else Finding(trace, mismatch, ours, theirs)
 
@@ -121,26 +121,33 @@ def test_each_cause_is_reported_once_with_a_short_trace() -> None:
 def test_random_traces_use_only_the_features_of_the_release() -> None:
     """nats-server 2.10 has no priority groups, so no trace may demand their errors from it."""
     old = profile("2.10.25")
-    assert any(needed_level(case.trace) for case in islice(RandomCases(Need.TIME, 1), 30))
-    assert not any(needed_level(case.trace) for case in islice(RandomCases(Need.TIME, 1, old), 30))
+    assert any(required_api_level(case.trace) for case in islice(RandomCases(Need.TIME, 1), 30))
+    assert not any(required_api_level(case.trace) for case in islice(RandomCases(Need.TIME, 1, old), 30))
 
 
 @pytest.mark.parametrize(("limit", "applies"), [(-1, True), (-2, False)])
 def test_negative_limit_cases_are_skipped_before_release_2_12(limit: int, *, applies: bool) -> None:
     """nats-server began to replace such limits by their defaults in 2.12, which was an intended change."""
     trace = Scenario(max_msgs=limit).trace()
-    assert (applies_to(trace, profile("2.11.0")), applies_to(trace, profile("2.12.0"))) == (applies, True)
+    assert (is_trace_applicable(trace, profile("2.11.0")), is_trace_applicable(trace, profile("2.12.0"))) == (
+        applies,
+        True,
+    )
 
 
 def test_hunt_starts_with_vectors_that_need_no_server_control() -> None:
     """A hunt begins with some vectors of every area, and leaves none out."""
     entries = corpus.read()
-    sample, others = portions(entries, owned=True)
+    sample, others = split_into_batches(entries, owned=True)
     assert {entry.vector.need for entry in [*sample, *others]} == {None}
     assert {entry.area for entry in sample} == {entry.area for entry in [*sample, *others]}
     operated = Operated("", "serve {port} {store}", "", entries)
     assert operated.apart
-    assert len(sample) + len(others) + len(operated) == len(entries) == sum(map(len, portions(entries, owned=False)))
+    assert (
+        len(sample) + len(others) + len(operated)
+        == len(entries)
+        == sum(map(len, split_into_batches(entries, owned=False)))
+    )
 
 
 def test_abandoned_comparison_is_closed() -> None:
@@ -161,7 +168,7 @@ def _first(need: Need) -> Iterator[Case]:
 def test_generated_cases_match_the_requested_capability(need: Need) -> None:
     """Each search gets only cases that it can run, and the same seed gives the same cases."""
     tried = list(_first(need))
-    assert {need_of(script.trace) for script in tried[:50]} == {need}
+    assert {trace_requirement(script.trace) for script in tried[:50]} == {need}
     assert tried == list(_first(need))
 
 

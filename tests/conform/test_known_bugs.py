@@ -70,4 +70,6 @@ def test_a_fixed_bug_is_recognised_only_on_the_releases_that_have_it(release: st
 def test_each_vector_failed_by_old_releases_maps_to_one_fixed_bug() -> None:
     """The share of the bugs that a hunt finds would be too high if the list lacked some."""
     listed = [vector for bug in known_bugs.read(known_bugs.FIXED_FILE) for vector in bug.vectors]
-    assert sorted(listed) == sorted({*releases.defects_of("2.12.0"), *releases.defects_of("2.14.0")})
+    assert sorted(listed) == sorted(
+        {*releases.known_failure_baseline("2.12.0"), *releases.known_failure_baseline("2.14.0")}
+    )

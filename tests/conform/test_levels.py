@@ -20,12 +20,20 @@ from refjs.conform.generator.draft import Option
 from refjs.conform.hunting.hunt import Hunt
 from refjs.conform.hunting.scripts import Need, RandomCases
 from refjs.conform.inprocess import in_process
-from refjs.conform.levels import BASICS, Level, is_exclusive, level_of, level_of_vector, needed_by_trace, rank
+from refjs.conform.levels import (
+    BASICS,
+    Level,
+    deviation_sort_key,
+    level_of_deviation,
+    level_of_vector,
+    levels_needed_by_trace,
+    needs_global_subjects,
+)
 from refjs.conform.reports import generated
 from refjs.conform.run import BLOCKED, NO_LEVEL, Outcome, Report, Verdict
 from refjs.conform.scorecard import Result, scorecard_of
 from refjs.conform.selection import Selection
-from refjs.conform.survey import Survey, survey
+from refjs.conform.survey import Survey, run_survey
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.trace import Request
 from tests.conform import foreign
@@ -37,7 +45,7 @@ NO_HEADERS: Final = Change(in_info(lambda info: {**info, "headers": False}))
 
 
 def _survey(change: Change, *wanted: Level) -> Survey:
-    return survey(lambda: Disguised(in_process()(), change), wanted=wanted)
+    return run_survey(lambda: Disguised(in_process()(), change), wanted=wanted)
 
 
 @pytest.mark.parametrize(
@@ -106,7 +114,7 @@ def test_cluster_member_skips_standalone_only_tests() -> None:
     member = Change(in_info(lambda info: {**info, "cluster": "c", "connect_urls": ["a:1", "b:1"]}))
     found = _survey(member)
     assert not found.selection.has_streams
-    assert found.selection.lacking_options()[Option.JETSTREAM] is False
+    assert found.selection.fixed_trace_options()[Option.JETSTREAM] is False
     assert corpus.reason_to_skip(ENTRIES["streams/create_replicas"].vector, found.profile) == corpus.STANDALONE
 
 
@@ -124,17 +132,19 @@ def test_findings_are_sorted_by_level_with_basic_failures_first() -> None:
     """Findings are ordered by level, and a missing STREAM.DELETE precedes the other findings about streams."""
     paths = ["protocol/verbose", "basics/stream_delete", "streams/purge", "consumers/ack", "recovery/counter"]
     findings = [Deviation(rules=[], title=path, vector=ENTRIES[path].vector.id) for path in reversed(paths)]
-    assert [each.title for each in sorted(findings, key=rank)] == paths
+    assert [each.title for each in sorted(findings, key=deviation_sort_key)] == paths
 
 
 @pytest.mark.parametrize("level", sorted(JETSTREAM - {Level.STREAMS, Level.OBJECT_STORE} | {Level.HEADERS}))
 def test_random_traces_drop_only_steps_for_unsupported_levels(level: Level) -> None:
     """A random trace keeps most of its steps, and none of them needs the missing level."""
     drawn = [islice(RandomCases(need, 1), 150) for need in (Need.NOTHING, Need.TIME)]
-    cases = [case for some in drawn for case in islice((c for c in some if level in needed_by_trace(c.trace)), 2)]
-    reduced = list(Selection(frozenset({level})).of_random(cases))
-    assert any(level in needed_by_trace(case.trace) for case in cases)
-    assert all(level not in needed_by_trace(case.trace) for case in reduced)
+    cases = [
+        case for some in drawn for case in islice((c for c in some if level in levels_needed_by_trace(c.trace)), 2)
+    ]
+    reduced = list(Selection(frozenset({level})).restrict_random_cases(cases))
+    assert any(level in levels_needed_by_trace(case.trace) for case in cases)
+    assert all(level not in levels_needed_by_trace(case.trace) for case in reduced)
     assert sum(len(case.trace.steps) for case in reduced) > sum(len(case.trace.steps) for case in cases) / 2
 
 
@@ -142,7 +152,9 @@ def test_unsupported_fields_are_removed_from_consumer_create() -> None:
     """Only the unsupported field is removed from a request."""
     builder = TraceBuilder()
     builder.ask("CONSUMER.CREATE.S.C", {"config": {"deliver_subject": "d", "pause_until": "x"}, "pedantic": True})
-    [case] = Selection(frozenset({Level.EXTENSIONS, Level.PULL_CONSUMERS})).of_random([builder.case("", "")])
+    [case] = Selection(frozenset({Level.EXTENSIONS, Level.PULL_CONSUMERS})).restrict_random_cases(
+        [builder.case("", "")]
+    )
     [step] = case.trace.steps
     assert isinstance(step, Request)
     assert step.json == {"config": {"deliver_subject": "d"}}
@@ -152,8 +164,8 @@ def test_hunt_skips_traces_with_a_stream_on_all_subjects() -> None:
     """A stream on ``>`` would capture the messages of the traces that run beside it."""
     builder = TraceBuilder()
     builder.create(subjects=[">"])
-    assert is_exclusive(builder.trace())
-    assert list(Selection().of_generated([builder.case("", "")])) == []
+    assert needs_global_subjects(builder.trace())
+    assert list(Selection().select_generated_cases([builder.case("", "")])) == []
 
 
 @pytest.fixture(name="core_only")
@@ -250,7 +262,7 @@ def test_a_finding_of_a_trace_fails_its_level() -> None:
 
 def test_crash_without_a_known_trace_counts_against_the_streams_level() -> None:
     """Every trace uses streams, so such a crash belongs to that level."""
-    assert level_of(Deviation(rules=[], title="", fatal=True)) is Level.STREAMS
+    assert level_of_deviation(Deviation(rules=[], title="", fatal=True)) is Level.STREAMS
 
 
 def test_server_name_is_escaped_in_markdown() -> None:

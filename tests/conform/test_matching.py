@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.conform.matching import ABSENT, PatternError, Scope, assign, check_pattern, fill, match
+from refjs.conform.matching import ABSENT, PatternError, Scope, check_pattern, fill, match, pair_patterns_to_values
 
 JSON = st.recursive(
     st.none() | st.booleans() | st.integers() | st.text(max_size=5),
@@ -114,7 +114,7 @@ def test_as_operator_rejects_an_absent_field_and_saves_nothing() -> None:
 @given(st.lists(st.lists(st.booleans(), min_size=4, max_size=4), max_size=4))
 def test_unordered_matching_assigns_each_value_at_most_once(table: list[list[bool]]) -> None:
     """An assignment gives each pattern a distinct matching value, and is found whenever exhaustive search finds one."""
-    chosen = assign(len(table), 4, lambda pattern, value: table[pattern][value])
+    chosen = pair_patterns_to_values(len(table), 4, lambda pattern, value: table[pattern][value])
     reachable = {frozenset[int]()}
     for row in table:
         reachable = {used | {value} for used in reachable for value in range(4) if row[value] and value not in used}

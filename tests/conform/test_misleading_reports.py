@@ -26,8 +26,8 @@ from refjs.conform.owned.server import HUNG
 from refjs.conform.report import print_report
 from refjs.conform.reports import baseline
 from refjs.conform.reports.failures import of_vectors
-from refjs.conform.reports.grouping import deviations_of, findings_of
-from refjs.conform.reports.steps import plain, steps_in_words
+from refjs.conform.reports.grouping import findings_of_vector_run, group_into_findings
+from refjs.conform.reports.steps import describe_steps, plain
 from refjs.conform.reports.summary import sentence
 from refjs.conform.run import Outcome, Report, Verdict, run
 from refjs.conform.scorecard import scorecard_of
@@ -61,7 +61,7 @@ def _ignoring_settings(*changes: Change) -> Link:
 
 
 def _findings(paths: Sequence[str], *changes: Change) -> list[Deviation]:
-    return deviations_of(run("", lambda: _ignoring_settings(*changes), _entries(*paths), salt=""), {})
+    return findings_of_vector_run(run("", lambda: _ignoring_settings(*changes), _entries(*paths), salt=""), {})
 
 
 # ------------------------------------------------------------------------------------------------------- crashes
@@ -88,7 +88,9 @@ def test_server_refusing_clients_is_hung_only_if_no_connection_responds(
 
     monkeypatch.setattr(reproduction, "reached", reached)
     vector = json.loads((corpus.VECTORS / "configuration/max_connections.json").read_text())
-    attempt = reproduction.attempt({"vector": vector, "symptom": ["recv", "value", "", "-ERR", ""]}, None, "server")
+    attempt = reproduction.run_reproduction_once(
+        {"vector": vector, "symptom": ["recv", "value", "", "-ERR", ""]}, None, "server"
+    )
     assert (attempt.result, attempt.log) == (reproduction.Result.SHOWN, None if responds else HUNG)
 
 
@@ -153,10 +155,10 @@ def _different_fixes(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.usefixtures("_different_fixes")
 def test_bugs_that_different_releases_fixed_are_separate_findings() -> None:
     """The history of nats-server says nothing about another server, whose failures stay together."""
-    findings = deviations_of(_on_release("2.12.0"), {})
+    findings = findings_of_vector_run(_on_release("2.12.0"), {})
     assert sorted(each.vectors for each in findings) == [["STR-PRG-004/2"], ["STR-PRG-004/3"]]
     assert len({each.id for each in findings}) == 2
-    assert len(deviations_of(_on_release("0.1.0"), {})) == 1
+    assert len(findings_of_vector_run(_on_release("0.1.0"), {})) == 1
 
 
 @pytest.mark.usefixtures("_different_fixes")
@@ -165,7 +167,9 @@ def test_old_baseline_id_excuses_both_parts_of_a_split_finding() -> None:
     report = _on_release("2.12.0")
     first, second = [each for each in of_vectors(report, {}) if each.place.endswith("purged")][:2]
     failures = [first, structs.replace(second, id="another-id")]
-    assert [each.excused for each in baseline.findings_under({first.id: "known"}, failures, report)] == ["known"] * 2
+    assert [each.excused for each in baseline.findings_with_baseline({first.id: "known"}, failures, report)] == [
+        "known"
+    ] * 2
 
 
 def _wrong_floor(rule: str, **config: object) -> Deviation:
@@ -186,15 +190,15 @@ def test_a_wrong_initial_ack_floor_is_one_finding_for_all_start_positions() -> N
         _wrong_floor("CON-POS-003", deliver_policy="new"),
         _wrong_floor("CON-POS-004", deliver_policy="by_start_sequence", opt_start_seq=2),
     ]
-    assert [len(each.failures) for each in findings_of(failures)] == [3]
+    assert [len(each.failures) for each in group_into_findings(failures)] == [3]
 
 
 def test_rule_not_mentioning_the_wrong_field_is_marked_as_a_guess() -> None:
     """The rule of the generated case shares only a setting with the trace."""
-    [finding] = findings_of([_wrong_floor("CON-POS-004", deliver_policy="by_start_sequence", opt_start_seq=2)])
+    [finding] = group_into_findings([_wrong_floor("CON-POS-004", deliver_policy="by_start_sequence", opt_start_seq=2)])
     assert finding.guessed
     assert "CON-POS-004" in finding.rules
-    [finding] = findings_of([_wrong_floor("CON-POS-008", deliver_policy="new")])
+    [finding] = group_into_findings([_wrong_floor("CON-POS-008", deliver_policy="new")])
     assert (finding.rules[0], finding.guessed) == ("CON-POS-008", False)
 
 
@@ -205,7 +209,7 @@ def test_rule_about_the_failed_request_is_not_marked_as_a_guess() -> None:
     script.consumer()
     script.api("CONSUMER.RESET.%S.C", {"seq": 3})
     case = Case("", "", ("CON-RST-001",), script.trace())
-    [finding] = findings_of(
+    [finding] = group_into_findings(
         [failure_of(case.trace, lambda got: got[0]["json"]["ack_floor"].update(stream_seq=0), case)]
     )
     assert (finding.rules[0], finding.guessed) == ("CON-RST-001", False)
@@ -223,16 +227,16 @@ def _with_default(name: str, *, value: bool) -> Change:
 
 def test_a_wrong_default_for_echo_gives_one_finding_that_names_echo() -> None:
     """Vectors about other rules set the option, so they still pass."""
-    [finding] = deviations_of(disguised(["protocol/*"], _with_default("echo", value=False)), {})
+    [finding] = findings_of_vector_run(disguised(["protocol/*"], _with_default("echo", value=False)), {})
     assert (finding.rules[0], len(finding.vectors)) == ("PRO-CON-002", 1)
     assert "`echo`" in sentence(finding)
-    assert "without echo" in steps_in_words(finding)[0]
+    assert "without echo" in describe_steps(finding)[0]
 
 
 def test_steps_show_the_connect_options_after_the_80th_character() -> None:
     """The user decides the account, and comes last in the options."""
     [finding] = _findings(["configuration/accounts_apart"])
-    assert '"user": "b"' in steps_in_words(finding)[2]
+    assert '"user": "b"' in describe_steps(finding)[2]
 
 
 def test_each_missing_protocol_error_names_its_input() -> None:

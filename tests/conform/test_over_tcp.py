@@ -10,7 +10,7 @@ import pytest
 
 from refjs.conform import corpus
 from refjs.conform.check_server import link_factory, run_vectors
-from refjs.conform.releases import defects_of
+from refjs.conform.releases import known_failure_baseline
 from refjs.conform.run import run
 from refjs.testing.peer import RealServer, RefjsServer
 from refjs.types.profile import DEFAULT
@@ -25,7 +25,7 @@ OPERATED: Final = ("clusters/*", "configuration/*", "recovery/*", "reload/*")
 @pytest.mark.long
 def test_every_vector_passes_on_nats_server(nats_server_binary: Path) -> None:
     """nats-server passes every vector, except those for other releases and those for its known defects."""
-    excused = defects_of(followed().release)
+    excused = known_failure_baseline(followed().release)
     with RealServer(binary=nats_server_binary) as server:
         report = run(server.url, link_factory(server.url), corpus.read(), salt="test", jobs=8, baseline=excused)
     assert complaints(report) == []

@@ -145,10 +145,10 @@ def test_dead_server_is_restarted_for_the_next_vector(command: str) -> None:
     rack = ServerGroup({"": server})
     try:
         for _ in range(2):
-            rack.prepare()
+            rack.start_stopped_servers()
             process = int(server._log.read_text().split()[-1])
             os.kill(process, signal.SIGKILL)
-        rack.prepare()
+        rack.start_stopped_servers()
         assert server.answers()
     finally:
         rack.close()

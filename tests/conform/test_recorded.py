@@ -5,28 +5,30 @@ from __future__ import annotations
 import pytest
 
 from refjs.conform.families import cases
-from refjs.conform.families.recorded import key_of, recorded
+from refjs.conform.families.recorded import recorded, trace_digest_key
 from sim.clients.recorded_responses import responses_to
-from sim.clients.scripts import all_recorded
+from sim.clients.scripts import recorded_scripts
 from tests.tools.recorded_answers import answers_to
 
 
 @pytest.mark.long
 def test_recordings_match_the_set_of_cases_exactly() -> None:
     """Every generated case and each of the first random traces has recorded responses, and nothing else has."""
-    assert {key_of(script.trace) for script in all_recorded()} == recorded().keys()
+    assert {trace_digest_key(script.trace) for script in recorded_scripts()} == recorded().keys()
 
 
 @pytest.mark.long
 def test_each_recorded_digest_has_archived_responses() -> None:
     """The archive holds the responses behind the digests, so that a violation can show the expected one."""
-    assert [script.name for script in all_recorded()[::20] if responses_to(script) is None] == []
+    assert [script.name for script in recorded_scripts()[::20] if responses_to(script) is None] == []
 
 
 @pytest.mark.parametrize("every", [20, pytest.param(1, marks=pytest.mark.slow)])
 @pytest.mark.long
 def test_refjs_responses_match_the_recordings(every: int) -> None:
     """No response to a generated case changes unnoticed."""
-    changed = [case.name for case in [*cases()][::every] if answers_to(case.trace) != recorded()[key_of(case.trace)]]
+    changed = [
+        case.name for case in [*cases()][::every] if answers_to(case.trace) != recorded()[trace_digest_key(case.trace)]
+    ]
 
     assert changed == []

@@ -11,7 +11,7 @@ from refjs.cli.main import main
 from refjs.conform import corpus
 from refjs.conform.check_server import run_vectors
 from refjs.conform.command import MET, NOT_MET, WRONG_USAGE
-from refjs.conform.releases import RECORD, defects_of, known, meant_by, named
+from refjs.conform.releases import RECORD, known, known_failure_baseline, named, reference_release_for
 from refjs.conform.run import Verdict
 from refjs.types.profile import DEFAULT, RELEASES
 from tests.tools.releases import ranges
@@ -32,7 +32,7 @@ from tests.tools.releases import ranges
 )
 def test_server_version_selects_the_release_to_check_against(version: str, release: str) -> None:
     """A nats-server is checked against its own release, and any other server against the newest release."""
-    assert meant_by(version) == release
+    assert reference_release_for(version) == release
 
 
 def test_minor_version_resolves_to_its_newest_patch_release() -> None:
@@ -70,7 +70,7 @@ def test_release_record_names_only_existing_vectors_and_releases() -> None:
     for name, reported in record["failed"].items():
         first = reported["by"][0].split(" to ")[0]
         since = vectors[name].since
-        assert since is None or corpus.release_of(since) <= corpus.release_of(first), name
+        assert since is None or corpus.parse_release(since) <= corpus.parse_release(first), name
 
 
 def test_consecutive_releases_are_shown_as_a_range() -> None:
@@ -84,5 +84,5 @@ def test_known_defects_are_looked_up_by_vector_and_release() -> None:
     """The record lists the releases that fail a vector, and lists none for a vector that all releases pass."""
     assert known("STR-PRG-004/3") == ("2.10.25 to 2.14.1",)
     assert known("STR-XXX-001/1") == ()
-    assert "STR-PRG-004/3" in defects_of("2.12.5")
-    assert "STR-PRG-004/3" not in defects_of("2.14.2")
+    assert "STR-PRG-004/3" in known_failure_baseline("2.12.5")
+    assert "STR-PRG-004/3" not in known_failure_baseline("2.14.2")

@@ -28,9 +28,9 @@ from refjs.conform.internal_error import INTERNAL_ERROR, InternalError
 from refjs.conform.interpreter import VectorRun
 from refjs.conform.link import CANNOT_CONNECT, Arrival, Link
 from refjs.conform.reports import failures, output, scripts
-from refjs.conform.reports.as_vector import as_vector
+from refjs.conform.reports.as_vector import convert_to_vector
 from refjs.conform.reports.old_rule_search import ORIGINAL_PHRASES
-from refjs.conform.reports.steps import steps_in_words
+from refjs.conform.reports.steps import describe_steps
 from refjs.conform.traces.play import play
 from refjs.conform.traces.player import LOST
 from refjs.conform.traces.trace import Request, Restart, Trace
@@ -74,7 +74,7 @@ def test_reproductions_preserve_special_characters_in_payloads() -> None:
     constants = [node.value for node in ast.walk(ast.parse(forms.program)) if isinstance(node, ast.Constant)]
     assert text in constants or text.encode() in constants
     assert "<- MSG _INBOX." in forms.wire
-    assert _test_in(scripts.reproduction_of(failure, None))["trace"]["steps"][1]["text"] == text
+    assert _test_in(scripts.reproduction_script(failure, None))["trace"]["steps"][1]["text"] == text
 
 
 @pytest.mark.long
@@ -98,7 +98,7 @@ def test_reproduction_exit_code_identifies_its_own_symptom() -> None:
         script._builder.request(lane, "%.a", "x", {"Nats-Msg-Id": "1"})
     unflagged = failure_of(script.trace(), lambda heard: heard[0]["json"].pop("duplicate"))
     other = failure_of(script.trace(), lambda heard: heard[0]["json"].update(seq=2))
-    tests = [_test_in(scripts.reproduction_of(each, None)) for each in (unflagged, other)]
+    tests = [_test_in(scripts.reproduction_script(each, None)) for each in (unflagged, other)]
     with (
         InProcessServer() as server,
         Proxy(server.url, HARMFUL["duplicates not flagged"], HARMLESS["wording"]) as faulty,
@@ -132,7 +132,7 @@ def test_unreproducible_failure_is_listed_as_unconfirmed(tmp_path: Path, monkeyp
 def test_every_built_in_vector_can_be_embedded_in_a_reproduction() -> None:
     """Converting a vector back to JSON loses nothing."""
     for entry in corpus.read():
-        test = scripts.test_of(Deviation(rules=[], title="", test=entry.vector), None)
+        test = scripts.reproduction_test(Deviation(rules=[], title="", test=entry.vector), None)
         assert test is not None
         assert vector.build(json.loads(json.dumps(test["vector"]))) == entry.vector
 
@@ -144,7 +144,7 @@ def test_a_shortened_vector_still_saves_the_names_that_it_uses() -> None:
     script.publish(2)
     script.pull("first", body={"batch": 1, "group": "g"})
     script.pull("second", body={"batch": 1, "group": "g", "id": "{pin}"})
-    shortened = vector.build(as_vector(script.trace(), checked={"second"}))
+    shortened = vector.build(convert_to_vector(script.trace(), checked={"second"}))
     assert VectorRun(BrokerLink(new_broker()), {"u": "REFJS001"}).run(shortened) is None
 
 
@@ -154,7 +154,7 @@ def test_vector_for_a_refused_pull_checks_that_no_message_follows() -> None:
     script.consumer()
     script.pull("refused", body={"id": "nobody"})
     script.publish()
-    steps = as_vector(script.trace(), checked={"refused"})["steps"]
+    steps = convert_to_vector(script.trace(), checked={"refused"})["steps"]
     assert isinstance(steps, list)
     assert steps[-1] == {"op": "silent", "sub": ["refused"]}
 
@@ -168,7 +168,7 @@ def test_vector_steps_are_described_in_plain_words() -> None:
         {"op": "recv", "line": {"$regex": r"-ERR '\$JS\.API'"}},
     ]
     test = vector.build({"id": "STR-API-001/1", "title": "t", "requirements": ["STR-API-001"], "steps": steps})
-    assert steps_in_words(Deviation(rules=[], title="", test=test)) == [
+    assert describe_steps(Deviation(rules=[], title="", test=test)) == [
         "For i from 1 to 3: publish `m<i>` to test.a.",
         "Publish `x` to test.a, with the reply subject in (2 times).",
         "Expect `-ERR '$JS.API'`.",
@@ -180,7 +180,7 @@ def test_a_cluster_vector_has_a_reproduction() -> None:
     test = next(entry.vector for entry in corpus.read() if entry.vector.servers)
     failure = Deviation(rules=[], title="", test=test, lane="steps[2]")
     assert scripts.other_forms(failure, DEFAULT).wire == ""
-    assert "--start" in scripts.reproduction_of(failure, None)
+    assert "--start" in scripts.reproduction_script(failure, None)
 
 
 @pytest.mark.long
@@ -210,7 +210,7 @@ def test_a_crash_without_a_known_trace_has_a_reproduction(
     ]
 
     def hunt(self: Hunt, _seconds: float) -> None:
-        self.results.failures.append(failures.of_crash(None, "", "The process exited with code 1.", suspects=running))
+        self.results.failures.append(failures.from_crash(None, "", "The process exited with code 1.", suspects=running))
 
     monkeypatch.setattr(Hunt, "run", hunt)
     code, report = _run(tmp_path, "hunt", "--start", _ENDING)

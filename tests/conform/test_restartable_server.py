@@ -9,7 +9,7 @@ from typing import Final
 
 import pytest
 
-from refjs.conform.hunting.comparisons import restarter
+from refjs.conform.hunting.comparisons import make_restarter
 from refjs.conform.link import TargetError
 from refjs.conform.owned import OwnedServer
 from refjs.conform.traces.trace import Restart
@@ -49,7 +49,7 @@ def test_server_comes_back_after_clean_restart_and_after_kill(url: str, tmp_path
     program.write_text(SERVER)
     with OwnedServer(f"{sys.executable} {program} {url.rpartition(':')[2]} {log}", url) as server:
         for kill in (False, True):
-            restarter(server)(Restart(at=0, kill=kill))
+            make_restarter(server)(Restart(at=0, kill=kill))
     words = [line.split() for line in log.read_text().splitlines()]
     assert [word for word, _ in words] == ["started", "ended", "started", "started", "ended"]
     assert len({process for _, process in words}) == 3
@@ -67,4 +67,4 @@ def test_restart_is_refused_if_another_process_holds_the_port() -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         server = OwnedServer("nats-server", f"nats://127.0.0.1:{listener.getsockname()[1]}")
         with pytest.raises(TargetError, match="already"):
-            restarter(server)(Restart(at=0))
+            make_restarter(server)(Restart(at=0))

@@ -15,17 +15,17 @@ import pytest
 
 from refjs.cli.main import main
 from refjs.conform import OwnedServer, TargetError, Verdict, run_vectors
-from refjs.conform.access import access_of, at_any_port, with_access
+from refjs.conform.access import access_of, add_login_and_options, url_with_any_port
 from refjs.conform.corpus import VECTORS
 from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import Target
 from refjs.conform.hunting.verdicts import Operated
 from refjs.conform.login import with_credentials
 from refjs.conform.owned.server_pool import NO_SETTING
-from refjs.conform.redaction import Secrets, public_url
+from refjs.conform.redaction import Secrets, redact_url
 from refjs.conform.run import BLOCKED, NO_LOGIN
 from refjs.conform.traces.builder import TraceBuilder
-from refjs.processes.ports import free_port
+from refjs.processes.ports import find_free_port
 from refjs.testing import identities
 from tests.conform.foreign import Change, Proxy, without_api
 from tests.conform.helpers import complaints
@@ -146,7 +146,7 @@ def test_traces_connect_with_nkeys_and_client_certificates(name: str, nats_serve
     builder.publish("%.a", "x" * 100_000)
     builder.ask("STREAM.MSG.GET.%S", {"seq": 1})
     with _serving(nats_server_binary, settings) as url:
-        target = Target(with_access(url, (), options), followed())
+        target = Target(add_login_and_options(url, (), options), followed())
         assert check(target, dict.fromkeys(range(3), builder.trace())) == {}
 
 
@@ -210,9 +210,9 @@ def test_the_urls_of_a_cluster_share_one_login(url: str) -> None:
     """Commas separate servers, except in a password."""
     access = access_of(url)
     assert (access.addresses, access.login) == ((("a", 1), ("b", 2)), {"user": "u", "pass": "se,cret"})
-    assert public_url(url).replace("nats://", "") == "a:1,b:2"
+    assert redact_url(url).replace("nats://", "") == "a:1,b:2"
     assert Secrets.of(url, None).redact("se,cret") == "[REDACTED]"
-    assert at_any_port(url) == "nats://u:se,cret@127.0.0.1:{port}"
+    assert url_with_any_port(url) == "nats://u:se,cret@127.0.0.1:{port}"
 
 
 @pytest.mark.parametrize(
@@ -248,7 +248,7 @@ def test_a_hunt_restarts_a_server_with_a_fixed_store(nats_server_binary: Path, t
     start = f"{nats_server_binary} -a 127.0.0.1 -js -sd {tmp_path} -p {{port}}"
     operated = Operated("", start, followed().release, [ENTRIES["recovery/names"]])
     try:
-        assert [each.verdict for each in operated.check_some().outcomes] == [Verdict.PASSED]
+        assert [each.verdict for each in operated.check_next_batch().outcomes] == [Verdict.PASSED]
     finally:
         operated.close()
 
@@ -259,7 +259,7 @@ def test_a_running_cluster_without_jetstream_is_tested(
     nats_server_binary: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """The routing vectors run on the given URLs."""
-    ports = [free_port() for _ in range(3)]
+    ports = [find_free_port() for _ in range(3)]
     routes = [f"nats://127.0.0.1:{port}" for port in ports]
     blocks = [{"name": "c", "host": "127.0.0.1", "port": port, "routes": routes} for port in ports]
     settings = [{"server_name": f"n{block['port']}", "jetstream": False, "cluster": block} for block in blocks]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from refjs.conform.matching import Json
-from refjs.conform.traces.ack_floors import without_gaps
+from refjs.conform.traces.ack_floors import round_down_ack_floors
 from refjs.conform.traces.compare import Observations
 
 
@@ -16,16 +16,18 @@ def heard(floor: int, **more: Json) -> Observations:
 
 def test_ack_floors_between_two_filtered_deliveries_are_equal() -> None:
     """Two ack floors or start sequences are equal only if the consumer received no message between them."""
-    assert without_gaps(heard(2, reset_seq=3)) == without_gaps(heard(4, reset_seq=5))
-    assert without_gaps(heard(4)) != without_gaps(heard(5))
-    assert without_gaps(heard(2, reset_seq=5)) != without_gaps(heard(2, reset_seq=6))
+    assert round_down_ack_floors(heard(2, reset_seq=3)) == round_down_ack_floors(heard(4, reset_seq=5))
+    assert round_down_ack_floors(heard(4)) != round_down_ack_floors(heard(5))
+    assert round_down_ack_floors(heard(2, reset_seq=5)) != round_down_ack_floors(heard(2, reset_seq=6))
 
 
 def test_unfiltered_consumer_ack_floors_are_compared_exactly() -> None:
     """The ack floor of a consumer without a filter must match exactly."""
-    assert without_gaps(heard(2, config={})) != without_gaps(heard(4, config={}))
+    assert round_down_ack_floors(heard(2, config={})) != round_down_ack_floors(heard(4, config={}))
 
 
 def test_ack_floors_between_deliveries_are_equal_after_a_reset() -> None:
     """After a reset, a consumer may have skipped deleted messages, whether or not it has a filter."""
-    assert without_gaps(heard(2, config={}, reset_seq=3)) == without_gaps(heard(4, config={}, reset_seq=5))
+    assert round_down_ack_floors(heard(2, config={}, reset_seq=3)) == round_down_ack_floors(
+        heard(4, config={}, reset_seq=5)
+    )

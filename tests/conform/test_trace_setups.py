@@ -22,8 +22,8 @@ from refjs.conform.matching import Json
 from refjs.conform.owned import setups
 from refjs.conform.traces import trace as traces
 from refjs.conform.traces.builder import TraceBuilder
-from refjs.conform.traces.compare import Mismatch, body_of
-from refjs.conform.traces.run import Finding, play_here
+from refjs.conform.traces.compare import Mismatch, json_body_of
+from refjs.conform.traces.run import Finding, play_on_refjs
 from refjs.conform.traces.setup import Account, Import, Limits, Setup, User
 from refjs.conform.traces.trace import Trace, TraceError, restarts_of, setups_of
 from refjs.types.profile import DEFAULT
@@ -41,7 +41,7 @@ def configured(setup: Setup) -> TraceBuilder:
 
 def code(trace: TraceBuilder, lane: str) -> Json:
     """Return the error code with which refjs answers a request, or None."""
-    error = body_of(play_here(trace.trace())[lane][0]).get("error")
+    error = json_body_of(play_on_refjs(trace.trace())[lane][0]).get("error")
     return error["err_code"] if isinstance(error, dict) else None
 
 
@@ -61,7 +61,7 @@ def test_extra_client_in_a_trace_logs_in_as_its_own_user() -> None:
     heard = trace.subscribe("%.>")
     for client, subject in (("a", "%.a"), ("a", "%.b"), ("b", "%.a")):
         trace.add(traces.Request(at=trace.now, client=client, subject=subject, text=client))
-    lanes = play_here(traces.decode(traces.encode(trace.trace())))
+    lanes = play_on_refjs(traces.decode(traces.encode(trace.trace())))
     assert [(each["subject"], each["text"]) for each in lanes[heard]] == [("%.b", "a"), ("%.a", "b")]
 
 
@@ -71,22 +71,22 @@ def test_each_account_has_its_own_connection() -> None:
     trace = configured(Setup(accounts=(Account(name="A"), Account(name="B", imports=imports))))
     trace.create(storage="file")
     trace.account = "B"
-    missing, heard = trace.look(), trace.subscribe("%.>")
+    missing, heard = trace.request_stream_info(), trace.subscribe("%.>")
     trace.restart()
     trace.publish("%.a", "x")
     trace.publish("%.b", "x")
     usage = trace.ask("INFO")
-    lanes = play_here(traces.decode(traces.encode(trace.trace())))
+    lanes = play_on_refjs(traces.decode(traces.encode(trace.trace())))
     assert code(trace, missing) == 10059
     assert [each["subject"] for each in lanes[heard] if isinstance(each, dict)] == ["%.in"]
-    assert body_of(lanes[usage][0])["streams"] == 1
+    assert json_body_of(lanes[usage][0])["streams"] == 1
 
 
 def test_trace_with_an_unknown_account_is_refused() -> None:
     """A step in an unknown account is refused when the file is read."""
     trace = configured(TWO)
     trace.account = "C"
-    trace.look()
+    trace.request_stream_info()
     with pytest.raises(TraceError, match="no set-up has 'C'"):
         traces.decode(traces.encode(trace.trace()))
 
@@ -117,7 +117,7 @@ def test_source_allows_overlapping_filters_and_drops_expected_headers() -> None:
     trace.create("%T", subjects=None, sources=[origin])
     trace.wait(500)
     lane = trace.ask("STREAM.MSG.GET.%T", {"seq": 1})
-    copy = str(body_of(play_here(trace.trace())[lane][0])["message"])
+    copy = str(json_body_of(play_on_refjs(trace.trace())[lane][0])["message"])
     assert (code(trace, mirror), "Note: 2" in copy, "Nats-Expected" in copy) == (10152, True, False)
 
 
@@ -147,7 +147,7 @@ def test_shrinking_keeps_all_config_changes_or_none(*, needs_key: bool) -> None:
     trace = configured(Setup(key="old"))
     trace.restart(setup=Setup(key="new", prev_key="old"))
     trace.restart(setup=Setup(key="new"))
-    lane = trace.look()
+    lane = trace.request_stream_info()
 
     def differs(played: Trace) -> Finding | None:
         shown = any(getattr(step, "lane", "") == lane for step in played.steps) and (setups_of(played) or not needs_key)
@@ -191,9 +191,9 @@ def test_adapter_that_declines_or_drops_settings_is_detected(tmp_path: Path) -> 
         "sys.exit(77) if 'key' in s['jetstream'] else print(json.dumps(s))\n"
     )
     with OwnedServer(f"{SERVE} -c {{config:{sys.executable} {adapter}}}") as server:
-        assert "declined the settings" in setups.obstacle(server, Setup(key="k"))
-        assert "ignores the accounts" in setups.obstacle(server, TWO)
-        assert setups.obstacle(server, Setup(sync_interval="always")) == ""
+        assert "declined the settings" in setups.try_setup(server, Setup(key="k"))
+        assert "ignores the accounts" in setups.try_setup(server, TWO)
+        assert setups.try_setup(server, Setup(sync_interval="always")) == ""
 
 
 @pytest.mark.slow
@@ -204,5 +204,7 @@ def test_data_loss_on_upgrade_is_detected(tmp_path: Path) -> None:
     upgrade = next(case for case in stores.cases() if "/upgrade/consumers/" in case.name)
     cases = [upgrade, *(case for case in accounts.cases() if case.name.endswith(("same names/0", "tiers/0")))]
     with OwnedServer(f"{SERVE} -c {{config}} {{earlier:sh {earlier}}}") as server:
-        found = check(Target(server.url, factors=RESTARTING).owning(server), {case.name: case.trace for case in cases})
+        found = check(
+            Target(server.url, factors=RESTARTING).with_owned_server(server), {case.name: case.trace for case in cases}
+        )
     assert list(found) == [upgrade.name], "\n".join(map(describe, found.values()))

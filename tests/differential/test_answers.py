@@ -291,4 +291,4 @@ def test_pub_acks_are_byte_identical(server: Requester) -> None:
     seq = json.loads(first)["seq"]
     assert first == prefix + b"%d}" % seq
     wrong = server.request("b.q", b"", b"NATS/1.0\r\nNats-Expected-Last-Sequence: 999\r\n\r\n")
-    assert wrong == answers.pub_refusal("A", STREAM_WRONG_LAST_SEQUENCE.filled(seq))
+    assert wrong == answers.pub_ack_error("A", STREAM_WRONG_LAST_SEQUENCE.filled(seq))

@@ -16,7 +16,7 @@ import pytest
 from nats.aio.client import Client
 from nats.aio.msg import Msg
 
-from refjs.account.claims.jwt import decode_part
+from refjs.account.claims.jwt import decode_base64url
 from refjs.testing.identities import (
     JETSTREAM,
     UNLIMITED,
@@ -197,7 +197,7 @@ def test_auth_callout_admits_or_rejects_users_and_sets_permissions(start: Start)
         }}"""
 
     async def decide(message: Msg) -> None:
-        request = json.loads(decode_part(message.data.decode().split(".")[1]))["nats"]
+        request = json.loads(decode_base64url(message.data.decode().split(".")[1]))["nats"]
         body: dict[str, object] = {"error": "who are you?"}
         if request["connect_opts"].get("user") == "ann":
             user: dict[str, object] = {"pub": {"deny": ["no"]}, "sub": {}, "subs": -1, "data": -1, "payload": -1}

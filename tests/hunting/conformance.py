@@ -23,13 +23,13 @@ from typing import Final
 from refjs.conform.check_server import IN_PROCESS, run_vectors
 from refjs.conform.deviation import Deviation
 from refjs.conform.hunting.hunt import Hunt
-from refjs.conform.hunting.scripts import Need, RandomCases, generated, need_of
+from refjs.conform.hunting.scripts import Need, RandomCases, generated, trace_requirement
 from refjs.conform.matching import Json
 from refjs.conform.reports.summary import sentence
 from refjs.conform.run import Verdict
 from refjs.conform.traces.compare import ANY_TIME, compare
 from refjs.conform.traces.normalize import said
-from refjs.conform.traces.run import TOLERANCE, try_here
+from refjs.conform.traces.run import TOLERANCE, try_play_on_refjs
 from refjs.conform.traces.trace import Trace
 from refjs.types.profile import DEFAULT
 from sim.bad_input import BadInputError
@@ -104,12 +104,12 @@ def _in_process(mutants: Sequence[Mutant], traces: Iterable[tuple[str, Trace]], 
 
 def _play(trace: Trace) -> dict[str, list[Json]]:
     with time_limit(_TRACE_SECONDS_MAX):
-        return dict(said(try_here(trace), restarts=need_of(trace) is Need.RESTARTS))
+        return dict(said(try_play_on_refjs(trace), restarts=trace_requirement(trace) is Need.RESTARTS))
 
 
 def _differing(expected: Iterable[tuple[str, Trace, dict[str, list[Json]]]]) -> Iterator[tuple[str, str]]:
     for name, trace, answers in expected:
-        mismatch = compare(answers, _play(trace), ANY_TIME if need_of(trace) is Need.NOTHING else TOLERANCE)
+        mismatch = compare(answers, _play(trace), ANY_TIME if trace_requirement(trace) is Need.NOTHING else TOLERANCE)
         if mismatch is not None:
             yield name, f"{mismatch.place} {mismatch.theirs} instead of {mismatch.ours}"
 

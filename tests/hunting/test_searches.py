@@ -11,10 +11,10 @@ import pytest
 from refjs.conform.families import cases
 from refjs.conform.families.streams import expiry
 from refjs.conform.hunting.causes import Cause, Causes
-from refjs.conform.hunting.comparisons import InTime, Target, is_outlived
-from refjs.conform.hunting.fatal import Culprit, CulpritShrinker, find_fatal, play_together
+from refjs.conform.hunting.comparisons import InTime, Target, is_reply_too_late
+from refjs.conform.hunting.fatal import Culprit, CulpritShrinker, find_minimal_fatal_trace, play_concurrently
 from refjs.conform.hunting.scheduler import Scheduler
-from refjs.conform.hunting.scripts import Need, need_of
+from refjs.conform.hunting.scripts import Need, trace_requirement
 from refjs.conform.hunting.triage import Triage
 from refjs.conform.owned import OwnedServer
 from refjs.conform.traces.player import Heard, Recording
@@ -28,7 +28,9 @@ _SERVE = "serve -js -a 127.0.0.1 -p {port} -sd {store}"
 
 def _causes(command: str) -> list[Cause]:
     """Return the causes that the purge cases find on the server that ``command`` starts."""
-    chosen = [each for each in cases() if 'purge={"keep":1}' in each.name and need_of(each.trace) is Need.NOTHING]
+    chosen = [
+        each for each in cases() if 'purge={"keep":1}' in each.name and trace_requirement(each.trace) is Need.NOTHING
+    ]
     found = Causes()
     with OwnedServer(command) as server:
         scheduler = Scheduler(Target(server.url).comparison(Need.NOTHING))
@@ -64,7 +66,7 @@ def test_reply_delayed_past_a_timer_is_inconclusive() -> None:
         (Request(at=0, lane="soon", subject="s"), []),  # Without a timer, a late reply still shows a difference.
     ):
         trace = Trace(steps=[step], end=1)
-        assert [lane for lane in (*lanes, "never") if is_outlived(trace, recording, lane)] == outlived
+        assert [lane for lane in (*lanes, "never") if is_reply_too_late(trace, recording, lane)] == outlived
 
 
 @pytest.mark.long
@@ -107,7 +109,9 @@ def test_crashing_trace_is_shrunk_to_the_fatal_request() -> None:
         Request(at=at, lane=f"l{at}", subject=f"$JS.API.{what}") for at, what in enumerate(("STREAM.NAMES", "INFO"))
     ]
     with OwnedServer(f"{sys.executable} -m tests.hunting.ending_server {{port}}") as server:
-        found = find_fatal(server, [Trace(steps=steps[:1], end=9), Trace(steps=steps, end=9)], lambda: False)
+        found = find_minimal_fatal_trace(
+            server, [Trace(steps=steps[:1], end=9), Trace(steps=steps, end=9)], lambda: False
+        )
     assert found is not None
     assert [step.subject for step in found.steps if isinstance(step, Request)] == ["$JS.API.INFO"]
 
@@ -117,7 +121,7 @@ def test_crashing_trace_is_shrunk_to_minimal_steps_and_fields() -> None:
     info = Request(at=5_000, lane="a", subject="$JS.API.INFO", json={"a": 1})
     steps: list[Step] = [Request(at=0, subject="a"), Restart(at=1), info]
     with OwnedServer(f"{sys.executable} -m tests.hunting.ending_server {{port}}") as server:
-        found = find_fatal(server, [Trace(steps=steps, end=9_000)], lambda: False)
+        found = find_minimal_fatal_trace(server, [Trace(steps=steps, end=9_000)], lambda: False)
     assert found is not None
     assert [(step.subject, step.json) for step in found.steps] == [("$JS.API.INFO", {})]
 
@@ -128,7 +132,7 @@ def test_duplicate_crashes_are_shrunk_in_background_and_reported_once() -> None:
     trace, reported = Trace(steps=steps, end=9), list[Trace]()
     shrinker = CulpritShrinker(f"{sys.executable} -m tests.hunting.ending_server {{port}}", "", lambda: False)
     for _ in range(2):
-        shrinker.add(Culprit(trace, play_together, trace), reported.append)
+        shrinker.add(Culprit(trace, play_concurrently, trace), reported.append)
     until = time.monotonic() + 60
     while not reported and time.monotonic() < until:
         time.sleep(0.05)
@@ -141,7 +145,9 @@ def test_crash_is_found_after_a_restart_and_with_a_damaged_store() -> None:
     """A trace may restart the server itself, and the server may fail to start on the data that it stored."""
     steps: list[Step] = [Restart(at=0, takes=1, kill=True), Request(at=1, lane="a", subject="$JS.API.INFO")]
     with OwnedServer(f"{sys.executable} -m tests.hunting.ending_server {{port}} {{store}}") as server:
-        found = find_fatal(server, [Trace(steps=steps, end=9), Trace(steps=steps[:1], end=9)], lambda: False)
+        found = find_minimal_fatal_trace(
+            server, [Trace(steps=steps, end=9), Trace(steps=steps[:1], end=9)], lambda: False
+        )
         assert server.answers()
     assert found is not None
     assert [step.subject for step in found.steps if isinstance(step, Request)] == ["$JS.API.INFO"]

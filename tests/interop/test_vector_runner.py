@@ -14,8 +14,8 @@ from typing import Final
 import pytest
 
 from refjs.conform import corpus, families
-from refjs.conform.reports.as_vector import as_vector
-from refjs.conform.traces.builder import needs_time
+from refjs.conform.reports.as_vector import convert_to_vector
+from refjs.conform.traces.builder import has_pause
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 from tests.conform.test_in_process import expectations, spoiled
 from tests.support.toolchains import node
@@ -48,8 +48,8 @@ def test_both_servers_pass_every_vector(server: type[ServerProcess]) -> None:
 def test_both_servers_pass_generated_vectors(server: type[ServerProcess], tmp_path: Path) -> None:
     """Both servers give the reference's responses in a sample of generated stream cases that need no clock."""
     for number, case in enumerate(islice(families.cases(), 0, None, _EACH)):
-        if case.rules[0].startswith("STR-") and not needs_time(case.trace):
-            (tmp_path / f"{number}.json").write_text(json.dumps(as_vector(case)))
+        if case.rules[0].startswith("STR-") and not has_pause(case.trace):
+            (tmp_path / f"{number}.json").write_text(json.dumps(convert_to_vector(case)))
     with server() as target:
         code, lines = run(target.url, str(tmp_path))
     assert (code, len(lines)) == (0, 1), lines

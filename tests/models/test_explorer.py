@@ -25,7 +25,7 @@ class Jugs(Model[tuple[int, int]]):
         steps += [(small - to_big, big + to_big), (small + to_small, big - to_small)]
         return [step for step in steps if step != state]
 
-    def broken(self, state: tuple[int, int]) -> str:
+    def violated_property(self, state: tuple[int, int]) -> str:
         return "measured" if self.wanted in state else ""
 
     def explain(self, before: tuple[int, int], after: tuple[int, int]) -> str:

@@ -23,10 +23,10 @@ from refjs.models.specification.spin_scopes import (
 
 pytestmark = pytest.mark.needs("spin", "gcc")
 
-SMALL: Final = SHARED[0].specification
+SMALL: Final = SHARED[0].spin_scope
 PROBES: Final[dict[str, tuple[SpinScope, Edit]]] = {
     "an entry is overwritten behind a commit": (
-        spin_scopes.OVERWRITING.specification,
+        spin_scopes.OVERWRITING.spin_scope,
         ("assert(common >= commit[s]);", "assert(common == length[s] || commit[s] == 0 || 4711 == 0);"),
     ),
     "voters change a second time": (
@@ -45,7 +45,7 @@ ENDED: Final = "State-vector 124 byte, depth reached 136, errors: 0\n    22071 s
 @pytest.mark.parametrize("scope", SHARED, ids=lambda scope: scope.code.name)
 def test_specification_and_code_reach_the_same_states(scope: SharedScope) -> None:
     """The specification and the production code reach the same views, and the number of views is as expected."""
-    assert spin_report.compared_row(scope).verdict == "holds, with the same views"
+    assert spin_report.run_comparison(scope).verdict == "holds, with the same views"
 
 
 @pytest.mark.parametrize(
@@ -55,14 +55,14 @@ def test_specification_and_code_reach_the_same_states(scope: SharedScope) -> Non
 )
 def test_specification_properties_hold_in_every_scope(scope: SpinScope) -> None:
     """No state of a scope violates a property, and the number of states is as expected."""
-    assert spin_report.specification_row(scope).verdict == "holds"
+    assert spin_report.run_specification(scope).verdict == "holds"
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
 def test_each_specification_mutant_violates_its_property(mutant: SpinMutant) -> None:
     """Removing a rule makes the specification violate a property, in a scope that passes with the rule."""
-    assert mutant.scope in {*SPECIFICATION_ONLY, *(shared.specification for shared in SHARED)}
-    assert spin_report.mutant_row(mutant).verdict == f"breaks {mutant.property_id}"
+    assert mutant.scope in {*SPECIFICATION_ONLY, *(shared.spin_scope for shared in SHARED)}
+    assert spin_report.run_mutant(mutant).verdict == f"breaks {mutant.property_id}"
 
 
 @pytest.mark.parametrize("name", PROBES)
@@ -92,9 +92,9 @@ def test_blocked_spin_search_is_an_error() -> None:
 )
 def test_incomplete_spin_search_is_an_error(said: str) -> None:
     """A search passes only if it completed without an error."""
-    assert spin.found_in(ENDED) == spin.Explored(22_071, frozenset(), "")
+    assert spin.parse_verifier_output(ENDED) == spin.Explored(22_071, frozenset(), "")
     with pytest.raises(spin.SpinError, match="not complete"):
-        spin.found_in(said)
+        spin.parse_verifier_output(said)
 
 
 def test_unexpected_state_count_fails_the_command(

@@ -13,7 +13,7 @@ from typing import Final
 import pytest
 
 from refjs.conform.generator.draft import Option
-from refjs.conform.generator.generate import CONSUMERS, STREAMS, generate
+from refjs.conform.generator.generate import CONSUMERS, STREAMS, generate_trace
 from refjs.conform.traces.trace import encode
 from sim.plans.actions import Ending
 from tests.search.simulator import FEATURES, JUDGE, judge_plan, plan_for
@@ -30,7 +30,7 @@ def play_part(seed: int, part: int, fixed: Mapping[str, bool], endings: Sequence
     steps, features = Counter[str](), Counter[str]()
     for turn, number in enumerate(range(part, COUNT, PARTS)):
         # Mirrors and sources are rare by chance, so every third trace has them.
-        trace = generate(seed, number, {**fixed, **({Option.COPIES: True} if turn % 3 == 2 else {})}).trace
+        trace = generate_trace(seed, number, {**fixed, **({Option.COPIES: True} if turn % 3 == 2 else {})}).trace
         ending, faults = (endings[turn % len(endings)], 4) if endings else (Ending.KILL, 0)
         verdict = judge_plan(trace, plan_for(trace, number, (3, 3), ending, faults), number)
         assert not verdict.failure, f"{number}: {verdict.failure}\n{encode(trace)}"
@@ -76,7 +76,7 @@ def test_leader_loss_preserves_stream_state(part: int) -> None:
 def test_random_traces_pass_on_random_cluster_layouts(count: int) -> None:
     """The check that ``make search`` uses finds nothing in traces with any options."""
     for number in range(count):
-        trace = generate(SEED, number, JUDGE.fixed).trace
+        trace = generate_trace(SEED, number, JUDGE.fixed).trace
         verdict = JUDGE.decide(trace, SEED * count + number)
         assert not verdict.failure, f"{number}: {verdict.failure}\n{encode(trace)}"
         assert verdict.features <= FEATURES

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from refjs.subject import interest
-from refjs.subject.grammar import collides, is_concrete, matches
+from refjs.subject.grammar import collides, has_no_empty_tokens, matches
 from refjs.subject.interest import Interest
 from tests.properties.subjects import patterns, wild_literals
 
@@ -105,7 +105,7 @@ def test_subjects_sharing_the_deciding_prefix_match_the_same_items(
     answer, decided = index.find(asked)
     assert answer == index.match(asked)
     assert not decided or asked[decided - 1 : decided] == b"."
-    if decided and is_concrete(other):
+    if decided and has_no_empty_tokens(other):
         assert index.match(asked[:decided] + other) == answer
 
 

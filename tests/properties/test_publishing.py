@@ -10,7 +10,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
-from refjs.models.publishing import Claim, keeps_the_order, one_wins, whole_or_not_at_all
+from refjs.models.publishing import Claim, has_at_most_one_winner, is_each_batch_atomic, is_order_preserved
 from refjs.testing.virtual import VirtualClient, VirtualServer
 from refjs.wire import client as wire
 from refjs.wire import headers
@@ -111,9 +111,9 @@ class Publishers(RuleBasedStateMachine):
     def properties_hold(self) -> None:
         """The properties hold after every step, even while batches are incomplete."""
         stored = [payload for _, payload in self.stored()]
-        assert keeps_the_order(self.sent, stored)
-        assert one_wins(self.claims)
-        assert whole_or_not_at_all(self.batches, stored)
+        assert is_order_preserved(self.sent, stored)
+        assert has_at_most_one_winner(self.claims)
+        assert is_each_batch_atomic(self.batches, stored)
         assert not any(payload in batch for batch in self.open.values() for payload in stored)
 
 
@@ -125,10 +125,10 @@ TestPublishers = pytest.mark.req("STR-PUB-011", "STR-EXP-002", "STR-EXP-003", "S
 
 def test_checkers_detect_reordering_double_wins_and_partial_batches() -> None:
     """The checkers detect swapped messages, two winners, and a partial, interleaved or reordered batch."""
-    assert keeps_the_order({"a": ["1", "2"]}, ["1", "x", "2"])
-    assert not keeps_the_order({"a": ["1", "2"]}, ["2", "1"])
-    assert one_wins([Claim("", 3, stored=True), Claim("s", 3, stored=True), Claim("", 3, stored=False)])
-    assert not one_wins([Claim("", 3, stored=True), Claim("", 3, stored=True)])
-    assert whole_or_not_at_all([["1", "2"], ["3"]], ["0", "1", "2"])
+    assert is_order_preserved({"a": ["1", "2"]}, ["1", "x", "2"])
+    assert not is_order_preserved({"a": ["1", "2"]}, ["2", "1"])
+    assert has_at_most_one_winner([Claim("", 3, stored=True), Claim("s", 3, stored=True), Claim("", 3, stored=False)])
+    assert not has_at_most_one_winner([Claim("", 3, stored=True), Claim("", 3, stored=True)])
+    assert is_each_batch_atomic([["1", "2"], ["3"]], ["0", "1", "2"])
     for stored in (["1"], ["1", "x", "2"], ["2", "1"]):
-        assert not whole_or_not_at_all([["1", "2"]], stored)
+        assert not is_each_batch_atomic([["1", "2"]], stored)

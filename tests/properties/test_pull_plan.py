@@ -69,7 +69,7 @@ class PlansAreTheirModel(RuleBasedStateMachine):
     @rule(passing=st.sampled_from([SECOND // 2, SECOND, 3 * SECOND]))
     def let_time_pass(self, passing: int) -> None:
         """Advance the clock, firing each deadline in turn."""
-        self.pulls.let_time_pass(passing)
+        self.pulls.advance_clock(passing)
 
     @rule()
     def unpin(self) -> None:

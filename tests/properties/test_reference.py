@@ -12,7 +12,7 @@ import pytest
 from refjs.api_json.consumer_requests import CONSUMER_CONFIG
 from refjs.api_json.stream_config_request import STREAM_CONFIG
 from refjs.conform.generator.draft import Option
-from refjs.conform.generator.generate import OPERATIONS, generate
+from refjs.conform.generator.generate import OPERATIONS, generate_trace
 from refjs.conform.traces.trace import encode
 from refjs.reference import JetStream, StreamConfig
 from tests.search.reference import JUDGE, Comparison
@@ -74,7 +74,7 @@ def test_a_server_behaves_like_the_reference() -> None:
     """Every reply, delivery, status and counter of a generated trace equals that of the reference."""
     seen, steps, judged = Counter[str](), 0, 0
     for number in range(TRACES):
-        trace = generate(0, number, {**JUDGE.fixed, **FOCUSES[number % len(FOCUSES)]}).trace
+        trace = generate_trace(0, number, {**JUDGE.fixed, **FOCUSES[number % len(FOCUSES)]}).trace
         comparison = Comparison(trace)
         verdict = comparison.decide()
         assert not verdict.failure, f"{verdict.failure}\n{encode(trace)}"

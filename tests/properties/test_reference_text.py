@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from refjs.reference import Transform, cron
 from refjs.reference import time_text as reference_text
-from refjs.stream.cron import parse_cron, utc
+from refjs.stream.cron import parse_cron, utc_offset
 from refjs.subject.transform import parse_transform
 from refjs.types import time_text
 from refjs.types.rng import Rng
@@ -63,7 +63,7 @@ def _field(*values: str) -> st.SearchStrategy[str]:
 def test_a_cron_expression_fires_at_the_same_time(expression: str, after: int) -> None:
     """An invalid expression, and one that never matches, have no time on either side."""
     core = parse_cron(expression)
-    assert cron.find_next(expression, after, UTC) == (core and core.next_after(after, utc))
+    assert cron.find_next(expression, after, UTC) == (core and core.next_after(after, utc_offset))
 
 
 @given(st.builds(lambda number, zeros: number * 10**zeros, st.integers(1, 10**6), st.integers(0, 12)), _TIMES)

@@ -26,7 +26,7 @@ from refjs.consumer.entries import (
     Terminate,
 )
 from refjs.jetstream.consumers.delivery_order import DeliveryOrder
-from refjs.models.reference_bridge import Reply, config_of, entry_of, reply_of
+from refjs.models.reference_bridge import Reply, to_core_config, to_publish_entry, to_reference_reply
 from refjs.reference import retention
 from refjs.reference.config import Retention
 from refjs.reference.consumer import Consumer as ConsumerModel
@@ -96,7 +96,7 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         self.model = reference.JetStream(RULES, T0)
-        self.replica = Replica(config_of(RULES), T0, DEFAULT)
+        self.replica = Replica(to_core_config(RULES), T0, DEFAULT)
         self.twin = self.replica
         self.watched: dict[str, Watch] = {}
 
@@ -118,7 +118,7 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
     ) -> None:
         """Start with a random stream that already has messages and consumers."""
         self.model = reference.JetStream(replace(drawn, retention=policy), T0)
-        self.replica = Replica(config_of(self.model.stream.config), T0, DEFAULT)
+        self.replica = Replica(to_core_config(self.model.stream.config), T0, DEFAULT)
         self.twin = self.replica.fork()
         for subject in subjects[: 0 if early else 3]:
             self.publish(subject, 1)
@@ -146,7 +146,7 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
         assert not isinstance(
             outcome, Applied | BatchStored | ConsumerMade | ConsumerGone | Unexpected | PublishOutcomes
         )
-        return reply_of(outcome)
+        return to_reference_reply(outcome)
 
     def apply_to(self, name: str, entry: ConsumerEntry) -> Applied:
         """Apply an entry of one consumer."""
@@ -165,7 +165,7 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
             self.model.now += 1
             headers = {"Nats-Rollup": rollup} if rollup else {}
             message = Message(0, self.model.now, subject, b"x", tuple(headers.items()))
-            assert self.answer(entry_of(message)) == self.model.publish(subject, b"x", headers)
+            assert self.answer(to_publish_entry(message)) == self.model.publish(subject, b"x", headers)
 
     @rule(subject=st.sampled_from([None, None, "", ">", "a", "b.>"]), by=choices, keep=st.integers(0, 2))
     def take_away(self, subject: str | None, by: int, keep: int) -> None:
@@ -195,7 +195,7 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
         if turn and policy != "workqueue":
             policy = "interest" if policy == "limits" else "limits"
         config = replace(drawn, retention=policy)
-        removed = self.answer(Configure(encode_config(config_of(config)), self.model.now))
+        removed = self.answer(Configure(encode_config(to_core_config(config)), self.model.now))
         limited = copy(self.model.stream)
         assert removed == limited.update(config, self.model.now) <= before
         assert self.model.update_stream(config) is None

@@ -11,7 +11,13 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule, run_state_machine_as_test
 
 from refjs import reference
-from refjs.models.reference_bridge import Reply, config_of, entry_of, reply_of, state_of
+from refjs.models.reference_bridge import (
+    Reply,
+    stream_fingerprint,
+    to_core_config,
+    to_publish_entry,
+    to_reference_reply,
+)
 from refjs.reference import StreamConfig
 from refjs.replica.entries import GroupCodec
 from refjs.replica.stream_bodies import StreamBodies
@@ -59,7 +65,7 @@ class StreamIsAList(RuleBasedStateMachine):
         super().__init__()
         self.now = CREATED
         self.model = reference.Stream(StreamConfig())
-        self.stream = Stream(config_of(StreamConfig()), CREATED, DEFAULT)
+        self.stream = Stream(to_core_config(StreamConfig()), CREATED, DEFAULT)
         self.twin = self.stream
         self.digests: dict[tuple[object, ...], bytes] = {}
         self.read: dict[int, bytes] = {}
@@ -69,7 +75,7 @@ class StreamIsAList(RuleBasedStateMachine):
     def create(self, drawn: StreamConfig, first_seq: int) -> None:
         """Begin with some configuration."""
         self.model = reference.Stream(replace(drawn, first_seq=first_seq))
-        self.stream = Stream(config_of(self.model.config), CREATED, DEFAULT)
+        self.stream = Stream(to_core_config(self.model.config), CREATED, DEFAULT)
         self.twin = shelved(self.stream)
 
     # -- entries ------------------------------------------------------------------------------------------------
@@ -82,12 +88,12 @@ class StreamIsAList(RuleBasedStateMachine):
         assert codec.encode(copy) == data
         if isinstance(entry, Publish):
             assert isinstance(copy, Publish)
-            verdict = reply_of(self.stream.publish(entry, wanted=wanted))
-            assert reply_of(self.twin.publish(copy, wanted=wanted)) == verdict
+            verdict = to_reference_reply(self.stream.publish(entry, wanted=wanted))
+            assert to_reference_reply(self.twin.publish(copy, wanted=wanted)) == verdict
         else:
             assert isinstance(copy, Expire | Purge | PurgeRange | DeleteMessage | Configure)
-            verdict = reply_of(self.stream.apply(entry))
-            assert reply_of(self.twin.apply(copy)) == verdict
+            verdict = to_reference_reply(self.stream.apply(entry))
+            assert to_reference_reply(self.twin.apply(copy)) == verdict
         return verdict
 
     @rule(keep=st.integers(0, 3))
@@ -100,13 +106,13 @@ class StreamIsAList(RuleBasedStateMachine):
         """Publish a message, after a dry run that must not change the state."""
         offer = data.draw(offers(self.model, self.now))
         before = digest_of(self.stream)
-        foreseen = self.stream.check(entry_of(offer))
+        foreseen = self.stream.check(to_publish_entry(offer))
         assert digest_of(self.stream) == before
-        verdict = self.apply(entry_of(offer), wanted=wanted)
+        verdict = self.apply(to_publish_entry(offer), wanted=wanted)
         assert verdict == self.model.publish(offer, has_interest=wanted), offer
         if verdict == reference.PubAck(offer.seq):
             self.last_accepted = self.now
-        assert foreseen is None or reply_of(foreseen) == verdict or not wanted
+        assert foreseen is None or to_reference_reply(foreseen) == verdict or not wanted
 
     @rule(passing=st.sampled_from([1, 1 * MILLISECOND, 500 * MILLISECOND, SECOND, 2 * SECOND, 7 * SECOND]))
     def let_time_pass(self, passing: int) -> None:
@@ -169,7 +175,7 @@ class StreamIsAList(RuleBasedStateMachine):
             allow_msg_ttl=old.allow_msg_ttl or drawn.allow_msg_ttl,
             sealed=old.sealed or sealed,
         )
-        config = config_of(given)
+        config = to_core_config(given)
         verdict = self.apply(Configure(encode_config(config), self.now))
         assert verdict == self.model.update(given, self.now)
 
@@ -233,7 +239,7 @@ class StreamIsAList(RuleBasedStateMachine):
         """The twin has the same digest. Equal states have equal digests, and different states have different ones."""
         found = digest_of(self.stream)
         assert digest_of(self.twin) == found
-        key = (*state_of(self.model), self.last_accepted, self.stream.timestamp)
+        key = (*stream_fingerprint(self.model), self.last_accepted, self.stream.timestamp)
         assert self.digests.setdefault(key, found) == found
         assert len(set(self.digests.values())) == len(self.digests)
 

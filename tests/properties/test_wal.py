@@ -15,7 +15,7 @@ from refjs.storage.codec import CorruptData
 from refjs.storage.disk import Disk, DiskError
 from refjs.storage.log import DurableLog
 from refjs.storage.memory import MemoryDisk
-from refjs.storage.records import OVERHEAD, pack
+from refjs.storage.records import OVERHEAD, encode_record
 from refjs.storage.write_ahead_log import Recovery, Wal
 from tests.support.failing_disk import FailingDisk
 
@@ -112,7 +112,7 @@ def test_version_1_log_is_readable_and_appendable() -> None:
     """A file without parity data counts as intact, and can be appended to."""
     head = Struct("<4sIQQI").pack(b"rjwl", 1, 7, 5, crc32(b"state"))
     disk = MemoryDisk()
-    disk.replace(NAME, head + crc32(head).to_bytes(4, "little") + b"state" + pack(7, b"one"))
+    disk.replace(NAME, head + crc32(head).to_bytes(4, "little") + b"state" + encode_record(7, b"one"))
     wal = Wal(disk, NAME)
     assert wal.recover() == Recovery(7, b"state", [b"one"], None, 0, missing=False)
     wal.append(8, b"two")

@@ -23,10 +23,10 @@ from refjs.conform import releases
 from refjs.conform.hunting import known_bugs
 from refjs.conform.hunting.comparisons import RESTARTING, Target
 from refjs.conform.hunting.hunt import Hunt
-from refjs.conform.hunting.known_bugs import KnownBug, line_of
+from refjs.conform.hunting.known_bugs import KnownBug, step_search_text
 from refjs.conform.hunting.scheduler import Batch, Scheduler, Task
-from refjs.conform.hunting.scripts import Need, need_of
-from refjs.conform.hunting.symptoms import shows, symptom_of
+from refjs.conform.hunting.scripts import Need, trace_requirement
+from refjs.conform.hunting.symptoms import has_symptom, symptom_of
 from refjs.conform.link import TargetError
 from refjs.conform.owned import OwnedServer
 from refjs.conform.traces.run import Finding
@@ -59,15 +59,17 @@ def find_repeated(findings: Sequence[Finding], passed: set[str], release: str, b
 
     def play(index: int) -> Task[None]:
         (found,) = yield Batch([findings[index].trace])
-        if shows(found, symptom_of(findings[index])):
+        if has_symptom(found, symptom_of(findings[index])):
             repeated.add(index)
 
     for need in Need:
         with suppress(TargetError), OwnedServer(start_command(binary)) as server:
             target = Target(server.target, profile(release), strict=False, at_first=64, passed=passed)
-            target = target.owning(server)._replace(factors=RESTARTING) if need is Need.RESTARTS else target
+            target = target.with_owned_server(server)._replace(factors=RESTARTING) if need is Need.RESTARTS else target
             with closing(Scheduler(target.comparison(need))) as scheduler:
-                scheduler.run(play(index) for index, each in enumerate(findings) if need_of(each.trace) is need)
+                scheduler.run(
+                    play(index) for index, each in enumerate(findings) if trace_requirement(each.trace) is need
+                )
     return repeated
 
 
@@ -98,7 +100,7 @@ def hunt_release(release: str, binaries: Mapping[str, Path], seed: int, seconds:
 
 def is_evidence(difference: Difference, bug: KnownBug, release: str) -> bool:
     """Return whether a difference on ``release`` shows ``bug``."""
-    lasts = {last for vector in bug.vectors for last in releases.last_failing(vector, release)}
+    lasts = {last for vector in bug.vectors for last in releases.last_failing_releases(vector, release)}
     return bug.explains(difference.trace, difference.symptom) and difference.last in {"", *lasts}
 
 
@@ -116,12 +118,14 @@ def main() -> int:
             parser.error(obstacle)
         binaries = fetch(FOLDER, RELEASES[RELEASES.index(args.release) :])
         saved.write_bytes(pickle.dumps(hunt_release(args.release, binaries, args.seed, 60 * args.minutes)))
-    differences, bugs = pickle.loads(saved.read_bytes()), known_bugs.fixed_after(args.release)
+    differences, bugs = pickle.loads(saved.read_bytes()), known_bugs.bugs_fixed_after(args.release)
     missed = [bug for bug in bugs if not any(is_evidence(each, bug, args.release) for each in differences)]
     with saved.with_suffix(".txt").open("w", encoding="utf-8") as out:
         for each in sorted(differences, key=lambda each: (each.last, each.symptom)):
             names = [bug.id for bug in bugs if is_evidence(each, bug, args.release)]
-            print(f"{each.last}: {each.symptom}: {names}", *map(line_of, each.trace.steps), sep="\n  ", file=out)
+            print(
+                f"{each.last}: {each.symptom}: {names}", *map(step_search_text, each.trace.steps), sep="\n  ", file=out
+            )
     print(*(f"missed: {bug.describe()}" for bug in missed), sep="\n")
     print(f"Found {len(bugs) - len(missed)} of {len(bugs)} bugs. {out.name} lists {len(differences)} differences.")
     return 0

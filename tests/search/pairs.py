@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator
 from itertools import combinations
 from typing import Final, final
 
-from refjs.conform.hunting.symptoms import name_of
+from refjs.conform.hunting.symptoms import short_step_name
 from refjs.conform.traces.trace import Request, Restart, Step, Trace
 
 _UBIQUITOUS: Final = frozenset({"name", "subjects", "durable_name"})
@@ -25,7 +25,7 @@ def features_of(trace: Trace) -> frozenset[str]:
 
 
 def _features(step: Step) -> Iterator[str]:
-    name = name_of(step)
+    name = short_step_name(step)
     yield "ack" if name.startswith("ack ") and not name.endswith(("NAK", "WPI", "TERM", "NXT")) else name
     yield from ["further client"] * bool(step.client)
     if isinstance(step, Restart) and step.setup is not None:

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from refjs.api_json import consumer_requests
 from refjs.api_json.stream_config_request import STREAM_CONFIG
-from refjs.conform.frames import headers_of, status_of, text_of
+from refjs.conform.frames import decode_text, parse_headers, parse_status
 from refjs.conform.generator import clients, streams
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import OPERATIONS
@@ -81,7 +81,7 @@ def _is_refusal(replies: Sequence[MsgReceived]) -> bool:
     """Return whether the only reply is an API error, or a status that rejects a request as invalid."""
     if len(replies) != 1 or replies[0].reply:
         return False
-    status = status_of(replies[0].headers)
+    status = parse_status(replies[0].headers)
     return status[0] in (400, 412, 503) if status else b'"error":{"code"' in replies[0].payload
 
 
@@ -341,15 +341,15 @@ class Comparison:
             statuses = _list_pull_statuses(receiver) if is_pull else _list_push_statuses(receiver)
             if self._compared.get(lane) == (progress := (len(received), len(receiver.contents), len(statuses))):
                 continue
-            delivered = [each for each in received if not status_of(each.headers)]
-            deliveries = [read_ack_subject(text_of(each.reply))[1] for each in delivered if each.reply]
+            delivered = [each for each in received if not parse_status(each.headers)]
+            deliveries = [read_ack_subject(decode_text(each.reply))[1] for each in delivered if each.reply]
             self._compare_fields("deliveries", lane, deliveries, receiver.messages)
             self._compare_messages("message", lane, delivered, [describe_content(each) for each in receiver.contents])
             for actual, content in zip(delivered, receiver.contents, strict=True):
-                self._compare_fields("subject", lane, text_of(actual.subject), content.subject)
+                self._compare_fields("subject", lane, decode_text(actual.subject), content.subject)
                 if actual.reply:
                     self._compare_fields("timestamp", lane, int(actual.reply.split(b".")[-2]), content.timestamp)
-            self._compare_messages("status", lane, [each for each in received if status_of(each.headers)], statuses)
+            self._compare_messages("status", lane, [each for each in received if parse_status(each.headers)], statuses)
             self._note_server_names(receiver, received)
             self._compared[lane] = progress
             self.seen.update(each["$status"] for each in statuses)
@@ -358,7 +358,7 @@ class Comparison:
     def _note_server_names(self, receiver: PullRequest | Subscription, received: Sequence[MsgReceived]) -> None:
         """Remember the pin IDs and flow control subjects that the server has chosen, for the steps that use them."""
         if isinstance(receiver, Subscription):
-            subjects = [text_of(each.reply) for each in received if each.reply.startswith(b"$JS.FC.")]
+            subjects = [decode_text(each.reply) for each in received if each.reply.startswith(b"$JS.FC.")]
             requests = [each for each in receiver.controls if isinstance(each, FlowRequest)]
             self._account.flow_requests.update(zip(subjects, requests, strict=False))
             return
@@ -366,7 +366,7 @@ class Comparison:
         for actual, delivery, content in zip(
             (m for m in received if m.reply), receiver.messages, receiver.contents, strict=True
         ):
-            for pin in headers_of(actual.headers).get("Nats-Pin-Id", ()):
+            for pin in parse_headers(actual.headers).get("Nats-Pin-Id", ()):
                 self._account.pins.setdefault(pin, (queues.get(delivery.consumer), content.header("Nats-Pin-Id")))
 
 

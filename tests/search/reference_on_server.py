@@ -19,7 +19,7 @@ from refjs.conform.generator.draft import Option
 from refjs.conform.hunting import known_bugs
 from refjs.conform.link import SocketLink
 from refjs.conform.traces.builder import FULL_INFO
-from refjs.conform.traces.play import await_pongs, play, transmit
+from refjs.conform.traces.play import await_pongs, play, send_step
 from refjs.conform.traces.player import Player
 from refjs.conform.traces.replay import find
 from refjs.conform.traces.trace import MARK, Request, Restart, Step, Trace, encode
@@ -63,7 +63,7 @@ class ServerPlayback(Playback):
     def _write(self, data: bytes) -> None:
         # A timestamp placeholder means the time at which the player prepared a step, so the reference uses that time.
         self.acted = self.prepared if self.prepared > self.acted else self.now
-        transmit(self._link, "trace", self._player, data)
+        send_step(self._link, "trace", self._player, data)
         if data.endswith(client.PING):  # The next step may use another connection, and must not overtake this one.
             await_pongs(self._link, self._players, 10 * SECOND)
 

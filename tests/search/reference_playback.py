@@ -6,9 +6,9 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from refjs.conform.frames import text_of
+from refjs.conform.frames import decode_text
 from refjs.conform.link import Link
-from refjs.conform.traces.play import await_pongs, hear, restart_server, transmit
+from refjs.conform.traces.play import await_pongs, receive_for_players, restart_server, send_step
 from refjs.conform.traces.player import Player
 from refjs.conform.traces.run import PREFIX, LocalServer
 from refjs.conform.traces.setup import password_login
@@ -37,7 +37,7 @@ class Playback:
         self._players = {"trace": self._player, "inspector": self._inspector}
         for name, each in self._players.items():
             link.open(name)
-            link.send(name, each.greeting({}))
+            link.send(name, each.handshake_bytes({}))
         await_pongs(link, self._players, 10 * SECOND)
         player.begin(link.now(), ahead)
 
@@ -52,7 +52,7 @@ class Playback:
 
     def wait_until(self, time: int) -> None:
         """Let the server's timers fire until ``time``, and record what the clients receive."""
-        while hear(self._link, self._players, time - self._ahead) or self.now < time:
+        while receive_for_players(self._link, self._players, time - self._ahead) or self.now < time:
             pass
 
     def play_next(self, *, separately: bool) -> Iterator[list[Publish]]:
@@ -61,7 +61,7 @@ class Playback:
         The copies of a message share one write unless ``separately`` is set.
         """
         self.prepared = self.now
-        data = self._player.act(self.prepared - self._ahead)
+        data = self._player.start_next_step(self.prepared - self._ahead)
         published = list(_split_publishes(data, next(reversed(self._player.recording.lanes), "")))
         writes = [(part, [message]) for part, message in published]
         for part, messages in writes if separately and len(writes) > 1 else [(data, [each for _, each in published])]:
@@ -69,7 +69,7 @@ class Playback:
             yield messages
 
     def _write(self, data: bytes) -> None:
-        transmit(self._link, "trace", self._player, data)
+        send_step(self._link, "trace", self._player, data)
         self.wait_until(self.now)
         self.acted = self.now
 
@@ -77,7 +77,7 @@ class Playback:
         """Perform the next step, which must be a restart, and return the server's downtime."""
         restart_server(self._link, {"trace": self._player}, ["trace"], self._server.restart, password_login)
         self._link.open("inspector")
-        self._link.send("inspector", self._inspector.greeting({}))
+        self._link.send("inspector", self._inspector.handshake_bytes({}))
         await_pongs(self._link, self._players, SECOND)
         return self._player.recording.absences[-1] * SECOND // 1000
 
@@ -91,11 +91,11 @@ class Playback:
         for endpoint, body in requests.items():
             lanes[endpoint] = f"inspection{len(self._inspections)}"
             self._inspections.append(Request(at=0, lane=lanes[endpoint], subject=f"$JS.API.{endpoint}", json=body))
-            data += self._inspector.act(self._link.now())
-        transmit(self._link, "inspector", self._inspector, data)
+            data += self._inspector.start_next_step(self._link.now())
+        send_step(self._link, "inspector", self._inspector, data)
         heard, limit = self._inspector.recording.lanes, self._link.now() + 10 * SECOND
         while not all(heard[lane] for lane in lanes.values()) and self._link.now() < limit:
-            hear(self._link, self._players, limit)
+            receive_for_players(self._link, self._players, limit)
         self.wait_until(self.now)
         return {endpoint: json.loads(heard.pop(lane)[0].message.payload) for endpoint, lane in lanes.items()}
 
@@ -105,12 +105,12 @@ def _split_publishes(data: bytes, lane: str) -> Iterator[tuple[bytes, Publish]]:
     start = position = 0
     while position < len(data):
         end = data.index(b"\r\n", position)
-        verb, *words = text_of(data[position:end]).split(" ")
+        verb, *words = decode_text(data[position:end]).split(" ")
         position = end + 2
         if verb in ("PUB", "HPUB"):
             size, header_size = int(words.pop()), int(words.pop()) if verb == "HPUB" else 0
             body, position = data[position : position + size], position + size + 2
-            lines = (line.partition(": ") for line in text_of(body[:header_size]).split("\r\n")[1:-2])
+            lines = (line.partition(": ") for line in decode_text(body[:header_size]).split("\r\n")[1:-2])
             headers = {name: value for name, _, value in lines}
             inbox = lane if words[-1].startswith("_INBOX.") and len(words) > 1 and words.pop() else ""
             position = len(data) if data[position:] == PING else position

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import asdict
 from typing import Any, Final, TypeAlias
 
-from refjs.conform.frames import headers_of, status_of, text_of
+from refjs.conform.frames import decode_text, parse_headers, parse_status
 from refjs.reference import ApiError, ConsumerConfig, JetStream, PubAck, StreamConfig
 from refjs.reference import consumer_validation as consumer_rules
 from refjs.reference import stream_validation as stream_rules
@@ -111,14 +111,14 @@ def describe_content(message: Message) -> Fields:
 def describe_received(received: MsgReceived) -> Fields:
     """Return the fields of a server's message."""
     is_json = received.payload.startswith(b'{"') and not received.headers
-    headers = headers_of(received.headers)
+    headers = parse_headers(received.headers)
     position = {f"$last_{name.lower()}": headers.get(f"Nats-Last-{name}") for name in ("Consumer", "Stream")}
     return {
         **{name: int(values[0]) for name, values in position.items() if values},
         "$stalled": "Nats-Consumer-Stalled" in headers,
         **(json.loads(received.payload) if is_json else {}),
-        "$status": "{} {}".format(*status_of(received.headers) or ("", "")).strip(),
-        "$headers": _list_headers(text_of(received.headers).split("\r\n")[1:-2]),
+        "$status": "{} {}".format(*parse_status(received.headers) or ("", "")).strip(),
+        "$headers": _list_headers(decode_text(received.headers).split("\r\n")[1:-2]),
         "$payload": received.payload,
     }
 

@@ -9,15 +9,15 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from refjs.conform.traces.trace import Trace, configures
+from refjs.conform.traces.trace import Trace, is_server_config_step
 from refjs.types.rng import Rng
-from sim.clients.cluster_scripts import comparable_steps, portable
-from sim.clients.script_steps import excerpt, plain_trace
+from sim.clients.cluster_scripts import adapt_trace_to_cluster, comparable_steps
+from sim.clients.script_steps import excerpt, trace_as_dict
 from sim.histories.records import Mark, Marked, VectorPlayed
 from sim.plans.actions import Ending, Play
 from sim.plans.plan import Plan
 from sim.scenarios.field_generator import one
-from sim.scenarios.fuzz import single_trace
+from sim.scenarios.fuzz import single_trace_plan
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import Run, run
 from tests.search.judge import Judge, Verdict
@@ -45,8 +45,8 @@ _NUMBER: Final = re.compile(r"\d+")
 
 def plan_for(trace: Trace, seed: int, size: tuple[int, int], ending: Ending, faults: int) -> Plan:
     """Return a plan that plays ``trace`` with ``size`` servers and replicas, and with up to ``faults`` faults."""
-    playing = Play(_BEGIN_MS, "x1", (_NAME,), size[1], faults, ending, traces={_NAME: plain_trace(trace)})
-    return single_trace(playing, size[0], one(Rng(seed), (3, 10, 100)), spare_ms=0)
+    playing = Play(_BEGIN_MS, "x1", (_NAME,), size[1], faults, ending, traces={_NAME: trace_as_dict(trace)})
+    return single_trace_plan(playing, size[0], one(Rng(seed), (3, 10, 100)), spare_ms=0)
 
 
 def choose_plan(trace: Trace, seed: int) -> Plan:
@@ -73,7 +73,7 @@ def judge_plan(trace: Trace, plan: Plan, seed: int) -> Verdict:
     talk = next(done.history.of(VectorPlayed), None)
     numbers = [] if talk is None else [n for n in range(1, len(trace.steps) + 1) if n not in talk.skipped]
     judged = excerpt(trace, numbers)
-    judged = judged if plan.setup.servers == 1 else portable(judged, action.replicas)
+    judged = judged if plan.setup.servers == 1 else adapt_trace_to_cluster(judged, action.replicas)
     features = frozenset({_DEPLOYMENTS[plan.setup.servers, action.replicas], *_injected(done, trace)})
     violated = next((each for each in done.result.verdicts if not each.ok), None)
     if violated is not None:
@@ -95,7 +95,9 @@ def _injected(done: Run, trace: Trace) -> list[str]:
     marks = list(done.history.of(Marked))
     stops = [[*group] for _, group in groupby((each for each in marks if each.mark in _STOPS), attrgetter("at"))]
     happened: set[Ending] = set()
-    for stop in stops[1:] if any(map(configures, trace.steps[:1])) else stops:  # The first set-up has nothing to lose.
+    for stop in (
+        stops[1:] if any(map(is_server_config_step, trace.steps[:1])) else stops
+    ):  # The first set-up has nothing to lose.
         kinds = {each.mark for each in stop}
         killed = Ending.KILL if len(stop) == len(done.plan.server_names) else Ending.KILL_LEADER
         happened.add(

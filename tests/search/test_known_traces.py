@@ -35,6 +35,8 @@ def test_nats_server_shows_the_bug_of_every_trace(nats_server_binary: Path, *, r
         pytest.skip("the traces are for nats-server 2.15.4")
     traces = {name: each for name, each in TRACES.items() if trace.has_restarts(each) == restarts}
     with OwnedServer(start_command(nats_server_binary)) as server:
-        target = Target(server.target, strict=False, factors=RESTARTING if restarts else STRETCHED).owning(server)
+        target = Target(server.target, strict=False, factors=RESTARTING if restarts else STRETCHED).with_owned_server(
+            server
+        )
         shown = {name: known_bugs.match(finding) for name, finding in check(target, traces).items()}
     assert {name: bug and bug.id for name, bug in shown.items()} == {name: name for name in traces}

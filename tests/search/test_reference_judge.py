@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.conform.generator.generate import generate
+from refjs.conform.generator.generate import generate_trace
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.reference import Stream
@@ -64,7 +64,7 @@ def test_judging_skips_unmodelled_reads_and_refusals_and_stops_at_a_direct_consu
 
 def test_traces_with_any_features_raise_no_false_alarm() -> None:
     """The judge also accepts traces that were not generated for it."""
-    assert [each for number in range(20) if (each := JUDGE.decide(generate(0, number).trace, 0).failure)] == []
+    assert [each for number in range(20) if (each := JUDGE.decide(generate_trace(0, number).trace, 0).failure)] == []
 
 
 @pytest.mark.req("STR-RET-002")

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from refjs.conform.generator.generate import STREAMS
-from refjs.conform.hunting.symptoms import name_of
+from refjs.conform.hunting.symptoms import short_step_name
 from refjs.conform.traces import trace
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.trace import Trace
@@ -22,7 +22,7 @@ from tests.search.server_coverage import share_by_file
 
 
 def _reject_publishes(played: Trace, _seed: int) -> Verdict:
-    assert "publish" not in map(name_of, played.steps)
+    assert "publish" not in map(short_step_name, played.steps)
     return Verdict(played)
 
 
@@ -30,7 +30,7 @@ def test_a_judge_that_raises_gets_one_shrunk_file(tmp_path: Path) -> None:
     """Nearly every trace publishes, and one step is enough to show it."""
     outcome = search(Judge("strict", STREAMS, _reject_publishes), 1, 0.5, tmp_path)
     (saved,) = tmp_path.iterdir()
-    assert [name_of(step) for step in trace.read(saved).steps] == ["publish"]
+    assert [short_step_name(step) for step in trace.read(saved).steps] == ["publish"]
     assert [each.partition(" ")[0] for each in outcome.failures] == [str(saved)]
 
 

@@ -20,12 +20,12 @@ import pytest
 
 from refjs.cli.main import main
 from sim.analysis.waits import waits
-from sim.campaigns.pool import termination_interrupts
+from sim.campaigns.pool import sigterm_as_interrupt
 from sim.campaigns.results import BadResultsError, Results, Row, code_digest
 from sim.campaigns.runner import NoClusterError, campaign, play
 from sim.checkers.verdict import Kind
 from sim.histories.records import Ended, Mark, Marked
-from sim.wording import counted
+from sim.wording import format_count
 from sim.world.releases import Release
 from tests.sim.histories import acked, history, led, unknown
 
@@ -138,7 +138,7 @@ def test_interrupt_keeps_finished_runs_and_prints_resume_command(tmp_path: Path)
     assert code == 130
     assert kept >= 1
     assert (
-        f"Interrupted; {counted(kept, 'run')} saved. To resume: refjs sim campaign raft_group --seeds 100000"
+        f"Interrupted; {format_count(kept, 'run')} saved. To resume: refjs sim campaign raft_group --seeds 100000"
         in reported
     )
     assert "--profile nats-2.15" in reported
@@ -195,7 +195,7 @@ def test_only_the_first_signal_interrupts_a_command(number: signal.Signals) -> N
     """A second signal must not interrupt the code that stops the workers and saves the results."""
     before = signal.signal(signal.SIGINT, signal.default_int_handler)
     try:
-        with termination_interrupts():
+        with sigterm_as_interrupt():
             with pytest.raises(KeyboardInterrupt):
                 signal.raise_signal(number)
             signal.raise_signal(signal.SIGINT)
@@ -230,7 +230,7 @@ def test_terminated_campaign_saves_its_runs_and_stops_its_workers(
     code, reported = end(out, ["--seeds", "1000", "--jobs", "2"], *signals)
 
     assert code == 130
-    assert f"Interrupted; {counted(len(out.read_text().splitlines()), 'run')} saved" in reported
+    assert f"Interrupted; {format_count(len(out.read_text().splitlines()), 'run')} saved" in reported
 
 
 @pytest.mark.parametrize("name", ["runs.jsonl", "runs.parquet"])
@@ -361,12 +361,12 @@ def test_losing_the_dask_scheduler_raises_a_clear_error() -> None:
 def test_run_that_kills_its_dask_worker_raises_a_clear_error() -> None:
     """If memory is short, a run may kill every worker that tries it. That is reported without a traceback."""
     distributed = pytest.importorskip("distributed")
-    from sim.campaigns.dask_cluster import on_cluster  # noqa: PLC0415 - which needs the package
+    from sim.campaigns.dask_cluster import run_on_cluster  # noqa: PLC0415 - which needs the package
 
     once = pytest.importorskip("dask").config.set({"distributed.scheduler.allowed-failures": 0})
     cluster = distributed.LocalCluster(n_workers=1, threads_per_worker=1, dashboard_address=None)
     with once, cluster, pytest.raises(ConnectionError, match="a run killed every worker that tried it"):
-        list(on_cluster(os._exit, [1], cluster.scheduler_address))
+        list(run_on_cluster(os._exit, [1], cluster.scheduler_address))
 
 
 @pytest.mark.parametrize("address", ["nonsense", "127.0.0.1:8786", "http://127.0.0.1:8786"])

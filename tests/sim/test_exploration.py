@@ -11,24 +11,24 @@ import pytest
 from refjs.cli.main import main
 from refjs.types.rng import Rng
 from sim.checkers.verdict import Kind
-from sim.clients.scripts import all_recorded
-from sim.clients.vector_client import held_here
-from sim.conformance_pass import the_round
+from sim.clients.scripts import recorded_scripts
+from sim.clients.vector_client import vectors_expected_to_pass
+from sim.conformance_pass import conformance_plans
 from sim.exploration.corpus import BadCorpusError, Corpus, Entry
-from sim.exploration.mutators import FUZZ, SHARES, changed
-from sim.exploration.search import plans, play, runnable
-from sim.exploration.sites import minimize
+from sim.exploration.mutators import FUZZ, SHARES, apply_mutators
+from sim.exploration.search import fuzzable_scenarios, generate_plans, play
+from sim.exploration.sites import minimize_corpus
 from sim.faults import Fate, PowerFailure
 from sim.histories.records import VectorPlayed
 from sim.plans.actions import AddConsumer, AddStream, Backup, Burst, Delete, Play, Serving
 from sim.plans.plan import Plan, check, parse_plan
 from sim.plans.seed_corpus import read_seed_corpus, write_seed_corpus
-from sim.scenarios.plan_generator import generate, is_covered
+from sim.scenarios.plan_generator import generate, is_feasible_and_survivable
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import generate_plan, run
 from sim.world.setup import Setup
 
-SEED_CORPUS: Final = [plan for plan in read_seed_corpus() if plan.scenario in runnable()]
+SEED_CORPUS: Final = [plan for plan in read_seed_corpus() if plan.scenario in fuzzable_scenarios()]
 PIECE: Final = 20
 FIRST: Final = 4 * PIECE
 """This many plans of the seed corpus run without the ``slow`` mark."""
@@ -45,7 +45,7 @@ def test_generated_plans_are_valid_and_survivable() -> None:
         plan = drawn(seed)
 
         check(plan)
-        assert is_covered(plan)
+        assert is_feasible_and_survivable(plan)
         assert parse_plan(plan.dump()) == plan
 
 
@@ -53,10 +53,10 @@ def test_mutated_plans_are_valid_and_survivable() -> None:
     """A plan can still be run after any number of mutations."""
     rng, plan = Rng(1), drawn(1)
     for _ in range(300):
-        plan = changed(rng, plan, drawn(rng.below(50)))
+        plan = apply_mutators(rng, plan, drawn(rng.below(50)))
 
         check(plan)
-        assert is_covered(plan)
+        assert is_feasible_and_survivable(plan)
         names = [action.client for action in plan.clients or () if isinstance(action, Serving)]
         assert len(set(names)) == len(names), "two clients of one name get each other's answers"
 
@@ -67,7 +67,7 @@ def test_mutated_plan_makes_no_request_that_must_be_refused() -> None:
     asked = Burst(0, "b1", 5, atomic=True, stream="S1"), Backup(15_000, "x1", "S1")
     plan = Plan(10_000, 40_000, clients=(stream, *asked), setup=Setup())
     for seed in range(600):
-        actions = changed(Rng(seed), plan, plan).clients or ()
+        actions = apply_mutators(Rng(seed), plan, plan).clients or ()
 
         allowed = {each.stream for each in actions if isinstance(each, AddStream) and "allow_atomic" in each.config}
         assert {each.stream for each in actions if isinstance(each, Burst) and each.atomic} <= allowed
@@ -76,17 +76,17 @@ def test_mutated_plan_makes_no_request_that_must_be_refused() -> None:
 
 def test_initial_round_has_every_script_and_vector_once() -> None:
     """The round's plans have time for all their scripts. A new exploration runs them alongside generated plans."""
-    every = the_round(Rng(1), list(SHARES))
+    every = conformance_plans(Rng(1), list(SHARES))
     playing = [(plan, action) for plan in every for action in plan.clients or () if isinstance(action, Play)]
 
-    assert sorted(name for _, each in playing for name in each.scripts) == sorted(s.name for s in all_recorded())
-    assert len(every) - len(playing) == len(held_here())
-    plan, action = next(each for each in playing if each[0].scenario in runnable())
+    assert sorted(name for _, each in playing for name in each.scripts) == sorted(s.name for s in recorded_scripts())
+    assert len(every) - len(playing) == len(vectors_expected_to_pass())
+    plan, action = next(each for each in playing if each[0].scenario in fuzzable_scenarios())
     outcome = run(SCENARIOS[plan.scenario], 1, plan)
     assert outcome.result.kind is Kind.OK
     assert tuple(talk.vector for talk in outcome.history.of(VectorPlayed)) == action.scripts
     assert [each.examined for each in outcome.result.verdicts if each.property_id == "M5"] == [len(action.scripts)]
-    first = next(plans(Rng(1), Corpus(), ["traces"], (), is_new=True))
+    first = next(generate_plans(Rng(1), Corpus(), ["traces"], (), is_new=True))
     assert first.clients is not None
     assert len(getattr(first.clients[0], "scripts", ())) > 1
 
@@ -129,7 +129,7 @@ def test_generated_workloads_have_large_batches_and_inactive_thresholds() -> Non
     assert any("inactive_threshold" in each.config for each in actions if isinstance(each, AddConsumer))
     for plan in plans:
         check(plan)
-        assert is_covered(plan)
+        assert is_feasible_and_survivable(plan)
 
 
 def test_measuring_coverage_does_not_change_the_run() -> None:
@@ -186,12 +186,12 @@ def test_new_exploration_starts_with_the_seed_corpus() -> None:
     corpus, first = Corpus(), read_seed_corpus()[:30]
     corpus.add(drawn(1), ["something"], 0.1)
 
-    new = list(islice(plans(Rng(1), corpus, list(SHARES), first, is_new=True), 900))
+    new = list(islice(generate_plans(Rng(1), corpus, list(SHARES), first, is_new=True), 900))
 
     assert new[0] == first[0]
     assert [plan for plan in new if any(plan is seed for seed in first)] == first
     assert any(plan.scenario.startswith("configurations") for plan in new[:30]), "generated plans start at once"
-    assert next(plans(Rng(1), corpus, list(SHARES), first, is_new=False)) != first[0]
+    assert next(generate_plans(Rng(1), corpus, list(SHARES), first, is_new=False)) != first[0]
     assert {plan.scenario for plan in new if plan not in first} == SHARES.keys()
     for plan in new:
         check(plan)
@@ -201,7 +201,9 @@ def test_minimized_corpus_is_ordered_by_yield_and_drops_redundancy() -> None:
     """Each location is covered by two plans if possible. A slow plan must cover more to be ranked as high."""
     runs = [("ab", 1.0), ("abc", 0.1), ("a", 0.1), ("ab", 0.1), ("d", 9.0)]
 
-    chosen = minimize([Entry(drawn(seed), tuple(positions), seconds) for seed, (positions, seconds) in enumerate(runs)])
+    chosen = minimize_corpus(
+        [Entry(drawn(seed), tuple(positions), seconds) for seed, (positions, seconds) in enumerate(runs)]
+    )
 
     assert [plan.seed for plan in chosen] == [1, 3, 4]
 

@@ -25,7 +25,9 @@ def test_replica_with_a_corrupt_message_is_recorded_as_lagging() -> None:
             disk.overwrite(name, at, b"?")
     history = History(World(0))
 
-    final_state.observe(history, {name: node.broker for name, node in net.nodes.items()}, lambda _server, _group: 1)
+    final_state.record_final_state(
+        history, {name: node.broker for name, node in net.nodes.items()}, lambda _server, _group: 1
+    )
 
     observed = {each.server: each for each in history.records if isinstance(each, Observed)}
     assert {server: each.last_seq for server, each in observed.items()} == {"n1": 40, "n2": 6, "n3": 40}

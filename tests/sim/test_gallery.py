@@ -17,7 +17,7 @@ from sim.commands.gallery_page import PAGE, page, row
 from sim.plans.plan import parse_plan
 from sim.scenarios.findings import FINDINGS, Finding
 from sim.scenarios.gallery import Reproduction, evidence, play, show
-from sim.scenarios.survivable_faults import survivable
+from sim.scenarios.survivable_faults import assess_survivability
 from sim.world.setup import Setup
 
 PUBLISHED = {
@@ -59,7 +59,7 @@ def test_each_plan_is_small_and_survivable(finding: Finding) -> None:
     """A plan has at most five survivable faults and ten publishes, and survives conversion to YAML."""
     assert len(finding.faults) <= 5
     assert sum(publish.count for publish in finding.publishes) <= 10
-    assert survivable(finding.plan, Setup(servers=finding.servers)).survivable
+    assert assess_survivability(finding.plan, Setup(servers=finding.servers)).survivable
     assert parse_plan(finding.plan.dump()).faults == finding.faults
 
 

@@ -54,7 +54,7 @@ def test_loss_is_not_checked_without_observed_records(tmp_path: Path) -> None:
     result = check_history(load(tmp_path / "history.jsonl"))
 
     assert result.kind is Kind.OK
-    assert next(verdict.word for verdict in result.verdicts if verdict.property_id == "P3") == "not checked"
+    assert next(verdict.label for verdict in result.verdicts if verdict.property_id == "P3") == "not checked"
 
 
 BEGAN = '{"type":"began","scenario":"x","seed":0,"servers":["n1"],"clients":["p1"]}'

@@ -22,8 +22,8 @@ from sim.histories.records import Listed, Observed
 from sim.plans.actions import AddStream, Vary
 from sim.plans.plan import Plan, check, parse_plan
 from sim.scenarios import configurations, options
-from sim.scenarios.options import accepted_consumer, accepted_stream
-from sim.scenarios.plan_generator import is_covered
+from sim.scenarios.options import accepted_consumer_config, accepted_stream_config
+from sim.scenarios.plan_generator import is_feasible_and_survivable
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import run
 from sim.world.setup import Setup
@@ -41,7 +41,7 @@ NOT_FROM_PUBLISHERS: Final = {
 @cache
 def varied() -> list[Vary]:
     """Return the clients of enough generated plans for every option to occur."""
-    plans = [configurations.any_options(Rng(seed)) for seed in range(120)]
+    plans = [configurations.generate_random_options(Rng(seed)) for seed in range(120)]
     return [action for plan in plans for action in plan.clients or () if isinstance(action, Vary)]
 
 
@@ -70,11 +70,11 @@ def used(config: object) -> Iterator[str]:
 
 def accepted(action: Vary) -> Iterator[StreamConfig | ConsumerConfig | None]:
     """Yield the configurations that the servers make of a client's create and update requests."""
-    stream = accepted_stream(action.whole_config())
+    stream = accepted_stream_config(action.whole_config())
     assert stream is not None
     yield stream
-    yield from (accepted_consumer(config, stream) for config in action.consumers)
-    yield from (accepted_stream(body, stream) for subject, body in action.requests if "STREAM.UPDATE" in subject)
+    yield from (accepted_consumer_config(config, stream) for config in action.consumers)
+    yield from (accepted_stream_config(body, stream) for subject, body in action.requests if "STREAM.UPDATE" in subject)
 
 
 @pytest.mark.long
@@ -104,10 +104,10 @@ def test_every_accepted_pair_of_stream_options_is_generated() -> None:
     wanted = {
         frozenset(pair)
         for one, other in combinations(options.STREAM_OPTIONS, 2)
-        if all(accepted_stream(base | each) is not None for each in (one, other, one | other))
+        if all(accepted_stream_config(base | each) is not None for each in (one, other, one | other))
         for pair in combinations(one | other, 2)
     }
-    plans = (configurations.any_options(Rng(seed)) for seed in range(1_500))
+    plans = (configurations.generate_random_options(Rng(seed)) for seed in range(1_500))
     streams = [action.config for plan in plans for action in plan.clients or () if isinstance(action, Vary)]
 
     assert wanted - {frozenset(pair) for config in streams for pair in combinations(config, 2)} == set()
@@ -118,7 +118,7 @@ def test_generated_plans_are_valid_and_copy_every_retention_policy() -> None:
     plans, copied = [configurations.generate(Rng(seed)) for seed in range(60)], set[tuple[bool, object]]()
     for plan in plans:
         check(plan)
-        assert is_covered(plan)
+        assert is_feasible_and_survivable(plan)
         configs = {each.stream: each.config for each in plan.clients or () if isinstance(each, AddStream)}
         copied |= {(o.is_mirror, configs[o.name].get("retention", "limits")) for o in origins(Evidence(plan=plan))}
 

@@ -9,7 +9,7 @@ import pytest
 
 from sim.checkers.evidence import collect
 from sim.checkers.verdict import Kind
-from sim.commands.plan_page import PAGE, updated
+from sim.commands.plan_page import PAGE, update_generated_block
 from sim.faults import Kill, Partition, Reshape, SlowClient
 from sim.histories.records import Outcome
 from sim.plans.actions import (
@@ -37,7 +37,7 @@ BRIEF = "heal_ms: 1\nend_ms: 2\n"
 def test_the_page_of_faults_and_actions_is_current() -> None:
     """``python -m sim.commands.plan_page`` would change nothing."""
     page = (ROOT / PAGE).read_text()
-    assert updated(page) == page
+    assert update_generated_block(page) == page
 
 
 @pytest.mark.parametrize("name", SCENARIOS)

@@ -159,7 +159,7 @@ def test_failing_plan_shrinks_to_a_few_faults_and_publishes() -> None:
     """Fifteen faults and two thousand publishes shrink to at most two and twelve, with the same failure."""
     scenario = raft_group(RaftRules(ack_before_sync=True))
     loss = Failure(Kind.SAFETY, "P3")
-    failing = next(found for seed in range(10) if loss.seen_in((found := run(scenario, seed)).result))
+    failing = next(found for seed in range(10) if loss.is_reproduced_by((found := run(scenario, seed)).result))
 
     def run_plan(plan: Plan) -> Run:
         return run(scenario, plan.seed or 0, plan)
@@ -169,7 +169,7 @@ def test_failing_plan_shrinks_to_a_few_faults_and_publishes() -> None:
 
     assert faults <= 2 < len(failing.plan.faults)
     assert publishes <= 12
-    assert loss.seen_in(run_plan(last.best.plan).result)
+    assert loss.is_reproduced_by(run_plan(last.best.plan).result)
 
 
 def test_interrupted_shrink_has_a_smaller_failing_plan() -> None:

@@ -10,7 +10,7 @@ from refjs.engine.events import ConnectionClosed, DiskSynced, Received
 from refjs.types.units import ConnId, ServerId
 from refjs.wire.operations import Operation
 from refjs.wire.parser import Parser
-from sim.cluster.read_batching import gathered
+from sim.cluster.read_batching import pop_merged_event
 
 ONE, OTHER = ConnId(1), ConnId(2)
 PEER = ServerId("n2")
@@ -35,7 +35,7 @@ def test_queued_events_are_batched_by_kind_in_order() -> None:
             Received(ONE, second),
         ]
     )
-    heard, read, synced, last = (gathered(waiting) for _ in range(4))
+    heard, read, synced, last = (pop_merged_event(waiting) for _ in range(4))
 
     assert isinstance(heard, PeersReceived)
     assert heard.messages == reported
@@ -52,6 +52,6 @@ def test_batching_stops_at_a_closed_connection() -> None:
     for end in (PeerLost(PEER), ConnectionClosed(ONE)):
         late = PeerReceived(InterestRequest(PEER))
         waiting = deque[NodeEvent]([PeerReceived(InterestRequest(PEER)), end, late])
-        gathered(waiting)
+        pop_merged_event(waiting)
 
         assert list(waiting) == [end, late]

@@ -7,7 +7,7 @@ from typing import Any, Final, cast
 
 import pytest
 
-from refjs.cluster.group_bodies import log_of
+from refjs.cluster.group_bodies import open_raft_log_file
 from refjs.cluster.logs import META
 from refjs.engine.options import BrokerOptions
 from refjs.raft.durable_state import DiskStore, Recovered
@@ -17,7 +17,7 @@ from refjs.storage.memory import MemoryDisk
 from refjs.storage.store_format import FORMAT, MARKERS
 from refjs.testing.virtual import EPOCH, VirtualServer
 from refjs.types.units import SECOND
-from sim.checkers.online.replica_audit import disk_of
+from sim.checkers.online.replica_audit import copy_to_memory_disk
 from tests.stores.samples import keys_of, unpacked
 from tests.stores.test_samples import LATER, SAMPLES
 from tests.support.cluster_net import ClusterNet
@@ -54,7 +54,7 @@ def test_a_standalone_migration_can_be_interrupted_anywhere(home: Path) -> None:
     states = [files for _, files in disk.distinct()]
     assert len(states) > 10
     for files in states:
-        restarted = disk_of(files)
+        restarted = copy_to_memory_disk(files)
         assert contents(restarted, keys) == expected
         assert [name for name in restarted.list("") if "/" not in name] == []
         assert MARKER in files or not any(name.startswith("meta.d/") for name in files)
@@ -62,8 +62,8 @@ def test_a_standalone_migration_can_be_interrupted_anywhere(home: Path) -> None:
 
 def metadata(files: Files, keys: Keyring) -> Recovered:
     """Return what a server recovers of the metadata group."""
-    disk = disk_of(files)
-    return DiskStore(disk, META, log_of(disk, META, keys).open_with_current_key()).recover()
+    disk = copy_to_memory_disk(files)
+    return DiskStore(disk, META, open_raft_log_file(disk, META, keys).open_with_current_key()).recover()
 
 
 @pytest.mark.parametrize("home", samples("cluster"))

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from copy import deepcopy
 from typing import Any, Final
 
-from refjs.cluster.group_bodies import bodies_of, log_of
+from refjs.cluster.group_bodies import open_group_bodies, open_raft_log_file
 from refjs.raft.durable_state import DiskStore
 from refjs.raft.messages import EntryKind
 from refjs.replica.entries import GroupCodec
@@ -16,7 +16,7 @@ from refjs.storage.disk import Disk
 from refjs.types.config import StreamConfig
 from refjs.types.profile import DEFAULT
 from refjs.types.rng import Rng
-from sim.checkers.online.replica_audit import disk_of
+from sim.checkers.online.replica_audit import copy_to_memory_disk
 from sim.world.disk import Fate, SimDisk
 from sim.world.world import World
 
@@ -69,11 +69,11 @@ class CrashImages:
 
 def recovered_replica(files: Files, group: str, keys: Keyring) -> Replica:
     """Open a group's files, assert that none is damaged, and return the replica after every entry in the log."""
-    disk = disk_of(files)
-    position = log_of(disk, group, keys).open_with_current_key()
+    disk = copy_to_memory_disk(files)
+    position = open_raft_log_file(disk, group, keys).open_with_current_key()
     found = DiskStore(disk, group, position, state_elsewhere=True).recover()
     assert (found.damage, found.hard_state_lost, found.repaired) == ("", False, "")
-    bodies = bodies_of(disk, group, *position)
+    bodies = open_group_bodies(disk, group, *position)
     if found.snapshot is None:
         replica = Replica(StreamConfig(name="S"), 0, DEFAULT, bodies)
     else:

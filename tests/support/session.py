@@ -10,7 +10,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final
 
-from refjs.account.claims.jwt import encode_part
+from refjs.account.claims.jwt import encode_base64url
 from refjs.testing.identities import (
     Key,
 )
@@ -40,7 +40,7 @@ class Session:
         self.read_until(lambda: bool(self.info), _PATIENCE)
         options = {"verbose": False, "headers": True, "no_responders": True, "protocol": 1, **options}
         if signer is not None:
-            options["sig"] = encode_part(signer.sign(self.info["nonce"].encode()))
+            options["sig"] = encode_base64url(signer.sign(self.info["nonce"].encode()))
         self.send(wire.connect(json.dumps(options).encode()) + wire.sub(self._inbox + b".*", b"1"))
 
     def write(self, data: bytes) -> None:

@@ -66,4 +66,4 @@ class Scenario:
     def confirm(self, lane: str, consumer_seq: int = 0, seq: int = 0) -> None:
         """Answer the last flow-control request on ``lane``.  The sequences are sent unless ``seq`` is 0."""
         headers = {"Nats-Last-Consumer": str(consumer_seq), "Nats-Last-Stream": str(seq)} if seq else {}
-        self._builder.confirm(lane, headers)
+        self._builder.answer_flow_control(lane, headers)

@@ -51,7 +51,9 @@ class WireCluster:
         self._operator.wait(_RETURN_SECONDS * SECOND)
 
     def _ask(self, endpoint: str, body: object = None, via: Via = Via.OWNER) -> Any:  # noqa: ANN401 - JSON or an ApiError
-        response: Any = self._operator.perform(Action(do=Verb.REQUEST, subject=API + endpoint, json=body, via=via), "")
+        response: Any = self._operator.perform_action(
+            Action(do=Verb.REQUEST, subject=API + endpoint, json=body, via=via), ""
+        )
         error = (response or {}).get("error", {})
         if "err_code" in error:
             return ApiError(error["err_code"], error["description"].partition(",")[0])
@@ -69,7 +71,7 @@ class WireCluster:
         self._operator.wait(_LOSS_SECONDS * SECOND)
 
     def start(self, server: str) -> None:
-        self._operator.perform(Action(do=Verb.START), server)
+        self._operator.perform_action(Action(do=Verb.START), server)
         self._operator.wait(_RETURN_SECONDS * SECOND)
 
     def remove_server(self, server: str) -> ApiError | None:
@@ -103,7 +105,7 @@ class WireCluster:
         return ClusterInfo(sorted(names), "leader" in group)
 
     def publish(self, name: str) -> PubAck | None:
-        ack: Any = self._operator.perform(Action(do=Verb.PUBLISH, subject=name), "")
+        ack: Any = self._operator.perform_action(Action(do=Verb.PUBLISH, subject=name), "")
         return PubAck(ack["seq"]) if ack and "seq" in ack else None
 
 

@@ -20,7 +20,7 @@ from typing import Any, Final, Self, TypeAlias
 import pytest
 
 from refjs.testing.virtual import VirtualServer
-from sim.mutants.patch import Mutant, applied, code_of, path_of
+from sim.mutants.patch import Mutant, applied, function_code, module_path
 from tests.support.virtual_api import ask, connect
 
 BUILD: Final = Path("build/mutants")
@@ -188,7 +188,7 @@ class _Tracing:
     """Records which lines of the given modules this process runs."""
 
     def __init__(self, modules: Sequence[str]) -> None:
-        self._modules = {str(path_of(module)): module for module in modules}
+        self._modules = {str(module_path(module)): module for module in modules}
         self._seen: dict[CodeType, set[int]] = {}
 
     def __enter__(self) -> Self:
@@ -236,7 +236,7 @@ def _covers(coverage: Coverage | None, mutant: Mutant) -> bool:
 
 def _has_code(mutant: Mutant) -> bool:
     """Return whether Python traces the changed line, which it does not for later lines of a folded expression."""
-    code = code_of(compile(path_of(mutant.module).read_text(), "", "exec"), mutant.function)
+    code = function_code(compile(module_path(mutant.module).read_text(), "", "exec"), mutant.function)
     return any(line == mutant.line for each in _nested(code) for _, _, line in each.co_lines())
 
 
@@ -246,7 +246,7 @@ def _has_code(mutant: Mutant) -> bool:
 @cache
 def _functions(module: str) -> list[tuple[str, int, int, str]]:
     """Return the name, first line, last line and digest of each function of the module that is not nested."""
-    lines = path_of(module).read_text().splitlines()
+    lines = module_path(module).read_text().splitlines()
     found = []
     for code in _outer(compile("\n".join(lines), "", "exec")):
         last = max(line for each in _nested(code) for _, _, line in each.co_lines() if line is not None)

@@ -10,21 +10,21 @@ from __future__ import annotations
 import sys
 from argparse import ArgumentParser
 
-from refjs.conform.families.recorded import FILE, anywhere, digest_of, key_of, recorded
+from refjs.conform.families.recorded import FILE, recorded, response_digest, strip_cluster_details, trace_digest_key
 from refjs.conform.traces.compare import Observations
-from refjs.conform.traces.run import play_here
+from refjs.conform.traces.run import play_on_refjs
 from refjs.conform.traces.trace import Trace, has_restarts
 from sim.clients.recorded_responses import responses_to, write_archive
-from sim.clients.scripts import Script, all_recorded
+from sim.clients.scripts import Script, recorded_scripts
 
 
 def answers_to(trace: Trace) -> str:
     """Return the digest of the responses of refjs."""
-    return digest_of(_played(trace))
+    return response_digest(_played(trace))
 
 
 def _played(trace: Trace) -> Observations:
-    return anywhere(play_here(trace), restarts=has_restarts(trace))
+    return strip_cluster_details(play_on_refjs(trace), restarts=has_restarts(trace))
 
 
 def main() -> int:
@@ -33,10 +33,10 @@ def main() -> int:
     parser.add_argument("--anew", action="store_true", help="play all cases, which takes three minutes")
     again: bool = parser.parse_args().anew
     known, digests, kept = recorded(), dict[str, str](), list[tuple[Script, Observations]]()
-    for script in all_recorded():
-        key, responses = key_of(script.trace), None if again else responses_to(script)
+    for script in recorded_scripts():
+        key, responses = trace_digest_key(script.trace), None if again else responses_to(script)
         responses = _played(script.trace) if responses is None else responses
-        digest = digest_of(responses)
+        digest = response_digest(responses)
         digests[key] = digest if again else known.get(key, digest)
         if digest != known.get(key, digest):
             print(f"other answers: {script.name}")

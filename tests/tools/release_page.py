@@ -108,7 +108,7 @@ def _of_vectors(entries: Sequence[corpus.Entry]) -> Iterator[Change]:
 
 
 def _whole(release: str) -> str:
-    return ".".join(str(number) for number in corpus.release_of(release))
+    return ".".join(str(number) for number in corpus.parse_release(release))
 
 
 def _changes(rules: Mapping[str, Requirement], changes: Sequence[Change]) -> str:

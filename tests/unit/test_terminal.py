@@ -9,7 +9,7 @@ from rich.table import Table
 from rich.text import Text
 
 from refjs import terminal
-from refjs.terminal import Progress, make_console, printable
+from refjs.terminal import Progress, escape_control_chars, make_console
 from tests.support.waiting import until
 
 ODD = "[/dev] :smile: \x1b]0;x\x9b"
@@ -18,8 +18,10 @@ SHOWN = r"[/dev] :smile: \x1b]0;x\x9b"
 
 def test_only_control_characters_are_escaped() -> None:
     """Only characters that act on a terminal change."""
-    assert printable("a\x1b\x07\r\n\u202e\udc80 日本\u3000語") == "a\\x1b\\x07\\r\\n\\u202e\\udc80 日本\u3000語"
-    assert printable("a\r\n\tb", multiline=True) == "a\\r\n\tb"
+    assert (
+        escape_control_chars("a\x1b\x07\r\n\u202e\udc80 日本\u3000語") == "a\\x1b\\x07\\r\\n\\u202e\\udc80 日本\u3000語"
+    )
+    assert escape_control_chars("a\r\n\tb", multiline=True) == "a\\r\n\tb"
 
 
 def test_a_console_prints_strings_texts_and_tables_literally() -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, final
 
-from refjs.account.claims.claim_fields import ClaimsError, Fields, number_of
+from refjs.account.claims.claim_fields import ClaimsError, Fields, require_integer
 from refjs.account.config import (
     NO_LIMIT,
     AccountLimits,
@@ -115,7 +115,7 @@ def read_exports(items: list[Fields]) -> Exports:
             services.append(_read_service_export(item, subject))
         else:
             raise ClaimsError(f"invalid export type: {item.text('type')}")
-        revocations[subject] = {name: number_of(value) for name, value in item.members("revocations")}
+        revocations[subject] = {name: require_integer(value) for name, value in item.members("revocations")}
     return Exports(tuple(streams), tuple(services), revocations)
 
 
@@ -152,7 +152,7 @@ def _read_sampling_percent(value: Json | None) -> int:
     if value is None or (value.kind == "string" and value.text.lower() == _HEADERS):
         return 0
     if value.kind != "string":
-        return number_of(value)
+        return require_integer(value)
     digits = value.text.removesuffix("%")
     if not (digits.isascii() and digits.isdecimal()):
         raise ClaimsError("unable to parse sampling")

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from refjs.account.claims.claim_fields import ClaimsError
-from refjs.account.claims.claim_token import AccountClaims, read_activation
+from refjs.account.claims.claim_token import AccountClaims, read_activation_jwt
 from refjs.account.claims.jwt import Verify
-from refjs.account.claims.permission_errors import permission_faults
+from refjs.account.claims.permission_errors import find_permission_errors
 from refjs.account.config import NO_LIMIT, ServiceImport, StreamImport
 from refjs.subject.grammar import has_wildcards, is_subset
 
@@ -18,7 +18,7 @@ def faults(claims: AccountClaims, verify: Verify) -> list[str]:
         found += _import_errors(claims.claims.subject, each, verify)
     exports = [each.subject for each in claims.stream_exports] + [each.subject for each in claims.service_exports]
     found += ["subject cannot be empty" for subject in exports if not subject]
-    found += permission_faults(claims.default_permissions)
+    found += find_permission_errors(claims.default_permissions)
     limits = claims.limits
     if NO_LIMIT < limits.max_imports < len(imports):
         found.append("the account contains more imports than allowed by the operator")
@@ -38,7 +38,7 @@ def _import_errors(account: str, wanted: StreamImport | ServiceImport, verify: V
     if not wanted.token:
         return found
     try:
-        activation = read_activation(wanted.token, verify)
+        activation = read_activation_jwt(wanted.token, verify)
     except ClaimsError:
         return [*found, f'import "{wanted.subject}" contains an invalid activation token']
     if activation.claims.subject != account:

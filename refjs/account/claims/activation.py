@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from refjs.account.claims.claim_fields import ClaimsError
-from refjs.account.claims.claim_token import ALL_USERS, AccountClaims, read_activation
+from refjs.account.claims.claim_token import ALL_USERS, AccountClaims, read_activation_jwt
 from refjs.account.claims.jwt import Verify
-from refjs.account.claims.trust import out_of_force
+from refjs.account.claims.trust import validity_period_error
 from refjs.account.config import ServiceImport, StreamImport
 from refjs.subject.grammar import is_subset
 from refjs.types.units import SECOND, Nanos
 
 
-def activated(
+def is_import_authorized(
     importer: str, exporter: AccountClaims, wanted: StreamImport | ServiceImport, verify: Verify, now: Nanos
 ) -> bool:
     """Return whether the exporting account authorizes an import.
@@ -37,7 +37,7 @@ def _is_token_valid(
 ) -> bool:
     """Return whether ``exporter`` issued the activation token for this import and the token is still valid."""
     try:
-        activation = read_activation(wanted.token, verify)
+        activation = read_activation_jwt(wanted.token, verify)
     except ClaimsError:
         return False
     claims = activation.claims
@@ -45,15 +45,15 @@ def _is_token_valid(
     return (
         claims.subject == importer
         and activation.is_service == isinstance(wanted, ServiceImport)
-        and exporter.may_sign(claims.issuer)
+        and exporter.is_authorized_signer(claims.issuer)
         and activation.issuer_account in ("", exporter.claims.subject)
-        and not out_of_force(claims, now)
+        and not validity_period_error(claims, now)
         and is_subset(wanted.subject.encode(), activation.subject.encode())
         and max(revoked.get(importer, -1), revoked.get(ALL_USERS, -1)) < claims.issued_at
     )
 
 
-def activations_end(claims: AccountClaims, verify: Verify) -> list[Nanos]:
+def activation_expiry_times(claims: AccountClaims, verify: Verify) -> list[Nanos]:
     """Return the expiry times of the account's activation tokens, omitting tokens that never expire."""
     ends: list[Nanos] = []
     imports: list[StreamImport | ServiceImport] = [*claims.stream_imports, *claims.service_imports]
@@ -61,6 +61,6 @@ def activations_end(claims: AccountClaims, verify: Verify) -> list[Nanos]:
         if each.token:
             # Parsing the activation token cannot fail here, because accounts with malformed tokens were rejected
             # earlier.
-            expires = read_activation(each.token, verify).claims.expires
+            expires = read_activation_jwt(each.token, verify).claims.expires
             ends += [(expires + 1) * SECOND] if expires else []
     return ends

@@ -7,8 +7,8 @@ import hashlib
 from typing import Final, final
 
 from refjs.account.claims.claim_fields import ClaimsError
-from refjs.account.claims.jwt import Claims, Sign, Verify, issuer_role, read_token, write_token
-from refjs.account.claims.nkey import Role, is_public
+from refjs.account.claims.jwt import Claims, Sign, Verify, decode_jwt, encode_jwt, issuer_role
+from refjs.account.claims.nkey import Role, is_public_key
 from refjs.account.connection_kind import TlsState
 from refjs.lazy_dataclass import dataclass
 from refjs.types.json_members import Members, array
@@ -52,29 +52,29 @@ class Request:
         """Return the request as a JWT signed by the server."""
         payload = self._payload_json("")
         digest = base64.b32encode(hashlib.sha256(payload.encode()).digest()).decode().rstrip("=")
-        return write_token(self._payload_json(digest).encode(), sign)
+        return encode_jwt(self._payload_json(digest).encode(), sign)
 
     def _payload_json(self, token_id: str) -> str:
         server = Members()
         server.text("name", self.server_name)
         server.text("host", self.server_host)
         server.text("id", self.server_id)
-        server.some_text("version", self.release)
-        server.some_text("cluster", self.cluster)
-        server.some_texts("tags", list(self.tags))
-        server.some_text("xkey", self.xkey)
+        server.optional_text("version", self.release)
+        server.optional_text("cluster", self.cluster)
+        server.optional_texts("tags", list(self.tags))
+        server.optional_text("xkey", self.xkey)
         body = Members()
         body.raw("server_id", server.done())
         body.text("user_nkey", self.user_nkey)
         body.raw("client_info", self.client)
         body.raw("connect_opts", self.options)
-        body.some_raw("client_tls", self.tls)
+        body.optional_raw("client_tls", self.tls)
         body.text("type", "authorization_request")
         body.number("version", 2)
         claims = Members()
         claims.text("aud", AUDIENCE)
         claims.number("exp", self.expires)
-        claims.some_text("jti", token_id)
+        claims.optional_text("jti", token_id)
         claims.number("iat", self.issued_at)
         claims.text("iss", self.server_id)
         claims.text("sub", self.account)
@@ -85,8 +85,8 @@ class Request:
 def describe_tls(tls: TlsState) -> str:
     """Return the JSON description of a TLS session, including any verified certificate chain in PEM format."""
     session = Members()
-    session.some_text("version", tls.version)
-    session.some_text("cipher", tls.cipher)
+    session.optional_text("version", tls.version)
+    session.optional_text("cipher", tls.cipher)
     if tls.certificates:
         session.raw("verified_chains", array([string_array([_format_pem(each) for each in tls.certificates])]))
     return session.done()
@@ -109,14 +109,14 @@ class Response:
     issuer_account: str
 
 
-def read_response(token: str, verify: Verify, *, is_strict: bool = False) -> Response:
+def read_callout_response(token: str, verify: Verify, *, is_strict: bool = False) -> Response:
     """Parse the auth service's response.
 
     If the response is invalid, raise ``ClaimsError`` with the message that nats-server would log. ``is_strict``
     selects the messages of 2.15.4.
     """
     try:
-        claims = read_token(token, verify)
+        claims = decode_jwt(token, verify)
     except ClaimsError as error:
         text = str(error)
         raise ClaimsError(text[:1].upper() + text[1:]) from error
@@ -131,9 +131,9 @@ def read_response(token: str, verify: Verify, *, is_strict: bool = False) -> Res
 
 
 def _response_error(response: Response, *, is_strict: bool) -> str:
-    if not is_public(response.claims.subject, Role.USER):
+    if not is_public_key(response.claims.subject, Role.USER):
         return "Subject must be a user public key"
-    if not is_public(response.claims.audience, Role.SERVER):
+    if not is_public_key(response.claims.audience, Role.SERVER):
         named = f"Audience {go_quote(response.claims.audience)} must be a server ID"
         return named if is_strict else "Audience must be a server public key"
     if not response.error and not response.token:

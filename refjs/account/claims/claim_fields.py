@@ -51,7 +51,7 @@ class Fields:
         """Return whether the field is present and not null."""
         return name in self._members
 
-    def kind_of(self, name: str) -> str:
+    def json_type_of(self, name: str) -> str:
         """Return the JSON type of a field, or an empty string if the field is absent."""
         value = self._members.get(name)
         return "" if value is None else value.kind
@@ -82,7 +82,7 @@ class Fields:
     def texts(self, name: str) -> tuple[str, ...]:
         """Return the strings of an array field, or an empty tuple if the field is absent."""
         value = self._get_field(name, "array")
-        return () if value is None else tuple([text_of(item) for item in value.items])
+        return () if value is None else tuple([require_string(item) for item in value.items])
 
     def object(self, name: str) -> Fields:
         """Return an object field, or an empty object if the field is absent."""
@@ -118,14 +118,14 @@ class Fields:
         return value
 
 
-def text_of(value: Json) -> str:
+def require_string(value: Json) -> str:
     """Return ``value`` as a string. Raise ``ClaimsError`` if it has another type."""
     if value.kind != "string":
         raise ClaimsError(f"cannot read a {value.kind} as a string")
     return value.text
 
 
-def number_of(value: Json) -> int:
+def require_integer(value: Json) -> int:
     """Return ``value`` as an integer. Raise ``ClaimsError`` if it is not an integer."""
     if value.kind != "number" or not value.text.removeprefix("-").isdecimal() or len(value.text) > _DIGITS:
         raise ClaimsError("expected an integer")

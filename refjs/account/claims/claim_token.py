@@ -16,8 +16,8 @@ from refjs.account.claims.account_claims import (
     read_limits,
     read_mappings,
 )
-from refjs.account.claims.claim_fields import ClaimsError, Fields, number_of, read_object, text_of
-from refjs.account.claims.jwt import Claims, Verify, issuer_role, read_token
+from refjs.account.claims.claim_fields import ClaimsError, Fields, read_object, require_integer, require_string
+from refjs.account.claims.jwt import Claims, Verify, decode_jwt, issuer_role
 from refjs.account.claims.nkey import Role
 from refjs.account.config import (
     NO_LIMIT,
@@ -118,11 +118,11 @@ class AccountClaims:
     trace_sampling: int
     cluster_traffic: str
 
-    def may_sign(self, key: str) -> bool:
+    def is_authorized_signer(self, key: str) -> bool:
         """Return whether ``key`` may sign user JWTs for this account."""
         return key == self.claims.subject or key in self.signing_keys
 
-    def revokes(self, user: str, issued_at: int) -> bool:
+    def is_user_revoked(self, user: str, issued_at: int) -> bool:
         """Return whether a JWT issued to ``user`` at ``issued_at`` has been revoked."""
         return max(self.revocations.get(user, -1), self.revocations.get(ALL_USERS, -1)) >= issued_at
 
@@ -157,7 +157,7 @@ class ActivationClaims:
 # -- parsing -----------------------------------------------------------------------------------------------------------
 
 
-def read_operator(token: str, verify: Verify) -> OperatorClaims:
+def read_operator_jwt(token: str, verify: Verify) -> OperatorClaims:
     """Parse an operator JWT. Raise ``ClaimsError`` if the JWT is invalid."""
     claims = _read_claims(token, verify, "operator", (Role.OPERATOR,))
     body = claims.body
@@ -171,12 +171,12 @@ def read_operator(token: str, verify: Verify) -> OperatorClaims:
     )
 
 
-def read_account(token: str, verify: Verify) -> AccountClaims:
+def read_account_jwt(token: str, verify: Verify) -> AccountClaims:
     """Parse an account JWT. Raise ``ClaimsError`` if the JWT is invalid."""
     return _read_account_claims(_read_claims(token, verify, "account", (Role.ACCOUNT, Role.OPERATOR)))
 
 
-def unclaimed_account(name: str) -> AccountClaims:
+def placeholder_claims(name: str) -> AccountClaims:
     """Return placeholder claims with no limits for an account whose JWT has not been received.
 
     The account's own key is the only key that may sign user JWTs for the placeholder account.
@@ -194,7 +194,7 @@ def _read_account_claims(claims: Claims) -> AccountClaims:
     return AccountClaims(
         claims=claims,
         signing_keys=dict([_read_signing_key(item) for item in body.values("signing_keys")]),
-        revocations={name: number_of(value) for name, value in body.members("revocations")},
+        revocations={name: require_integer(value) for name, value in body.members("revocations")},
         limits=read_limits(body.object("limits")),
         stream_exports=exports.streams,
         service_exports=exports.services,
@@ -212,13 +212,13 @@ def _read_account_claims(claims: Claims) -> AccountClaims:
     )
 
 
-def read_user(token: str, verify: Verify) -> UserClaims:
+def read_user_jwt(token: str, verify: Verify) -> UserClaims:
     """Parse a user JWT. Raise ``ClaimsError`` if the JWT is invalid."""
     claims = _read_claims(token, verify, "user", (Role.ACCOUNT,))
     return UserClaims(claims, claims.body.text("issuer_account"), read_user_limits(claims.body))
 
 
-def read_activation(token: str, verify: Verify) -> ActivationClaims:
+def read_activation_jwt(token: str, verify: Verify) -> ActivationClaims:
     """Parse an activation token. Raise ``ClaimsError`` if the token is invalid."""
     claims = _read_claims(token, verify, "activation", (Role.ACCOUNT, Role.OPERATOR))
     body = claims.body
@@ -227,7 +227,7 @@ def read_activation(token: str, verify: Verify) -> ActivationClaims:
 
 
 def _read_claims(token: str, verify: Verify, kind: str, issuers: tuple[Role, ...]) -> Claims:
-    claims = read_token(token, verify)
+    claims = decode_jwt(token, verify)
     if claims.kind != kind:
         raise ClaimsError(f"not {kind} claim")
     if issuer_role(claims) not in issuers:
@@ -259,7 +259,7 @@ def read_permissions(body: Fields) -> Permissions:
         responses = ResponseRule(resp.number("max") or 1, resp.number("ttl") or 2 * MINUTE)
     publish = _read_subject_rule(body.object("pub"))
     # An explicitly empty allow list forbids all publishing, but only beside a deny list (PRO-AUT-011).
-    if publish.deny and not publish.allow and responses is None and body.object("pub").kind_of("allow") == "array":
+    if publish.deny and not publish.allow and responses is None and body.object("pub").json_type_of("allow") == "array":
         publish = SubjectRule(None, (*publish.deny, ">"))
     return Permissions(publish, _read_subject_rule(body.object("sub")), responses)
 
@@ -285,7 +285,7 @@ def _sources(body: Fields) -> tuple[str, ...]:
         return ()
     if value.kind == "string":
         return tuple([text.strip() for text in value.text.split(",") if text.strip()])
-    return tuple([text_of(item) for item in body.values("src")])
+    return tuple([require_string(item) for item in body.values("src")])
 
 
 def _read_time_range(item: Fields) -> TimeRange:

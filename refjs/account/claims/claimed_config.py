@@ -19,7 +19,7 @@ _NO_DEFAULT: Final = JetStreamLimits(0, 0, 0, 0, 0, 0, 0)
 _UNSET: Final = UserLimits(NOTHING, 0, 0, 0)
 
 
-def account_config(claims: AccountClaims) -> AccountConfig:
+def config_from_claims(claims: AccountClaims) -> AccountConfig:
     """Convert an account's JWT claims to an account configuration, without checking that imports are authorized."""
     limits = claims.limits
     default = claims.default_permissions
@@ -43,13 +43,13 @@ def account_config(claims: AccountClaims) -> AccountConfig:
     )
 
 
-def limits_of(user: UserClaims, account: AccountClaims) -> UserLimits:
+def effective_user_limits(user: UserClaims, account: AccountClaims) -> UserLimits:
     """Return a user's limits, from the user JWT or from the template of a scoped signing key (PRO-AUT-014)."""
-    if not account.may_sign(user.claims.issuer):
+    if not account.is_authorized_signer(user.claims.issuer):
         raise ClaimsError("User JWT issuer is not known")
     template = account.signing_keys.get(user.claims.issuer)
     if template is None:
         return user.limits
     if user.limits != _UNSET:
         raise ClaimsError("User JWT is not valid: scoped users require no permissions or limits set")
-    return replace(template, permissions=Template(user.claims, account.claims).fill(template.permissions))
+    return replace(template, permissions=Template(user.claims, account.claims).expand_permissions(template.permissions))

@@ -18,12 +18,12 @@ _LATER: Final = ("mappings", "default_permissions", "authorization", "trace", "c
 _LIMITS_LATER: Final = ("mem_storage", "disk_storage", "tiered_limits", "disallow_bearer")
 
 
-def is_first_version(claims: Fields) -> bool:
+def is_v1_jwt(claims: Fields) -> bool:
     """Return whether a JWT payload uses version 1. Raise ``ClaimsError`` if the payload is malformed."""
     return claims.text("type") != "" or claims.object("nats").number("version") == VERSION
 
 
-def renewed(claims: Fields) -> Fields:
+def upgrade_v1_claims(claims: Fields) -> Fields:
     """Build the version 2 ``nats`` object from version 1 claims. Raise ``ClaimsError`` if a field is invalid."""
     body = claims.object("nats")
     members: dict[str, Json | None] = {}

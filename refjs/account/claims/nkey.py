@@ -37,7 +37,7 @@ _ALPHABET: Final = "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567"
 _SEED: Final = _ALPHABET.index("S") << 3
 
 
-def encode_public(role: Role, key: bytes) -> str:
+def encode_public_key(role: Role, key: bytes) -> str:
     """Encode a 32-byte public key as an nkey."""
     assert len(key) == KEY_SIZE
     return _encode_with_crc(bytes([_prefix_byte(role)]) + key)
@@ -50,7 +50,7 @@ def encode_seed(role: Role, seed: bytes) -> str:
     return _encode_with_crc(bytes([_SEED | code >> 5, code << 3 & 0xFF]) + seed)
 
 
-def decode_public(text: str) -> tuple[Role, bytes]:
+def decode_public_key(text: str) -> tuple[Role, bytes]:
     """Return the role and the 32 raw bytes of a public nkey. Raise ``NkeyError`` if the key is malformed."""
     data = _decode_with_crc(text)
     role = _role_of_prefix(data[0])
@@ -67,10 +67,10 @@ def decode_seed(text: str) -> tuple[Role, bytes]:
     return _role_of_prefix((data[0] & 0x07) << 5 | data[1] >> 3), data[2:]
 
 
-def is_public(text: str, role: Role) -> bool:
+def is_public_key(text: str, role: Role) -> bool:
     """Return whether ``text`` is a well-formed public key for ``role``."""
     try:
-        return decode_public(text)[0] is role
+        return decode_public_key(text)[0] is role
     except NkeyError:
         return False
 

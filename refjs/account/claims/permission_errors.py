@@ -10,7 +10,7 @@ from refjs.types.quoting import go_quote
 _SUBJECT_AND_QUEUE: Final = 2
 
 
-def permission_faults(permissions: Permissions) -> list[str]:
+def find_permission_errors(permissions: Permissions) -> list[str]:
     """Return all validation errors in a JWT's permissions.
 
     Permissions in configuration files are validated separately, with stricter rules.

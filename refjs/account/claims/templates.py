@@ -35,7 +35,7 @@ class Template:
             "account-subject()": account.subject,
         }
 
-    def fill(self, permissions: Permissions) -> Permissions:
+    def expand_permissions(self, permissions: Permissions) -> Permissions:
         """Expand all placeholders in ``permissions``. Raise ``ClaimsError`` if a deny entry cannot be expanded."""
         return replace(
             permissions,

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Final, final
 
 from refjs.account.claims.claim_fields import ClaimsError
-from refjs.account.claims.claim_token import AccountClaims, OperatorClaims, read_operator
+from refjs.account.claims.claim_token import AccountClaims, OperatorClaims, read_operator_jwt
 from refjs.account.claims.jwt import Claims, Verify
-from refjs.account.claims.nkey import Role, is_public
+from refjs.account.claims.nkey import Role, is_public_key
 from refjs.account.config import TrustConfig
 from refjs.types.units import SECOND, Nanos
 
@@ -23,14 +23,14 @@ class Trust:
 
         If an operator JWT or key is invalid, raise ``ClaimsError``, which prevents the server from starting.
         """
-        self.operators: list[OperatorClaims] = [read_operator(token, verify) for token in config.operators]
+        self.operators: list[OperatorClaims] = [read_operator_jwt(token, verify) for token in config.operators]
         self._keys: dict[str, None] = dict.fromkeys(config.trusted_keys)
         for operator in self.operators:
             if not operator.strict_signing_keys:
                 self._keys[operator.claims.subject] = None
             self._keys.update(dict.fromkeys(operator.signing_keys))
         for key in self._keys:
-            if not is_public(key, Role.OPERATOR):
+            if not is_public_key(key, Role.OPERATOR):
                 raise ClaimsError(f'trusted Keys "{key}" are required to be a valid public operator nkey')
 
     @property
@@ -38,7 +38,7 @@ class Trust:
         """The system account named in the operator JWTs, or an empty string if no operator names one."""
         return next((each.system_account for each in self.operators if each.system_account), "")
 
-    def demands(self, release: str) -> None:
+    def check_server_version(self, release: str) -> None:
         """Raise ``ClaimsError`` if an operator requires a server version newer than ``release``."""
         have = _parse_version(release)
         for operator in self.operators:
@@ -54,7 +54,7 @@ class Trust:
                 if expected < actual:
                     break
 
-    def trusts(self, issuer: str) -> bool:
+    def is_trusted_issuer(self, issuer: str) -> bool:
         """Return whether ``issuer`` may sign account JWTs."""
         return issuer in self._keys
 
@@ -66,10 +66,10 @@ class Trust:
     def accepts(self, account: str, claims: AccountClaims, now: Nanos) -> bool:
         """Return whether ``claims`` belong to ``account``, are signed by a trusted key and are currently valid."""
         made = claims.claims
-        return made.subject == account and self.trusts(made.issuer) and not out_of_force(made, now)
+        return made.subject == account and self.is_trusted_issuer(made.issuer) and not validity_period_error(made, now)
 
 
-def out_of_force(claims: Claims, now: Nanos) -> str:
+def validity_period_error(claims: Claims, now: Nanos) -> str:
     """Return an error message if ``claims`` are expired or not yet valid at ``now``, otherwise an empty string."""
     seconds = now // SECOND
     if claims.expires and claims.expires < seconds:

@@ -9,18 +9,18 @@ from __future__ import annotations
 from typing import Final, final
 
 from refjs.account.account import Account
-from refjs.account.claims.callout_claims import Request, describe_tls, read_response
+from refjs.account.claims.callout_claims import Request, describe_tls, read_callout_response
 from refjs.account.claims.claim_fields import ClaimsError
-from refjs.account.claims.claim_token import UserClaims, UserLimits, read_user
+from refjs.account.claims.claim_token import UserClaims, UserLimits, read_user_jwt
 from refjs.account.claims.claimed_config import NOTHING
 from refjs.account.claims.jwt import Claims, check_algorithm
-from refjs.account.claims.nkey import KEY_SIZE, Role, encode_public
-from refjs.account.claims.user_errors import user_faults
+from refjs.account.claims.nkey import KEY_SIZE, Role, encode_public_key
+from refjs.account.claims.user_errors import find_user_errors
 from refjs.account.config import CALLOUT_ANSWERS, CALLOUT_REQUESTS, Permissions
-from refjs.account.connection_kind import LEAF_KINDS, ConnectionKind, is_kind_claimed
+from refjs.account.connection_kind import LEAF_KINDS, ConnectionKind, is_kind_allowed_by_jwt
 from refjs.account.external_services import Identity, TimeZones
-from refjs.account.login_expiry import end_of_leave, is_outside
-from refjs.account.networks import is_inside
+from refjs.account.login_expiry import is_outside_allowed_times, login_expiry_deadline
+from refjs.account.networks import is_in_networks
 from refjs.account.subscription import Subscription
 from refjs.account.verdict import Admitted, LoginRefused, Undecided
 from refjs.broker.clients.callout_authority import CalloutAuthority
@@ -79,7 +79,7 @@ class Callout(Worker):
     ) -> Undecided:
         """Send an auth callout request for a client. ``shown`` holds the claims of the client's JWT, if any."""
         self._listen(callout_authority.account)
-        user_nkey = encode_public(Role.USER, self._engine.secrets.key(KEY_SIZE))
+        user_nkey = encode_public_key(Role.USER, self._engine.secrets.key(KEY_SIZE))
         reply = self._inbox + self._engine.secrets.token(TOKEN_SIZE)
         question = _Question(
             connection, callout_authority, user_nkey, reply, Timer(_ResponseTimeout(self, reply).on_timeout)
@@ -147,7 +147,7 @@ class Callout(Worker):
         try:
             user = self._check_response(question, body)
             authority = question.callout_authority
-            if not has_waited and not authority.prepare(
+            if not has_waited and not authority.load_user_account(
                 user, lambda: self._apply_response(question, body, has_waited=True)
             ):
                 return
@@ -174,18 +174,20 @@ class Callout(Worker):
             reason = "nkeys: could not decrypt input" if len(body) > _BOX_MIN else "nkeys: encrypted input is not valid"
             raise ClaimsError(f'Error decrypting auth callout response on account "{name}": {reason}')
         verify = self._engine.crypto.signature_matches
-        response = read_response(opened.decode("utf-8", "replace"), verify, is_strict=self._engine.profile.strict_jwts)
+        response = read_callout_response(
+            opened.decode("utf-8", "replace"), verify, is_strict=self._engine.profile.strict_jwts
+        )
         allowed = self._engine.options.security.allowed_algorithms
         check_algorithm(response.claims, allowed)
         if response.claims.subject != question.user_nkey:
             raise ClaimsError("Auth callout violation: auth callout response is not for expected user")
         if response.claims.audience != self._identity.public:
             raise ClaimsError("Auth callout violation: auth callout response is not for server")
-        if not callout_authority.may_sign(response.claims.issuer):
+        if not callout_authority.is_authorized_signer(response.claims.issuer):
             raise ClaimsError("Auth callout signing key is unknown")
         if response.error:
             raise ClaimsError(f"Auth callout service returned an error: {response.error}")
-        user = read_user(response.token, verify)
+        user = read_user_jwt(response.token, verify)
         check_algorithm(user.claims, allowed)
         return user
 
@@ -198,10 +200,10 @@ class Callout(Worker):
         expected, got = question.user_nkey, user.claims.subject
         if got != expected:
             raise ClaimsError(f'Expected authorized user of "{expected}" but got "{got}" on account "{name}"')
-        faults = user_faults(user, self.zones, now)
+        faults = find_user_errors(user, self.zones, now)
         if faults:
             raise ClaimsError(f"Error validating user JWT: {faults[0]}")
-        assignment = question.callout_authority.assign(user)
+        assignment = question.callout_authority.resolve_assignment(user)
         self._check_login_restrictions(question.connection, assignment.limits, name)
         permissions = assignment.default if assignment.limits.permissions == NOTHING else assignment.limits.permissions
         if assignment.account == name:
@@ -212,7 +214,7 @@ class Callout(Worker):
             permissions=permissions,
             max_payload=assignment.limits.max_payload,
             max_subscriptions=assignment.limits.max_subscriptions,
-            expires=end_of_leave(user, assignment.limits, self.zones, now),
+            expires=login_expiry_deadline(user, assignment.limits, self.zones, now),
             claims=user,
             by_callout=True,
             has_default_permissions=assignment.limits.permissions == NOTHING,
@@ -220,13 +222,13 @@ class Callout(Worker):
 
     def _check_login_restrictions(self, connection: Connection, limits: UserLimits, name: str) -> None:
         """Raise ``ClaimsError`` if the user JWT forbids the client's IP address, login time or connection type."""
-        if limits.sources and not is_inside(connection.host, limits.sources):
+        if limits.sources and not is_in_networks(connection.host, limits.sources):
             self._engine.log_client_error(connection, f"Bad src Ip {connection.host}")
             raise ClaimsError(f'Authorized user on account "{name}" not allowed from source "{connection.host}"')
-        if is_outside(limits, self.zones, self._engine.now):
+        if is_outside_allowed_times(limits, self.zones, self._engine.now):
             self._engine.log_client_error(connection, "Outside connect times")
             raise ClaimsError(f'Authorized user on account "{name}" outside of valid connect times')
-        if not is_kind_claimed(connection.kind, limits.connection_types):
+        if not is_kind_allowed_by_jwt(connection.kind, limits.connection_types):
             raise ClaimsError(f'Authorized user on account "{name}" not allowed to use connection type')
 
     def _decrypt_response(self, body: bytes, callout_authority: CalloutAuthority) -> bytes | None:
@@ -256,18 +258,18 @@ def without_callout_subjects(permissions: Permissions | None) -> Permissions:
 
 def _client_info_json(connection: Connection, options: ConnectOptions, shown: Claims | None) -> str:
     members = Members()
-    members.some_text("host", connection.host)
-    members.some_number("id", connection.id)
-    members.some_text("user", _user_of(options, shown))
-    members.some_text("name", options.name)
+    members.optional_text("host", connection.host)
+    members.optional_number("id", connection.id)
+    members.optional_text("user", _user_of(options, shown))
+    members.optional_text("name", options.name)
     if shown is not None:
-        members.some_texts("tags", list(shown.tags))
-        members.some_text("name_tag", shown.name)
+        members.optional_texts("tags", list(shown.tags))
+        members.optional_text("name_tag", shown.name)
     is_leaf = connection.kind in LEAF_KINDS
     members.text("kind", "Leafnode" if is_leaf else "Client")
     if not is_leaf:
         members.text("type", "websocket" if connection.kind is ConnectionKind.WEBSOCKET else "nats")
-    members.some_text("nonce", connection.nonce if options.sig else "")
+    members.optional_text("nonce", connection.nonce if options.sig else "")
     return members.done()
 
 
@@ -282,14 +284,14 @@ def _user_of(options: ConnectOptions, shown: Claims | None) -> str:
 
 def _connect_options_json(options: ConnectOptions, *, is_shown: bool) -> str:
     members = Members()
-    members.some_text("jwt", options.jwt if is_shown else "")
-    members.some_text("nkey", options.nkey)
-    members.some_text("sig", options.sig)
-    members.some_text("auth_token", options.auth_token)
-    members.some_text("user", options.user)
-    members.some_text("pass", options.password)
-    members.some_text("name", options.name)
-    members.some_text("lang", options.lang)
-    members.some_text("version", options.version)
+    members.optional_text("jwt", options.jwt if is_shown else "")
+    members.optional_text("nkey", options.nkey)
+    members.optional_text("sig", options.sig)
+    members.optional_text("auth_token", options.auth_token)
+    members.optional_text("user", options.user)
+    members.optional_text("pass", options.password)
+    members.optional_text("name", options.name)
+    members.optional_text("lang", options.lang)
+    members.optional_text("version", options.version)
     members.number("protocol", options.protocol)
     return members.done()

@@ -12,8 +12,8 @@ from typing import final
 from refjs.account.account import Account
 from refjs.account.claims.claim_fields import ClaimsError
 from refjs.account.claims.claim_token import AccountClaims, UserClaims, UserLimits
-from refjs.account.claims.claimed_config import limits_of
-from refjs.account.claims.trust import out_of_force
+from refjs.account.claims.claimed_config import effective_user_limits
+from refjs.account.claims.trust import validity_period_error
 from refjs.account.config import GLOBAL, CalloutConfig, Permissions
 from refjs.broker.clients.claim_lookups import ClaimLookups
 from refjs.broker.clients.claimed_accounts import MISSING, ClaimedAccounts, has_expired_operator
@@ -48,15 +48,18 @@ class CalloutAuthority(ABC):
     """The auth service's public encryption key, or an empty string if requests are not encrypted."""
 
     @abstractmethod
-    def may_sign(self, key: str) -> bool:
+    def is_authorized_signer(self, key: str) -> bool:
         """Return whether ``key`` may sign responses for the auth service."""
 
     @abstractmethod
-    def prepare(self, user: UserClaims, resume: Callable[[], None]) -> bool:
-        """Load the user's account, and return whether ``assign`` can be called now. If not, ``resume`` runs later."""
+    def load_user_account(self, user: UserClaims, resume: Callable[[], None]) -> bool:
+        """Load the user's account, and return whether ``resolve_assignment`` can be called now.
+
+        If not, ``resume`` runs later.
+        """
 
     @abstractmethod
-    def assign(self, user: UserClaims) -> UserAssignment:
+    def resolve_assignment(self, user: UserClaims) -> UserAssignment:
         """Return the account and limits that the auth service has assigned to a user.
 
         If the auth service is not allowed to assign that account, raise ``ClaimsError`` with the message to log.
@@ -81,13 +84,13 @@ class ConfiguredAuthority(CalloutAuthority):
         self._accounts = accounts
         self._is_strict = engine.profile.strict_jwts
 
-    def may_sign(self, key: str) -> bool:
+    def is_authorized_signer(self, key: str) -> bool:
         return key == self.issuer
 
-    def prepare(self, user: UserClaims, resume: Callable[[], None]) -> bool:
+    def load_user_account(self, user: UserClaims, resume: Callable[[], None]) -> bool:
         return True
 
-    def assign(self, user: UserClaims) -> UserAssignment:
+    def resolve_assignment(self, user: UserClaims) -> UserAssignment:
         name, wanted, got = self.account.name, user.claims.audience, user.claims.issuer
         if got != self.issuer and self._is_strict:
             raise ClaimsError("Jwt: unknown issuer: jwt: issuer public key required")
@@ -125,22 +128,24 @@ class ClaimedAuthority(CalloutAuthority):
             raise _invalid_account_error(self.issuer, self.issuer, MISSING)
         return claims
 
-    def may_sign(self, key: str) -> bool:
-        return self._current_claims().may_sign(key)
+    def is_authorized_signer(self, key: str) -> bool:
+        return self._current_claims().is_authorized_signer(key)
 
-    def prepare(self, user: UserClaims, resume: Callable[[], None]) -> bool:
+    def load_user_account(self, user: UserClaims, resume: Callable[[], None]) -> bool:
         _check_account_allowed(user.account, self._current_claims().callout.allowed_accounts, self.account.name)
-        return self._lookups.prepare(user.account, resume)
+        return self._lookups.load_account_for_login(user.account, resume)
 
-    def assign(self, user: UserClaims) -> UserAssignment:
+    def resolve_assignment(self, user: UserClaims) -> UserAssignment:
         name, wanted = self.account.name, user.account
         _check_account_allowed(wanted, self._current_claims().callout.allowed_accounts, name)
         found = self._claimed.find(wanted)
         if isinstance(found, str):
             raise _invalid_account_error(wanted, name, found)
-        if out_of_force(found.claims, self._engine.now) or has_expired_operator(self._engine, self._claimed, found):
+        if validity_period_error(found.claims, self._engine.now) or has_expired_operator(
+            self._engine, self._claimed, found
+        ):
             raise _invalid_account_error(wanted, name, "account expired")
-        return UserAssignment(wanted, limits_of(user, found), found.default_permissions)
+        return UserAssignment(wanted, effective_user_limits(user, found), found.default_permissions)
 
 
 def _check_account_allowed(wanted: str, allowed: tuple[str, ...], account: str) -> None:

@@ -10,7 +10,7 @@ from typing import Final, final
 
 from refjs.account.claims.claim_fields import ClaimsError
 from refjs.account.claims.jwt import Claims, issued_at
-from refjs.account.claims.nkey import Role, is_public
+from refjs.account.claims.nkey import Role, is_public_key
 from refjs.account.claims.trust import Trust
 from refjs.account.external_services import ClaimStore
 from refjs.engine.engine import Engine
@@ -78,7 +78,7 @@ class ClaimLedger:
 
     # -- copies from other servers ------------------------------------------------------------------------------
 
-    def merge(self, claims: Claims, received: Nanos) -> bool:
+    def store_if_newer(self, claims: Claims, received: Nanos) -> bool:
         """Store another server's JWT if it is newer than this server's record. Return whether it was stored."""
         account = claims.subject
         erased = self._erased.get(account)
@@ -130,16 +130,16 @@ class ClaimLedger:
         return fault
 
 
-def deletable(request: Claims, trust: Trust, store: ClaimStore, system: str) -> tuple[str, ...]:
+def check_delete_request(request: Claims, trust: Trust, store: ClaimStore, system: str) -> tuple[str, ...]:
     """Return the accounts that a delete request lists. Raise ``ClaimsError`` if the request is not allowed."""
     if request.subject != request.issuer:
         raise ClaimsError("not self signed")
-    if not trust.trusts(request.issuer):
+    if not trust.is_trusted_issuer(request.issuer):
         raise ClaimsError("not trusted")
     if not store.deletes:
         raise ClaimsError("delete must be enabled in server config")
-    accounts = request.body.texts("accounts") if request.body.kind_of("accounts") == "array" else None
-    if accounts is None or not all(is_public(account, Role.ACCOUNT) for account in accounts):
+    accounts = request.body.texts("accounts") if request.body.json_type_of("accounts") == "array" else None
+    if accounts is None or not all(is_public_key(account, Role.ACCOUNT) for account in accounts):
         raise ClaimsError("malformed request")
     if system in accounts:
         raise ClaimsError("not allowed to delete system account")

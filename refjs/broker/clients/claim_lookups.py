@@ -10,8 +10,8 @@ import hashlib
 from collections.abc import Callable
 from typing import Final, final
 
-from refjs.account.claims.nkey import Role, is_public
-from refjs.account.claims.trust import out_of_force
+from refjs.account.claims.nkey import Role, is_public_key
+from refjs.account.claims.trust import validity_period_error
 from refjs.account.external_services import ClaimStore
 from refjs.account.subscription import Subscription
 from refjs.broker.clients.claim_ledger import ClaimRecord
@@ -61,33 +61,33 @@ class ClaimLookups(Worker):
         if self._store.complete:
             engine.timers.set(self._pack_timer, engine.now + self._store.interval)
 
-    def is_own(self, reply: Subject) -> bool:
+    def is_own_request(self, reply: Subject) -> bool:
         """Return whether a request with this reply subject came from this server's resolver."""
         return reply.startswith(self._inbox)
 
     # -- logins -------------------------------------------------------------------------------------------------
 
-    def prepare(self, name: str, resume: Callable[[], None]) -> bool:
+    def load_account_for_login(self, name: str, resume: Callable[[], None]) -> bool:
         """Load the account ``name`` for a login, and return whether the login can be decided now.
 
         If the result is False, ``resume`` is called later, whether or not the account could be loaded.
         """
         found = self._accounts.find(name)
-        if isinstance(found, str) or out_of_force(found.claims, self._engine.now):
+        if isinstance(found, str) or validity_period_error(found.claims, self._engine.now):
             self._start_lookup(name)
         if self._is_account_ready(name):
             return True
         self._waiting.append((name, resume))
         return False
 
-    def hold(self, name: str, timeout: Nanos) -> None:
+    def hold_logins(self, name: str, timeout: Nanos) -> None:
         """Delay the logins to an account until ``release`` is called or ``timeout`` has passed."""
         self.release(name)
         self._holds[name] = delay = _Delay(name, self.release)
         self._engine.timers.set(delay.timer, self._engine.now + timeout)
 
     def release(self, name: str) -> None:
-        """End the delay that ``hold`` started."""
+        """End the delay that ``hold_logins`` started."""
         self._end(self._holds.pop(name, None))
 
     def work(self) -> None:
@@ -102,7 +102,9 @@ class ClaimLookups(Worker):
         """Return whether nothing delays the account or any account that it imports from, directly or indirectly."""
         if not self._lookups and not self._holds:
             return True
-        return not any(each in self._lookups or each in self._holds for each in self._accounts.with_exporters(name))
+        return not any(
+            each in self._lookups or each in self._holds for each in self._accounts.account_and_exporters(name)
+        )
 
     def _end(self, delay: _Delay | None) -> None:
         if delay is not None:
@@ -116,7 +118,7 @@ class ClaimLookups(Worker):
 
         A cluster member always waits, because its routes may be about to connect.
         """
-        if not self._store.writable or name in self._lookups or not is_public(name, Role.ACCOUNT):
+        if not self._store.writable or name in self._lookups or not is_public_key(name, Role.ACCOUNT):
             return
         if self._responders(name) or not self._engine.cluster_view.is_standalone:
             self._lookups[name] = delay = _Delay(name, self._give_up)
@@ -143,11 +145,13 @@ class ClaimLookups(Worker):
         if topic == _PACKED:
             for line in text.splitlines():
                 name, _, token = line.partition("|")
-                self._accounts.merge(ClaimRecord(name.removeprefix("-"), token, is_deletion=name.startswith("-")))
+                self._accounts.apply_record_if_newer(
+                    ClaimRecord(name.removeprefix("-"), token, is_deletion=name.startswith("-"))
+                )
             return True
         name = topic.decode("utf-8", "replace")
         delay = self._lookups.get(name)
-        is_new = self._accounts.merge(ClaimRecord(name, text), is_wanted=delay is not None)
+        is_new = self._accounts.apply_record_if_newer(ClaimRecord(name, text), is_wanted=delay is not None)
         if delay is not None:
             delay.unanswered -= 1
             if is_new:

@@ -11,7 +11,7 @@ from refjs.account.connection_kind import LEAF_KINDS
 from refjs.account.verdict import VIOLATION, Admitted
 from refjs.broker.clients.auth_callout import without_callout_subjects
 from refjs.broker.clients.clients import Clients
-from refjs.broker.clients.connection_limit import close_too_many, connections_of
+from refjs.broker.clients.connection_limit import account_connections, enforce_connection_limit
 from refjs.broker.clients.operator_users import OperatorUsers
 from refjs.broker.clients.regrants import Regrants
 from refjs.engine.connection import Connection
@@ -29,11 +29,11 @@ class ClaimUpdates:
         self._clients = clients
         self._users = users
 
-    def account_updated(self, account: Account, before: AccountClaims, claims: AccountClaims) -> None:
+    def on_account_updated(self, account: Account, before: AccountClaims, claims: AccountClaims) -> None:
         """Recheck the connections of an account whose claims have changed from ``before`` to ``claims``."""
         regrants = Regrants(self._engine, self._clients.logins, self._clients.reviews)
         has_new_defaults = before.default_permissions != claims.default_permissions
-        for connection in connections_of(self._engine, account):
+        for connection in account_connections(self._engine, account):
             admitted = connection.admitted
             if admitted is None or connection.closing:
                 continue
@@ -48,17 +48,17 @@ class ClaimUpdates:
             elif is_changed:  # A leaf node learns its permissions only in the handshake, so it must reconnect.
                 connection.closing = "Credentials Revoked"
         regrants.finish()
-        close_too_many(self._engine, account, with_leafnodes=True)
+        enforce_connection_limit(self._engine, account, with_leafnodes=True)
 
-    def trust_reloaded(self) -> None:
+    def on_trust_reloaded(self) -> None:
         """Close the connections that the reloaded trust settings exclude, and those that an auth callout admitted."""
         for account in self._engine.accounts.by_name.values():
-            for connection in connections_of(self._engine, account):
+            for connection in account_connections(self._engine, account):
                 admitted = connection.admitted
                 user = None if admitted is None else admitted.claims
                 if admitted is None or user is None or connection.closing:
                     continue
-                if admitted.by_callout or self._users.why_excluded(user):
+                if admitted.by_callout or self._users.exclusion_reason(user):
                     self._engine.router.dirty.append(connection)
                     self._engine.log_client_error(connection, "authentication error")
                     connection.fail(VIOLATION)
@@ -72,9 +72,9 @@ def _close_if_rejected(
     if user is None:
         return False
     signer = user.claims.issuer
-    if claims.revokes(user.claims.subject, user.claims.issued_at):
+    if claims.is_user_revoked(user.claims.subject, user.claims.issued_at):
         connection.fail(_REVOKED)
-    elif not claims.may_sign(signer) or before.signing_keys.get(signer) != claims.signing_keys.get(signer):
+    elif not claims.is_authorized_signer(signer) or before.signing_keys.get(signer) != claims.signing_keys.get(signer):
         connection.closing = "Authentication Failure"
     elif claims.limits.disallow_bearer and admitted.is_bearer:
         connection.fail(VIOLATION)

@@ -13,18 +13,18 @@ from typing import Final, final
 
 from refjs.account.account import Account
 from refjs.account.claims.account_errors import faults
-from refjs.account.claims.activation import activated, activations_end
+from refjs.account.claims.activation import activation_expiry_times, is_import_authorized
 from refjs.account.claims.claim_fields import ClaimsError
-from refjs.account.claims.claim_token import AccountClaims, read_account, unclaimed_account
-from refjs.account.claims.claimed_config import account_config
-from refjs.account.claims.jwt import Claims, check_algorithm, is_algorithm_allowed, issued_at, read_token
-from refjs.account.claims.trust import Trust, out_of_force
+from refjs.account.claims.claim_token import AccountClaims, placeholder_claims, read_account_jwt
+from refjs.account.claims.claimed_config import config_from_claims
+from refjs.account.claims.jwt import Claims, check_algorithm, decode_jwt, is_algorithm_allowed, issued_at
+from refjs.account.claims.trust import Trust, validity_period_error
 from refjs.account.config import AccountConfig, ServiceImport, StreamImport
 from refjs.account.external_services import ClaimStore
-from refjs.account.login_expiry import end_of_claims
+from refjs.account.login_expiry import jwt_expiry_deadline
 from refjs.account.verdict import VIOLATION
-from refjs.broker.clients.claim_ledger import ClaimLedger, ClaimRecord, deletable
-from refjs.broker.clients.connection_limit import connections_of
+from refjs.broker.clients.claim_ledger import ClaimLedger, ClaimRecord, check_delete_request
+from refjs.broker.clients.connection_limit import account_connections
 from refjs.engine.engine import Engine
 from refjs.engine.timers import Timer
 from refjs.types.log_line import Level
@@ -77,7 +77,7 @@ class ClaimedAccounts:
         If the account JWT has expired and no newer valid JWT is available, the expired claims are returned.
         """
         known = self._claims.get(name)
-        if known is not None and name != self._temporary and not out_of_force(known.claims, self._engine.now):
+        if known is not None and name != self._temporary and not validity_period_error(known.claims, self._engine.now):
             return known
         token = self.store.load(name)
         if not token:
@@ -88,7 +88,7 @@ class ClaimedAccounts:
         self._apply_claims(name, found)
         return found
 
-    def find_system(self, name: str) -> str:
+    def load_system_account(self, name: str) -> str:
         """Load the system account. Return an error message, or an empty string on success.
 
         A writable JWT store may still be empty at startup. Until the system account's JWT arrives, users signed by that
@@ -97,7 +97,7 @@ class ClaimedAccounts:
         found = self.find(name)
         if found == MISSING and self.store.writable:
             self._temporary = name
-            self._apply_claims(name, unclaimed_account(name))
+            self._apply_claims(name, placeholder_claims(name))
             return ""
         return found if isinstance(found, str) else ""
 
@@ -109,14 +109,14 @@ class ClaimedAccounts:
         self._apply_claims(name, found)
         return ""
 
-    def want(self, name: str) -> None:
+    def load_when_available(self, name: str) -> None:
         """Load an account that another server uses or that has streams. If its JWT is missing, load it on arrival."""
         if name not in self._claims and name not in self._wanted:
             self._wanted[name] = None
             if self.find(name) == MISSING:
                 self.fetch(name)
 
-    def has_ended(self, name: str) -> bool:
+    def is_deleted_or_expired(self, name: str) -> bool:
         """Return whether the operator has deleted the account ``name``, or its stored JWT has expired."""
         token = self.store.load(name)
         if not token:
@@ -130,7 +130,7 @@ class ClaimedAccounts:
         """Return whether the store should hold the JWT of ``name``. A cache holds only the accounts that it needs."""
         return self.store.complete or name in self._claims or name in self._wanted or name in self._importers
 
-    def with_exporters(self, name: str) -> list[str]:
+    def account_and_exporters(self, name: str) -> list[str]:
         """Return ``name`` and all accounts from which that account imports, directly or indirectly."""
         names, seen = [name], {name}
         for each in names:
@@ -141,7 +141,7 @@ class ClaimedAccounts:
                     names.append(exporter)
         return names
 
-    def merge(self, record: ClaimRecord, *, is_wanted: bool = False) -> bool:
+    def apply_record_if_newer(self, record: ClaimRecord, *, is_wanted: bool = False) -> bool:
         """Apply another server's record if it is authentic and newer than this server's. Return whether it was."""
         name = record.account
         stored = self.store.load(name)
@@ -153,11 +153,11 @@ class ClaimedAccounts:
             claims = self.read(record.token).claims
         except ClaimsError:
             return False
-        if claims.subject != name or not self.trust.trusts(claims.issuer):
+        if claims.subject != name or not self.trust.is_trusted_issuer(claims.issuer):
             return False
-        is_new = self.ledger.merge(claims, record.received)
+        is_new = self.ledger.store_if_newer(claims, record.received)
         if is_new:
-            self.saved(name, record.token)
+            self.apply_saved_jwt(name, record.token)
         return is_new
 
     def _merge_deletion(self, record: ClaimRecord) -> bool:
@@ -165,8 +165,8 @@ class ClaimedAccounts:
         if record.token == self.store.deletion(name) and not self.store.load(name):
             return False
         try:
-            request = read_token(record.token, self._engine.crypto.signature_matches)
-            is_listed = name in deletable(request, self.trust, self.store, self._engine.accounts.system.name)
+            request = decode_jwt(record.token, self._engine.crypto.signature_matches)
+            is_listed = name in check_delete_request(request, self.trust, self.store, self._engine.accounts.system.name)
         except ClaimsError:
             return False
         is_deleted = is_listed and self.ledger.merge_deletion(name, request, record.received)
@@ -196,7 +196,7 @@ class ClaimedAccounts:
 
     def _is_trusted(self, claims: Claims) -> bool:
         allowed = self._engine.options.security.allowed_algorithms
-        return self.trust.trusts(claims.issuer) and is_algorithm_allowed(claims, allowed)
+        return self.trust.is_trusted_issuer(claims.issuer) and is_algorithm_allowed(claims, allowed)
 
     def forget(self, name: str, text: str = EXPIRED) -> None:
         """Unload an account and close its connections with the error ``text`` (EVT-REQ-006).
@@ -217,7 +217,7 @@ class ClaimedAccounts:
 
     def read(self, token: str) -> AccountClaims:
         """Parse an account JWT. Raise ``ClaimsError`` if it is malformed or forged, or uses a forbidden algorithm."""
-        claims = read_account(token, self._engine.crypto.signature_matches)
+        claims = read_account_jwt(token, self._engine.crypto.signature_matches)
         check_algorithm(claims.claims, self._engine.options.security.allowed_algorithms)
         return claims
 
@@ -238,7 +238,7 @@ class ClaimedAccounts:
             self._temporary = ""
         self._engine.log(Level.DEBUG, f"Updating account claims: {name}/{claims.claims.name}")
         expires = claims.claims.expires
-        self._set_timer(name, end_of_claims(expires, self._engine.now) if expires else None)
+        self._set_timer(name, jwt_expiry_deadline(expires, self._engine.now) if expires else None)
         # Register the account first, because loading the accounts that it imports from may look it up again.
         if self._engine.accounts.get(name) is None:
             self._engine.accounts.put(AccountConfig(name, nkey=name))
@@ -254,10 +254,10 @@ class ClaimedAccounts:
     def put(self, name: str) -> Account:
         """Register a loaded account with the server, omitting any invalid imports, and return the account."""
         claims, now = self._claims[name], self._engine.now
-        config = account_config(claims)
+        config = config_from_claims(claims)
         if name == self._engine.accounts.system.name:
             config = replace(config, jetstream=None, jetstream_tiers=())
-        ends = activations_end(claims, self._engine.crypto.signature_matches)
+        ends = activation_expiry_times(claims, self._engine.crypto.signature_matches)
         future = [end for end in ends if end > now]
         timer = self._renewals.get(name)
         if timer is None and future:
@@ -266,7 +266,7 @@ class ClaimedAccounts:
             self._engine.timers.set(timer, min(future, default=None))
         return self._engine.accounts.put(self._with_authorized_imports(config))
 
-    def saved(self, name: str, token: str) -> None:
+    def apply_saved_jwt(self, name: str, token: str) -> None:
         """Apply an account JWT that has just been stored, if the account is in use.
 
         An invalid account JWT remains in the store but has no effect [observed 2.15.1].
@@ -307,7 +307,9 @@ class ClaimedAccounts:
             if exporter == MISSING:
                 self.fetch(wanted.account)
             return f"Can't locate account [{wanted.account}] for import of [{wanted.subject}] {kind} (err={exporter})"
-        if activated(importer.name, exporter, wanted, self._engine.crypto.signature_matches, self._engine.now):
+        if is_import_authorized(
+            importer.name, exporter, wanted, self._engine.crypto.signature_matches, self._engine.now
+        ):
             return ""
         source, target = f"{wanted.account}/{exporter.claims.name}", f"{importer.name}/{importer.name_tag}"
         start = f'Error adding {kind} import "{wanted.subject}" from account {source} to account {target}'
@@ -321,14 +323,14 @@ class ClaimedAccounts:
             timer = self._timers[name] = Timer(_Expiry(self, name).on_timeout)
         self._engine.timers.set(timer, deadline)
 
-    def expire(self, name: str) -> None:
+    def expire_account(self, name: str) -> None:
         """Close all connections of an account whose JWT has expired."""
         account = self._engine.accounts.get(name)
         if account is not None:
             self._close_connections(account, EXPIRED)
 
     def _close_connections(self, account: Account, text: str) -> None:
-        for connection in connections_of(self._engine, account):
+        for connection in account_connections(self._engine, account):
             if not connection.closing:
                 self._engine.router.dirty.append(connection)
                 connection.fail(text)
@@ -343,7 +345,7 @@ class _Expiry:
         self._name = name
 
     def on_timeout(self, now: Nanos) -> None:
-        self._accounts.expire(self._name)
+        self._accounts.expire_account(self._name)
 
 
 @final

@@ -82,7 +82,7 @@ class Clients:
         self._router.connections[conn] = connection
         self.closed.tally.connections += 1
         connection.account.connections[conn] = None
-        self.logins.welcome(connection)
+        self.logins.begin_login(connection)
         connection.out.append(encode.info(self._encode_server_info(connection)))
         timer = Timer(_Pinger(self, connection).on_timeout)
         self._timers[conn] = timer
@@ -94,7 +94,7 @@ class Clients:
         if connection is not None:
             connection.tls = tls
 
-    def announce(self, announcement: Announcement) -> None:
+    def send_info_update(self, announcement: Announcement) -> None:
         """Send the updated server addresses to all clients that support asynchronous INFO (PRO-INF-007).
 
         A client that is still waiting for its first PONG receives the updated addresses after that PONG. Some client
@@ -106,18 +106,18 @@ class Clients:
                 connection.out.append(encode.info(self._encode_server_info(connection)))
                 self._router.dirty.append(connection)
 
-    def limits_changed(self) -> None:
+    def apply_limits(self) -> None:
         """Apply the current limits to all clients, and close the newest clients if there are too many (CFG-RLD-003)."""
         connections = list(self._router.connections.values())
         for connection in connections:
-            self.logins.limit_again(connection)
+            self.logins.reapply_limits(connection)
         for connection in connections[max(self._engine.options.max_connections, 0) :]:
             if not connection.closing:
                 self._engine.log_client_error(connection, _TOO_MANY)
                 connection.fail(_TOO_MANY)
                 self._router.dirty.append(connection)
 
-    def ask_to_leave(self, connection: Connection) -> None:
+    def send_lame_duck_notice(self, connection: Connection) -> None:
         """Send a lame duck notice to one client, if the client supports asynchronous INFO (EVT-REQ-004)."""
         if connection.greeted and connection.options.protocol:
             connection.out.append(encode.info(self._encode_server_info(connection, lame_duck=True)))
@@ -181,7 +181,7 @@ class Clients:
         self._router.speaker = connection
         # If a reload revoked some of the client's subscriptions, send those errors before any other reply.
         if self.reviews.waiting:
-            self.reviews.go_on_with(conn)
+            self.reviews.recheck_next_batch_of(conn)
         if connection.barred and self.logins.holds(connection, operations):
             return
         received, observer = connection.in_msgs, self._router.observer
@@ -202,7 +202,7 @@ class Clients:
         if connection.in_msgs != received:
             connection.active = self._engine.now
 
-    def password_checked(self, conn: ConnId, *, matches: bool) -> None:
+    def on_password_checked(self, conn: ConnId, *, matches: bool) -> None:
         """Complete a login after its password hash has been checked."""
         granted = self.logins.take_pending_grant(conn)
         if granted is not None:
@@ -263,7 +263,7 @@ class Clients:
             self._engine.log_client_error(connection, "message headers not supported")
             connection.fail("")
             return
-        if len(message.body) > connection.max_payload and not self._guard.within_payload(connection, message):
+        if len(message.body) > connection.max_payload and not self._guard.enforce_max_payload(connection, message):
             return
         if options.pedantic and message.subject != connection.literal:
             self._check_literal_subject(connection, message.subject)
@@ -272,17 +272,17 @@ class Clients:
         asked, mappings = message.subject, connection.account.mappings
         if mappings is not None:
             mapped = mappings.apply(asked, self._engine.rng)
-            message = message if mapped == asked else message.sent_to(mapped)
+            message = message if mapped == asked else message.with_target(mapped)
         subject, rights = message.subject, connection.rights
         if _is_reserved_subject(subject) or (rights is not None and not rights.may_publish(subject)):
             self._refuse_publish(connection, asked, subject)
             return
         if reply and _is_reserved_reply(reply):
-            self._guard.refuse_reply(connection, reply)
+            self._guard.refuse_reserved_reply(connection, reply)
             self._router.trace = None
             return
         if options.verbose:
-            connection.acknowledge()
+            connection.send_ok_if_verbose()
         if self._router.trace is not None:
             self._trace_ingress(connection, asked, subject)
         received = self._router.publish(connection.account, message)
@@ -323,7 +323,7 @@ class Clients:
         block = message.headers()
         if not may_be_traced(block):
             return True
-        target = tracing.destination(self._engine, connection.account, block)
+        target = tracing.find_trace_destination(self._engine, connection.account, block)
         rights = connection.rights
         if not target:
             return True
@@ -337,9 +337,9 @@ class Clients:
     def _trace_ingress(self, connection: Connection, asked: Subject, subject: Subject, error: str = "") -> None:
         trace = self._router.trace
         if trace is not None:
-            trace.ingress(connection.id, connection.options.name, connection.account.name, asked, error)
+            trace.record_ingress(connection.id, connection.options.name, connection.account.name, asked, error)
             if subject != asked:
-                trace.mapped(subject)
+                trace.record_subject_mapping(subject)
 
     def _send_no_responders(self, connection: Connection, subject: bytes, reply: bytes) -> None:
         """Send a "no responders" status to the requester's own reply subscription (PRO-DLV-008)."""
@@ -356,11 +356,11 @@ class Clients:
     def _handle_subscribe(self, connection: Connection, operation: Subscribe) -> None:
         subject, queue = operation.subject, operation.queue
         connection.active = self._engine.now
-        if not self._guard.may_subscribe(connection, operation):
+        if not self._guard.authorize_subscribe(connection, operation):
             return
         # If the subscription ID is already in use, keep the existing subscription (PRO-OPS-014).
         if operation.sid in connection.subs:
-            connection.acknowledge()
+            connection.send_ok_if_verbose()
             return
         if not is_valid_pattern(subject):
             connection.error("Invalid Subject")
@@ -371,7 +371,7 @@ class Clients:
             subscription.rights = rights
         connection.subs[operation.sid] = subscription
         connection.account.subscribe(subscription)
-        connection.acknowledge()
+        connection.send_ok_if_verbose()
 
     def _handle_unsubscribe(self, connection: Connection, operation: Unsubscribe) -> None:
         connection.active = self._engine.now
@@ -381,7 +381,7 @@ class Clients:
                 subscription.max_msgs = operation.max_msgs
             else:
                 self._remove_subscription(connection, subscription)
-        connection.acknowledge()
+        connection.send_ok_if_verbose()
 
     def _remove_subscription(self, connection: Connection, subscription: Subscription) -> None:
         self._router.end(connection, subscription)

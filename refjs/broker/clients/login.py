@@ -14,7 +14,7 @@ from refjs.account.permissions import CompiledPermissions, SubjectLists
 from refjs.account.verdict import Admitted, Hashed, LoginRefused, Undecided, Verdict
 from refjs.broker.clients.authenticator import Authenticator
 from refjs.broker.clients.connection_limit import TOO_MANY
-from refjs.broker.clients.static_users import StaticUsers, resolved
+from refjs.broker.clients.static_users import StaticUsers, resolve_verdict
 from refjs.engine.connection import Connection
 from refjs.engine.engine import Engine
 from refjs.engine.events import CheckPassword
@@ -53,7 +53,7 @@ class Logins:
             return self.of_websockets
         return self.authenticator
 
-    def welcome(self, connection: Connection) -> None:
+    def begin_login(self, connection: Connection) -> None:
         """Prepare a new connection for CONNECT, and start the authentication timeout if required (PRO-CON-010)."""
         self._apply_limits(connection, None)
         authenticator = self.authenticator_of(connection)
@@ -139,7 +139,7 @@ class Logins:
         if timer is not None:
             self._engine.timers.set(timer, None)
 
-    def grant(self, connection: Connection, admitted: Admitted, lists: SubjectLists | None = None) -> None:
+    def apply_grant(self, connection: Connection, admitted: Admitted, lists: SubjectLists | None = None) -> None:
         """Apply the permissions and limits from a successful login to a connection.
 
         ``lists`` holds the user's precompiled allow and deny lists, which several connections may share.
@@ -151,13 +151,13 @@ class Logins:
         connection.responder = connection.rights if permissions and permissions.responses else None
         self._apply_limits(connection, admitted)
 
-    def limit_again(self, connection: Connection) -> None:
+    def reapply_limits(self, connection: Connection) -> None:
         """Apply the server's current limits to a connection (CFG-RLD-003)."""
         self._apply_limits(connection, connection.admitted)
 
     def _acknowledge_connect(self, connection: Connection) -> None:
         if not connection.barred and not connection.closing:
-            connection.acknowledge()
+            connection.send_ok_if_verbose()
 
     def _apply_auth_result(self, connection: Connection, options: ConnectOptions, verdict: Verdict) -> None:
         match verdict:
@@ -190,9 +190,9 @@ class Logins:
             self._pending_grants[connection.id] = hashed.granted
             engine.checks.append(CheckPassword(connection.id, hashed.digest, hashed.password))
         else:
-            self._apply_auth_result(connection, options, resolved(hashed, engine.crypto))
+            self._apply_auth_result(connection, options, resolve_verdict(hashed, engine.crypto))
 
-    def being_checked(self) -> list[tuple[ConnId, Admitted]]:
+    def pending_password_checks(self) -> list[tuple[ConnId, Admitted]]:
         """Return the connections with a password check in progress, each with the login result to apply on success."""
         return list(self._pending_grants.items())
 
@@ -232,7 +232,7 @@ class Logins:
         connection.account.connections.pop(connection.id, None)
         account.connections[connection.id] = None
         connection.account = account
-        self.grant(connection, admitted)
+        self.apply_grant(connection, admitted)
         connection.options = options
         again = connection.connected
         connection.connected = True
@@ -267,7 +267,7 @@ class Logins:
         if refused.warning:
             self._engine.log(Level.WARN, refused.warning)
         connection.options = options  # Keep the options so that monitoring can show the rejected user.
-        user = who(options, verified, reads_jwts=self._engine.options.security.trust is not None)
+        user = user_log_suffix(options, verified, reads_jwts=self._engine.options.security.trust is not None)
         self._engine.log_client_error(connection, refused.reason or f"authentication error{user}")
         connection.fail(refused.text)
 
@@ -290,7 +290,7 @@ def _fill_from_cookies(options: ConnectOptions, cookies: Cookies) -> None:
     options.jwt = options.jwt or cookies.jwt
 
 
-def who(options: ConnectOptions, verified: Admitted | None = None, *, reads_jwts: bool = True) -> str:
+def user_log_suffix(options: ConnectOptions, verified: Admitted | None = None, *, reads_jwts: bool = True) -> str:
     """Return the log suffix that identifies a rejected user, with any auth token redacted.
 
     The user of a JWT is named only if the JWT was ``verified`` and the login failed for another reason. A

@@ -9,17 +9,17 @@ from __future__ import annotations
 from typing import final
 
 from refjs.account.claims.claim_fields import ClaimsError
-from refjs.account.claims.claim_token import AccountClaims, UserClaims, UserLimits, read_user
-from refjs.account.claims.claimed_config import NOTHING, limits_of
+from refjs.account.claims.claim_token import AccountClaims, UserClaims, UserLimits, read_user_jwt
+from refjs.account.claims.claimed_config import NOTHING, effective_user_limits
 from refjs.account.claims.jwt import check_algorithm
-from refjs.account.claims.nkey import NkeyError, decode_public
+from refjs.account.claims.nkey import NkeyError, decode_public_key
 from refjs.account.claims.signature import decode_signature
-from refjs.account.claims.trust import out_of_force
-from refjs.account.claims.user_errors import user_faults
+from refjs.account.claims.trust import validity_period_error
+from refjs.account.claims.user_errors import find_user_errors
 from refjs.account.config import TrustConfig
-from refjs.account.connection_kind import is_kind_claimed
-from refjs.account.login_expiry import end_of_leave, is_outside
-from refjs.account.networks import is_inside
+from refjs.account.connection_kind import is_kind_allowed_by_jwt
+from refjs.account.login_expiry import is_outside_allowed_times, login_expiry_deadline
+from refjs.account.networks import is_in_networks
 from refjs.account.verdict import Admitted, LoginRefused, Undecided, Verdict
 from refjs.broker.clients.auth_callout import Callout
 from refjs.broker.clients.authenticator import Authenticator
@@ -56,17 +56,17 @@ class OperatorUsers(Authenticator):
     def decide(self, connection: Connection, options: ConnectOptions) -> Verdict:
         options.jwt = options.jwt or self._trust_config.default_sentinel
         try:
-            user = read_user(options.jwt, self._engine.crypto.signature_matches)
+            user = read_user_jwt(options.jwt, self._engine.crypto.signature_matches)
         except ClaimsError:
             return self._refuse_login(connection, "Authentication requires a user JWT")
         fault = self._user_claims_error(user)
         if fault:
             return self._refuse_login(connection, fault)
-        if self._lookups.prepare(user.account, lambda: self._resume_login(connection, options, user)):
+        if self._lookups.load_account_for_login(user.account, lambda: self._resume_login(connection, options, user)):
             return self._authenticate_user(connection, options, user)
         return Undecided()
 
-    def why_excluded(self, user: UserClaims) -> str:
+    def exclusion_reason(self, user: UserClaims) -> str:
         """Return why the server's configuration excludes a user, or an empty string if it does not."""
         try:
             check_algorithm(user.claims, self._engine.options.security.allowed_algorithms)
@@ -95,7 +95,7 @@ class OperatorUsers(Authenticator):
         if has_expired_operator(self._engine, self._accounts, account):
             return LoginRefused()
         try:
-            limits = limits_of(user, account)
+            limits = effective_user_limits(user, account)
         except ClaimsError as error:
             return self._refuse_login(connection, str(error))
         fault = self._account_error(user, account, limits) or self._type_or_signature_error(
@@ -103,7 +103,7 @@ class OperatorUsers(Authenticator):
         )
         if fault:
             return self._refuse_login(connection, fault)
-        if account.revokes(user.claims.subject, user.claims.issued_at):
+        if account.is_user_revoked(user.claims.subject, user.claims.issued_at):
             return self._refuse_login(connection, "User authentication revoked")
         fault = self._address_or_time_error(connection, limits)
         if fault:
@@ -120,13 +120,13 @@ class OperatorUsers(Authenticator):
     # -- checks, in order (each returns an error message or an empty string) --------------------------------------
 
     def _user_claims_error(self, user: UserClaims) -> str:
-        faults = user_faults(user, self._zones, self._engine.now)
+        faults = find_user_errors(user, self._zones, self._engine.now)
         if faults:
             return f"User JWT no longer valid: &{{Issues:[{' '.join(faults)}]}}"
-        return self.why_excluded(user)
+        return self.exclusion_reason(user)
 
     def _account_error(self, user: UserClaims, account: AccountClaims, limits: UserLimits) -> str:
-        if out_of_force(account.claims, self._engine.now):
+        if validity_period_error(account.claims, self._engine.now):
             return "Account JWT has expired"
         if limits.bearer and account.limits.disallow_bearer:
             return "Account does not allow bearer tokens"
@@ -136,7 +136,7 @@ class OperatorUsers(Authenticator):
         self, connection: Connection, options: ConnectOptions, user: UserClaims, limits: UserLimits
     ) -> str:
         """Check the connection type and the nonce signature, and return any error (PRO-AUT-003, PRO-AUT-009)."""
-        if not is_kind_claimed(connection.kind, limits.connection_types):
+        if not is_kind_allowed_by_jwt(connection.kind, limits.connection_types):
             return "Connection type not allowed"
         if limits.bearer:
             return ""
@@ -146,16 +146,16 @@ class OperatorUsers(Authenticator):
         if signature is None:
             return "Signature not valid base64"
         try:
-            key = decode_public(user.claims.subject)[1]
+            key = decode_public_key(user.claims.subject)[1]
         except NkeyError:
             return "User nkey not valid"
         made = self._engine.crypto.signature_matches(key, connection.nonce.encode(), signature)
         return "" if made else "Signature not verified"
 
     def _address_or_time_error(self, connection: Connection, limits: UserLimits) -> str:
-        if limits.sources and not is_inside(connection.host, limits.sources):
+        if limits.sources and not is_in_networks(connection.host, limits.sources):
             return f"Bad src Ip {connection.host}"
-        return "Outside connect times" if is_outside(limits, self._zones, self._engine.now) else ""
+        return "Outside connect times" if is_outside_allowed_times(limits, self._zones, self._engine.now) else ""
 
     # -- granting the login -------------------------------------------------------------------------------------
 
@@ -167,7 +167,7 @@ class OperatorUsers(Authenticator):
             account.default_permissions if permissions == NOTHING else permissions,
             max_payload=limits.max_payload,
             max_subscriptions=limits.max_subscriptions,
-            expires=end_of_leave(user, limits, self._zones, self._engine.now),
+            expires=login_expiry_deadline(user, limits, self._zones, self._engine.now),
             claims=user,
             has_default_permissions=permissions == NOTHING,
             is_bearer=limits.bearer,

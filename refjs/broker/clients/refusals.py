@@ -34,7 +34,7 @@ class Refusals:
 
     # -- publishing -----------------------------------------------------------------------------------------------
 
-    def within_payload(self, connection: Connection, message: Message) -> bool:
+    def enforce_max_payload(self, connection: Connection, message: Message) -> bool:
         """Return whether a message is within the payload limit, and disconnect the client if not (PRO-LIV-005)."""
         size = len(message.body)
         if size <= connection.max_payload or connection.max_payload <= NO_LIMIT:
@@ -48,14 +48,14 @@ class Refusals:
         connection.error(f"Permissions Violation for Publish to {_quote_subject(subject)}")
         self._engine.log_client_error(connection, f"Publish Violation - Subject {_quote_subject(subject)}")
 
-    def refuse_reply(self, connection: Connection, reply: Subject) -> None:
+    def refuse_reserved_reply(self, connection: Connection, reply: Subject) -> None:
         """Report a permissions violation for a publish with a reserved reply subject (PRO-SUB-007)."""
         connection.error(f"Permissions Violation for Publish with Reply of {_quote_subject(reply)}")
         self._engine.log_client_error(connection, f"Publish Violation - Reply {_quote_subject(reply)}")
 
     # -- subscribing ----------------------------------------------------------------------------------------------
 
-    def may_subscribe(self, connection: Connection, operation: Subscribe) -> bool:
+    def authorize_subscribe(self, connection: Connection, operation: Subscribe) -> bool:
         """Return whether a subscription is allowed, and send the client an error if it is not."""
         subject, queue = operation.subject, operation.queue
         rights = connection.rights

@@ -34,11 +34,11 @@ class Regrants:
         permissions, rights = now.permissions, connection.rights
         if permissions is before.permissions:
             connection.admitted = now
-            self._logins.limit_again(connection)
+            self._logins.reapply_limits(connection)
         else:
             if permissions is not None and now.user not in self._lists:
                 self._lists[now.user] = SubjectLists(permissions)
-            self._logins.grant(connection, now, self._lists.get(now.user))
+            self._logins.apply_grant(connection, now, self._lists.get(now.user))
             self._reviews.begin(connection, now.user, rights)
             self._accounts[now.account] = connection.account
         if NO_LIMIT < connection.max_subscriptions < len(connection.subs):
@@ -51,9 +51,9 @@ class Regrants:
     def finish(self) -> None:
         """Clear the affected route caches, and start to remove the subscriptions that are no longer allowed."""
         for account in self._accounts.values():
-            account.forget_routes()
+            account.clear_route_cache()
             for item in account.config.stream_imports:
                 exporter = self._engine.accounts.get(item.account)
                 if exporter is not None:
-                    exporter.forget_routes()
-        self._reviews.go_on()
+                    exporter.clear_route_cache()
+        self._reviews.recheck_next_batch()

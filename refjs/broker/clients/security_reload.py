@@ -14,10 +14,10 @@ from refjs.account.account import Account
 from refjs.account.claims.jwt import is_algorithm_allowed
 from refjs.account.config import SecurityConfig
 from refjs.account.verdict import Admitted, LoginRefused, Undecided
-from refjs.broker.clients.connection_limit import close_too_many
+from refjs.broker.clients.connection_limit import enforce_connection_limit
 from refjs.broker.clients.login import Logins
 from refjs.broker.clients.regrants import Regrants
-from refjs.broker.clients.static_users import StaticUsers, resolved
+from refjs.broker.clients.static_users import StaticUsers, resolve_verdict
 from refjs.broker.clients.subscription_review import SubscriptionReviews
 from refjs.engine.accounts import configured_accounts
 from refjs.engine.connection import Connection
@@ -56,12 +56,12 @@ class SecurityReload:
                 self._recheck_connection(connection)
             # Every reload revokes a client's temporary permissions to reply to requests that it has received.
             if connection.responder is not None:
-                connection.responder.forget_replies()
+                connection.responder.revoke_allowed_replies()
         self._refuse_outdated_logins()
         self._regrants.finish()
         # Also enforce the connection limit of the default account, which holds the unauthenticated clients.
         for account in [engine.accounts.default, *limited.values()]:
-            close_too_many(engine, account)
+            enforce_connection_limit(engine, account)
         for name in [name for name in engine.accounts.by_name if name not in self._kept]:
             engine.accounts.remove(name)
 
@@ -89,7 +89,7 @@ class SecurityReload:
     def _refuse_outdated_logins(self) -> None:
         """Reject each client whose user was changed by the reload while the client was re-authenticating."""
         router = self._engine.router
-        for conn, granted in self._logins.being_checked():
+        for conn, granted in self._logins.pending_password_checks():
             connection = router.connections[conn]
             if connection.admitted is not None and not connection.closing and not self._users.is_still_valid(granted):
                 router.dirty.append(connection)
@@ -108,7 +108,7 @@ class SecurityReload:
         elif admitted.user and self._users.account_of(admitted.user) != admitted.account:
             connection.closing = _REVOKED
         else:
-            verdict = self._users.still(admitted.user) or self._reauthenticate(connection)
+            verdict = self._users.login_after_reload(admitted.user) or self._reauthenticate(connection)
             if isinstance(verdict, Admitted) and verdict.account == admitted.account:
                 self._regrants.apply(connection, admitted, verdict)
             elif isinstance(verdict, Admitted):
@@ -128,4 +128,4 @@ class SecurityReload:
             connection.closing = _REVOKED
 
     def _reauthenticate(self, connection: Connection) -> Admitted | LoginRefused | Undecided:
-        return resolved(self._users.decide(connection, connection.options), self._engine.crypto)
+        return resolve_verdict(self._users.decide(connection, connection.options), self._engine.crypto)

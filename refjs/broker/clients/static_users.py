@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from typing import Final, final
 
-from refjs.account.certificate import candidates, same_name
-from refjs.account.claims.nkey import NkeyError, decode_public
+from refjs.account.certificate import candidate_user_names, is_same_dn
+from refjs.account.claims.nkey import NkeyError, decode_public_key
 from refjs.account.claims.signature import decode_signature
 from refjs.account.config import (
     CALLOUT_REQUESTS,
@@ -34,7 +34,7 @@ nats-server generates a random user name for clients that do not have to log in.
 """
 
 
-def is_hashed(password: str) -> bool:
+def is_bcrypt_hash(password: str) -> bool:
     """Return whether a configured password or token is a bcrypt hash (PRO-AUT-002)."""
     return _BCRYPT.match(password) is not None
 
@@ -42,14 +42,14 @@ def is_hashed(password: str) -> bool:
 def check_secret(configured: str, given: str, granted: Admitted) -> Verdict:
     """Check a password or token against the configured value, which may be plain text or hashed (PRO-AUT-002)."""
     wanted, offered = configured.encode("utf-8", "surrogateescape"), given.encode("utf-8", "surrogateescape")
-    if is_hashed(configured):
+    if is_bcrypt_hash(configured):
         return Hashed(wanted, offered, granted)
     import hmac  # noqa: PLC0415 - loads OpenSSL, which is unnecessary without passwords
 
     return granted if hmac.compare_digest(wanted, offered) else LoginRefused()
 
 
-def resolved(verdict: Verdict, crypto: Crypto) -> Admitted | LoginRefused | Undecided:
+def resolve_verdict(verdict: Verdict, crypto: Crypto) -> Admitted | LoginRefused | Undecided:
     """Return the final login result, running any pending bcrypt check synchronously."""
     if isinstance(verdict, Hashed):
         return verdict.granted if crypto.password_matches(verdict.digest, verdict.password) else LoginRefused()
@@ -82,13 +82,13 @@ class _User:
         """The user's own permissions, or the account's default permissions if the user has none (PRO-PRM-008)."""
         self._admitted: Admitted | None = None
 
-    def is_of(self, account: str, config: UserConfig, default: Permissions | None) -> bool:
+    def matches_config(self, account: str, config: UserConfig, default: Permissions | None) -> bool:
         """Return whether the given account, configuration and default permissions describe this same user."""
         if self.account != account or (self.config is not config and self.config != config):
             return False
         return self.default is default or self.default == default
 
-    def logs_in_like(self, other: _User | None) -> bool:
+    def has_same_login(self, other: _User | None) -> bool:
         """Return whether ``other`` has the same account, password and allowed connection types as this user."""
         if other is None or other.account != self.account or other.config.password != self.config.password:
             return False
@@ -98,12 +98,12 @@ class _User:
     def name(self) -> str:
         return self.config.name or self.config.nkey
 
-    def may_connect_by(self, kind: ConnectionKind) -> bool:
+    def allows_connection_kind(self, kind: ConnectionKind) -> bool:
         """Return whether the user may use this connection type (PRO-AUT-009)."""
         allowed = self.config.connection_types
         return not allowed or TYPES[kind] in allowed
 
-    def admitted(self) -> Admitted:
+    def login_result(self) -> Admitted:
         """Return the user's login result, which is a single object shared by all of the user's connections."""
         if self._admitted is None:
             self._admitted = Admitted(self.account, self.name, permissions=self.permissions)
@@ -164,7 +164,7 @@ class StaticUsers(Authenticator):
         """
         for config in configs:
             user = keys.get(config.nkey) if config.nkey else users.get(config.name)
-            if user is None or not user.is_of(account, config, default):
+            if user is None or not user.matches_config(account, config, default):
                 user = self._track_credential_change(user, _User(account, config, default))
             if config.nkey:
                 self._keys[config.nkey] = user
@@ -176,7 +176,7 @@ class StaticUsers(Authenticator):
         callout, config = self._security.callout, user.config
         if callout is not None and not callout.allowed_accounts and callout.account == user.account:
             user.permissions = (user.permissions or Permissions()).without(publish=(CALLOUT_REQUESTS,))
-        if not user.logs_in_like(before):
+        if not user.has_same_login(before):
             self.same_logins = False
             if not config.nkey and (before is None or before.config.password != config.password):
                 self._new_passwords.add(config.name)
@@ -185,28 +185,30 @@ class StaticUsers(Authenticator):
     def is_still_valid(self, admitted: Admitted) -> bool:
         """Return whether a logged-in user's configuration is unchanged since the login that produced ``admitted``."""
         user = self._users.get(admitted.user) or self._keys.get(admitted.user)
-        return user is not None and user.admitted() is admitted
+        return user is not None and user.login_result() is admitted
 
     def account_of(self, name: str) -> str:
         """Return the account for a user name or nkey, or an empty string if the user is unknown."""
-        if (name == REDACTED and self._security.token) or (name == _ANYBODY and self.still(name) is not None):
+        if (name == REDACTED and self._security.token) or (
+            name == _ANYBODY and self.login_after_reload(name) is not None
+        ):
             return GLOBAL
         user = self._users.get(name) or self._keys.get(name)
         return "" if user is None else user.account
 
-    def still(self, name: str) -> Admitted | None:
+    def login_after_reload(self, name: str) -> Admitted | None:
         """Return the login result that applies to an already connected user after a reload.
 
         Return None if the reload removed the user or changed the user's password.
         """
         if name == _ANYBODY and self._anonymous is not None and self._anonymous.name == name:
-            return self._anonymous.admitted()
+            return self._anonymous.login_result()
         if name == REDACTED:
             return Admitted(GLOBAL, REDACTED) if self._same_token else None
         if name in self._new_passwords:
             return None
         user = self._users.get(name) or self._keys.get(name)
-        return None if user is None else user.admitted()
+        return None if user is None else user.login_result()
 
     def anonymous(self) -> bool:
         return self._anonymous is not None
@@ -217,13 +219,17 @@ class StaticUsers(Authenticator):
         if self._security.token and not self._users:
             return self._authenticate_by_token(options)
         user = self._find_user(connection, options)
-        if user is None or not user.may_connect_by(connection.kind):
+        if user is None or not user.allows_connection_kind(connection.kind):
             return LoginRefused()
         if self._security.verify_and_map and options.user:
             warning = f"User {go_quote(options.user)} found in connect proto, but user required from cert"
             return LoginRefused(reason=f"authentication error - User {go_quote(user.name)}", warning=warning)
         by_password = options.user and not user.config.nkey and not self._security.verify_and_map
-        return check_secret(user.config.password, options.password, user.admitted()) if by_password else user.admitted()
+        return (
+            check_secret(user.config.password, options.password, user.login_result())
+            if by_password
+            else user.login_result()
+        )
 
     def _authenticate_by_token(self, options: ConnectOptions) -> Verdict:
         granted = Admitted(GLOBAL, REDACTED)
@@ -253,7 +259,7 @@ class StaticUsers(Authenticator):
         if user is None or signature is None:
             return None
         try:
-            _, key = decode_public(options.nkey)
+            _, key = decode_public_key(options.nkey)
         except NkeyError:
             return None
         return user if self._crypto.signature_matches(key, nonce.encode(), signature) else None
@@ -262,11 +268,11 @@ class StaticUsers(Authenticator):
         """Return the user identified by the verified client certificate (PRO-AUT-005)."""
         if tls is None:
             return None
-        for name in candidates(tls):
+        for name in candidate_user_names(tls):
             if name in self._users:
                 return self._users[name]
         for form in tls.subject_forms:
             for name, user in self._users.items():
-                if same_name(name, form):
+                if is_same_dn(name, form):
                     return user
         return None

@@ -69,7 +69,7 @@ class SubscriptionReviews:
         """Schedule a recheck of a connection's subscriptions against the connection's new permissions.
 
         ``before`` holds the connection's old permissions. Before the broker handles another event, the caller must
-        clear the route caches and call ``go_on``.
+        clear the route caches and call ``recheck_next_batch``.
         """
         self.finish(connection.id)
         review, rights = _Review(connection, user, before), connection.rights
@@ -79,7 +79,7 @@ class SubscriptionReviews:
         for subscription in review.subscriptions:
             subscription.rights = rights
 
-    def go_on(self) -> None:
+    def recheck_next_batch(self) -> None:
         """Recheck one batch of subscriptions against their new permissions.
 
         If ``Engine.incremental`` is false, all remaining subscriptions are rechecked at once.
@@ -91,9 +91,9 @@ class SubscriptionReviews:
             self._engine.timers.set(self._timer, self._engine.now + 1)
 
     def _on_timeout(self, _now: Nanos) -> None:
-        self.go_on()
+        self.recheck_next_batch()
 
-    def go_on_with(self, conn: ConnId) -> None:
+    def recheck_next_batch_of(self, conn: ConnId) -> None:
         """Recheck the next batch of one connection's subscriptions now, without waiting for the timer."""
         self._recheck_subscriptions(conn, _PART)
 

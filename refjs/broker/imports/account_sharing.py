@@ -13,7 +13,7 @@ from refjs.account.config import AccountConfig, MappingConfig, ServiceExport, Se
 from refjs.account.mapping import default_domain_mappings, domain_mappings, make_mappings
 from refjs.account.route import ServiceRoute
 from refjs.account.sharing_rules import (
-    closes_cycle,
+    creates_import_cycle,
     find_service_export,
     find_stream_export,
     service_transform,
@@ -77,18 +77,18 @@ class Sharing(AccountWatcher):
         An account's routes become out of date when the account is added or removed, or its imports or exports change.
         """
         self._is_waiting = True
-        engine.shutdown_hooks.append(self.answers.requester_gone)
+        engine.shutdown_hooks.append(self.answers.on_requester_disconnect)
         engine.accounts.watch(self)
-        self.go_on()
+        self.resume_route_updates()
 
     def wait(self) -> None:
-        """Suspend updates to the cross-account routes until ``go_on`` is called.
+        """Suspend updates to the cross-account routes until ``resume_route_updates`` is called.
 
         Suspending route updates lets the caller change many accounts at once, while no messages are being published.
         """
         self._is_waiting = True
 
-    def go_on(self) -> None:
+    def resume_route_updates(self) -> None:
         """Apply the account changes made since ``wait`` was called, and resume immediate route updates."""
         self._is_waiting = False
         self._update_routes()
@@ -100,7 +100,7 @@ class Sharing(AccountWatcher):
         self._install_mappings(account)
         self._propagate_change(account)
 
-    def cluster_named(self) -> None:
+    def on_cluster_name_changed(self) -> None:
         """Rebuild the subject mappings after the cluster name changes, because mappings can depend on that name."""
         for account in self._engine.accounts.by_name.values():
             self._install_mappings(account)
@@ -184,7 +184,7 @@ class Sharing(AccountWatcher):
         """
         if config.name in self._exporters:
             return True
-        return any(closes_cycle(config.name, item, self._made) for item in config.service_imports)
+        return any(creates_import_cycle(config.name, item, self._made) for item in config.service_imports)
 
     def _stream_imports_of(self, importer: Account) -> list[_Stream]:
         found: list[_Stream] = []
@@ -204,7 +204,7 @@ class Sharing(AccountWatcher):
             if exporter.links is None:
                 exporter.links = Interest()
             exporter.links.insert(link.source, link)
-            exporter.forget_routes()
+            exporter.clear_route_cache()
             links.append((exporter, link))
         return _ImporterWatch(self._engine, importer, links) if links else None
 
@@ -216,7 +216,7 @@ class Sharing(AccountWatcher):
             export = None if exporter is None else find_service_export(exporter.config, importer.name, item)
             if exporter is None or export is None or isinstance(service_transform(item), str):
                 continue
-            if not closes_cycle(importer.name, item, self._made):
+            if not creates_import_cycle(importer.name, item, self._made):
                 self._made.setdefault(importer.name, []).append(item)
                 found.append((exporter, export, item))
         return found
@@ -247,16 +247,16 @@ class Sharing(AccountWatcher):
             )
         if wiring.services or wiring.callers:
             self._install_reply_route(account)
-        account.forget_routes()
+        account.clear_route_cache()
         for shadow in old_shadows:
-            account.lift_shadow(shadow)
+            account.remove_shadow(shadow)
 
     def _install_reply_route(self, account: Account) -> None:
         service_route = self.answers.of(account)
-        self._insert_service_route(account, service_route.pattern, service_route)
+        self._insert_service_route(account, service_route.reply_wildcard, service_route)
         if not self._engine.cluster_view.is_standalone and account.name not in self._attractions:
             # Subscribe to the service reply subjects, so that other servers forward service replies to this server.
-            subscription = Subscription(service_route.pattern, sink=lambda *_: False)
+            subscription = Subscription(service_route.reply_wildcard, sink=lambda *_: False)
             self._attractions[account.name] = subscription
             account.subscribe(subscription)
 
@@ -267,7 +267,7 @@ class Sharing(AccountWatcher):
             account.service_routes = Interest()
         account.service_routes.insert(pattern, service_route)
         shadow = Subscription(pattern)
-        account.cast_shadow(shadow)
+        account.add_shadow(shadow)
         self._wiring[account.name].shadows.append(shadow)
 
 
@@ -312,9 +312,9 @@ class _ImporterWatch:
             exporter.links.remove(link.source, link)
             if not len(exporter.links):
                 exporter.links = None
-            exporter.forget_routes()
+            exporter.clear_route_cache()
             for shadow in self._shadows[index].values():
-                exporter.lift_shadow(shadow)
+                exporter.remove_shadow(shadow)
 
     def _changed(self, subscription: Subscription, _: int) -> None:
         self._propagate_change(subscription)
@@ -333,14 +333,14 @@ class _ImporterWatch:
     def _update_shadow(self, position: int, subscription: Subscription) -> None:
         """Create, replace or remove the exporting account's copy of ``subscription`` for one stream import."""
         exporter, link = self._links[position]
-        exporter.forget_routes()
+        exporter.clear_route_cache()
         wanted = link.interest(subscription.subject)
         old = self._shadows[position].pop(subscription, None)
         if self._importer.holds(subscription):
             shadow = Subscription(wanted, subscription.queue, peer=subscription.peer)
             shadow.weight = subscription.weight
             self._shadows[position][subscription] = shadow
-            exporter.cast_shadow(shadow)
+            exporter.add_shadow(shadow)
         if old is not None:
-            exporter.lift_shadow(old)
-        self._engine.interest_changed(wanted)
+            exporter.remove_shadow(old)
+        self._engine.notify_interest_change(wanted)

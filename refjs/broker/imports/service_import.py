@@ -7,10 +7,10 @@ from typing import final
 from refjs.account.account import Account
 from refjs.account.config import ResponseType, ServiceExport
 from refjs.account.route import ServiceRoute
-from refjs.broker.imports.service_latency import BAD_REQUEST, is_metric, start_probe
+from refjs.broker.imports.service_latency import BAD_REQUEST, is_latency_metric, start_latency_probe
 from refjs.broker.imports.service_replies import ExpectedReply, ServiceReplies
 from refjs.engine.engine import Engine
-from refjs.engine.message_trace import DEST, DISABLED, MessageTrace, destination
+from refjs.engine.message_trace import DEST, DISABLED, MessageTrace, destination_from_headers
 from refjs.engine.request_info import FAST_BATCH, RequestInfo, with_request_info
 from refjs.subject.transform import Transform
 from refjs.types.message import Message
@@ -45,7 +45,7 @@ class ServiceImportRoute(ServiceRoute):
         self._share = share
         self._entered = False
 
-    def is_open(self, target: Subject) -> bool:
+    def has_receiver(self, target: Subject) -> bool:
         if self._entered:
             return False
         self._entered = True
@@ -59,7 +59,7 @@ class ServiceImportRoute(ServiceRoute):
         mappings = self._exporter.mappings
         return there if mappings is None else mappings.apply(there, self._engine.rng)
 
-    def carry(self, message: Message) -> bool:
+    def forward_message(self, message: Message) -> bool:
         """Forward a request, unless the message is a reply or has already passed through this import."""
         if self._entered or self._replies.answering:
             return False
@@ -76,11 +76,11 @@ class ServiceImportRoute(ServiceRoute):
         self._entered = True
         self._engine.router.requester = info
         try:
-            request = message.sent_to(self._subject_in_exporter(message.target))
+            request = message.with_target(self._subject_in_exporter(message.target))
             trace = self._engine.router.trace
             if trace is None:
                 return self._forward_request(request)
-            trace.imported(self._exporter.name, message.target, request.target)
+            trace.record_service_import(self._exporter.name, message.target, request.target)
             return self._forward_traced_request(trace, request)
         finally:
             self._entered = False
@@ -93,7 +93,7 @@ class ServiceImportRoute(ServiceRoute):
         other servers publish their traces in the exporting account, on a reply subject that leads back to the importer.
         """
         if self._export.allow_trace and not trace.hidden:
-            target = destination(request.headers(), "") or trace.target
+            target = destination_from_headers(request.headers(), "") or trace.target
             back = ExpectedReply(self._importer, target, ResponseType.STREAM, self._export.response_threshold)
             return self._forward_request(request, self._replies.of(self._exporter).expect(back))
         trace.hidden += 1
@@ -106,8 +106,8 @@ class ServiceImportRoute(ServiceRoute):
         assert info is not None, "the requester must be set while a request is forwarded"
         requester = RequestInfo(request.origin, info.account, self._engine.options, share=self._share)
         # Do not track the latency of a message that is itself a latency metric, because that would loop forever.
-        latency = None if is_metric(request.payload()) else self._export.latency
-        probe = start_probe(self._engine, self._exporter, latency, requester, request.headers())
+        latency = None if is_latency_metric(request.payload()) else self._export.latency
+        probe = start_latency_probe(self._engine, self._exporter, latency, requester, request.headers())
         reply, request = request.reply, request.with_headers(with_request_info(info, request.headers()))
         if trace_destination:
             block = headers.with_headers(headers.without(request.headers(), [DEST]), [(DEST, trace_destination)])
@@ -124,5 +124,5 @@ class ServiceImportRoute(ServiceRoute):
         request.reply = answers.expect(expected)
         received = router.publish(self._exporter, request)
         if not received:
-            answers.withdraw(expected)
+            answers.cancel_pending_reply(expected)
         return received

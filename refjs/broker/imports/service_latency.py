@@ -42,7 +42,7 @@ class Responder:
     rtt: Nanos = 0
 
 
-def responder_of(engine: Engine, connection: Connection) -> Responder:
+def describe_responder(engine: Engine, connection: Connection) -> Responder:
     """Describe a client of this server as the responder of a request."""
     return Responder(client_json(connection, engine.options), connection.rtt)
 
@@ -67,7 +67,9 @@ class LatencyProbe:
         ``responder`` is None if the reply did not come from a client of this server.
         """
         now, rtt = self._engine.now, self.requester.rtt
-        who = responder_of(self._engine, responder) if isinstance(responder, Connection) else self.remote_responder
+        who = (
+            describe_responder(self._engine, responder) if isinstance(responder, Connection) else self.remote_responder
+        )
         service = max(now - self._asked - who.rtt, 0)
         self._publish_latency(OK, who.json, service, service + rtt + who.rtt)
 
@@ -78,10 +80,10 @@ class LatencyProbe:
     def _publish_latency(self, status: int, responder: str, service: Nanos, total: Nanos) -> None:
         members = begin_event(_TYPE, self._engine.rng, self._engine.now)
         members.number("status", status)
-        members.some_text("description", _DESCRIPTIONS.get(status, ""))
+        members.optional_text("description", _DESCRIPTIONS.get(status, ""))
         members.raw("requestor", self.requester.json())
-        members.some_raw("responder", responder)
-        members.some_raw("header", self._traced)
+        members.optional_raw("responder", responder)
+        members.optional_raw("header", self._traced)
         members.time("start", self._asked - self.requester.rtt)
         members.number("service", service)
         members.number("system", 0)
@@ -89,12 +91,12 @@ class LatencyProbe:
         self._engine.router.post(self._exporter, self._subject, b"", 0, members.done().encode())
 
 
-def is_metric(payload: bytes) -> bool:
+def is_latency_metric(payload: bytes) -> bool:
     """Return whether a message is itself a service latency metric."""
     return payload.startswith(_BEGINNING)
 
 
-def start_probe(
+def start_latency_probe(
     engine: Engine, exporter: Account, config: LatencyConfig | None, requester: RequestInfo, block: bytes
 ) -> LatencyProbe | None:
     """Return a latency probe for a request with the header ``block``, or None if the request is not sampled."""

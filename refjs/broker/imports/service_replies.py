@@ -86,7 +86,7 @@ class ServiceReplies:
             if not waiting:
                 self._measured.pop(conn, None)
 
-    def requester_gone(self, conn: ConnId) -> None:
+    def on_requester_disconnect(self, conn: ConnId) -> None:
         """Cancel the latency-tracked requests of a client that has disconnected."""
         for expected, route in list(self._measured.get(conn, {}).items()):
             route.give_up(expected, REQUEST_TIMEOUT)
@@ -106,7 +106,7 @@ class ServiceReplyRoute(ServiceRoute):
         self._expected: dict[Subject, ExpectedReply] = {}
 
     @property
-    def pattern(self) -> Subject:
+    def reply_wildcard(self) -> Subject:
         """The wildcard subject that matches all reply subjects of this route."""
         return self._prefix + b">"
 
@@ -126,13 +126,13 @@ class ServiceReplyRoute(ServiceRoute):
         self._replies.note(expected, self)
         return subject
 
-    def identify(self, subject: Subject, responder: Responder) -> None:
+    def record_responder(self, subject: Subject, responder: Responder) -> None:
         """Record the client of another server whose reply on ``subject`` is about to arrive."""
         expected = self._expected.get(subject)
         if expected is not None and expected.probe is not None:
             expected.probe.remote_responder = responder
 
-    def withdraw(self, expected: ExpectedReply) -> None:
+    def cancel_pending_reply(self, expected: ExpectedReply) -> None:
         """Cancel a pending reply because the request had no responders."""
         if expected.subject in self._expected:
             self.give_up(expected, UNAVAILABLE)
@@ -160,11 +160,11 @@ class ServiceReplyRoute(ServiceRoute):
         elif expected.timer is not None:
             self._engine.timers.set(expected.timer, now + expected.threshold)
 
-    def is_open(self, target: Subject) -> bool:
+    def has_receiver(self, target: Subject) -> bool:
         expected = self._expected.get(target)
         return expected is not None and expected.owner.has_interest(expected.reply)
 
-    def carry(self, message: Message) -> bool:
+    def forward_message(self, message: Message) -> bool:
         expected = self._expected.get(message.target)
         if expected is None:
             return False
@@ -182,7 +182,7 @@ class ServiceReplyRoute(ServiceRoute):
         there = expected.reply
         if owner.mappings is not None:
             there = owner.mappings.apply(there, self._engine.rng)
-        answer = message.sent_to(there)
+        answer = message.with_target(there)
         answer.reply = reply
         before, self._replies.answering = self._replies.answering, True
         received = self._engine.router.publish(owner, answer)

@@ -15,11 +15,11 @@ from refjs.account.verdict import Admitted, LoginRefused, Undecided
 from refjs.broker.clients.authenticator import Authenticator
 from refjs.broker.leafnodes.leafnode_link import LeafLink, Neighbour
 from refjs.broker.leafnodes.leafnode_login import CLUSTER_WITH_SPACES, SAME_CLUSTER, LeafLogins
-from refjs.broker.leafnodes.leafnode_permissions import stays_here
+from refjs.broker.leafnodes.leafnode_permissions import is_blocked_by_default
 from refjs.broker.leafnodes.loop_detection import ERROR_TEXT, RETRY_DELAY, LoopDetection
 from refjs.engine import tracing
 from refjs.engine.announcement import Announcement
-from refjs.engine.closed_connections import STALE, reason_of
+from refjs.engine.closed_connections import STALE, close_reason_for
 from refjs.engine.connection import Connection
 from refjs.engine.engine import Engine
 from refjs.engine.events import HubReached, LeafOpened
@@ -59,14 +59,14 @@ class LeafConnections:
 
     # -- connection lifecycle -----------------------------------------------------------------------------------
 
-    def opened(self, event: LeafOpened) -> None:
+    def accept_inbound(self, event: LeafOpened) -> None:
         """Register an inbound leaf node connection and send it INFO (LEAF-CON-001)."""
         connection = self._register_connection(
             Connection(event.conn, event.host, event.port, self._default_account(), self._engine.now)
         )
         connection.kind = event.kind
         connection.tls = event.tls
-        self._logins.welcome(connection)
+        self._logins.send_initial_info(connection)
         connection.barred = True
         self._set_timer(connection, self._engine.options.leaf.auth_timeout)
         self._log(Level.INFO, connection, "Leafnode connection created ")
@@ -117,7 +117,7 @@ class LeafConnections:
             name += f", Host: {remote.remote.address}"
         self._log(Level.INFO, connection, f"Leafnode connection closed: {reason}{name}")
 
-    def retry_after(self, connection: Connection) -> Nanos:
+    def extra_reconnect_delay(self, connection: Connection) -> Nanos:
         """Return the extra delay before reconnecting to a hub.
 
         The extra delay applies after a loop, a cluster name clash or a version error, because an immediate retry would
@@ -178,7 +178,7 @@ class LeafConnections:
             case InterestEnded():
                 link = self.links.get(connection.id)
                 if link is not None:
-                    link.heard_end(operation)
+                    link.remove_remote_interest(operation)
             case Connect():
                 self._handle_connect(connection, operation)
             case InfoGiven():
@@ -203,16 +203,16 @@ class LeafConnections:
         """Handle CONNECT from an inbound leaf node, and accept or reject the leaf node (LEAF-CON-004, LEAF-AUT-001)."""
         if connection.kind is ConnectionKind.LEAF_REMOTE:
             return
-        if self._logins.is_asked(connection):
+        if self._logins.is_login_pending(connection):
             connection.fail("")  # The leaf node sent a second CONNECT while its login was pending.
             return
-        checked = self._logins.check_connect(connection, operation.options)
+        checked = self._logins.authenticate_connect(connection, operation.options)
         if isinstance(checked, Undecided):
             self._engine.timers.set(self._timers[connection.id], None)  # The auth callout has its own timeout.
         else:
             self._accept_leaf(connection, checked)
 
-    def password_checked(self, conn: ConnId, *, matches: bool) -> None:
+    def on_password_checked(self, conn: ConnId, *, matches: bool) -> None:
         """Complete a leaf node's login after its password hash has been checked."""
         granted = self._logins.take_pending_grant(conn)
         if granted is not None:
@@ -221,7 +221,7 @@ class LeafConnections:
     def decide(self, conn: ConnId, verdict: Admitted | LoginRefused) -> None:
         """Complete the pending login of a leaf node."""
         connection = self._connections.get(conn)
-        checked = self._logins.decided(connection, verdict) if connection is not None else None
+        checked = self._logins.complete_pending_login(connection, verdict) if connection is not None else None
         if connection is not None and checked is not None and not connection.closing:
             self._router.dirty.append(connection)
             self._accept_leaf(connection, checked)
@@ -246,10 +246,10 @@ class LeafConnections:
             self._start_link(link)
             self._engine.hooks.connected(connection)
 
-    def reconsider(self) -> None:
+    def recheck_logins(self) -> None:
         """After a reload, close the leaf nodes whose credentials, account or permissions changed (PRO-AUT-008)."""
         for link in list(self.links.values()):
-            if not self._logins.still(link.connection):
+            if not self._logins.is_still_valid(link.connection):
                 self._router.dirty.append(link.connection)
                 link.connection.closing = "Credentials Revoked"
 
@@ -275,7 +275,7 @@ class LeafConnections:
                 self._router.dirty.append(link.connection)
                 self._close_with_error(link.connection, _DUPLICATE)
 
-    def announce(self, announcement: Announcement) -> None:
+    def send_info_update(self, announcement: Announcement) -> None:
         """Send changed URLs to all inbound leaf nodes (LEAF-RMT-001), and react to a new cluster name."""
         options = self._engine.options
         if self._cluster_name != options.cluster_name:
@@ -287,7 +287,7 @@ class LeafConnections:
         options.leaf = replace(options.leaf, urls=urls, ws_urls=ws_urls)
         for link in self.links.values():
             if link.connection.id not in self._remotes:
-                link.connection.out.append(encode.info(self._logins.info_update(link.connection)))
+                link.connection.out.append(encode.info(self._logins.encode_info_update(link.connection)))
                 self._router.dirty.append(link.connection)
 
     def _reconnect_to_hubs(self) -> None:
@@ -320,9 +320,9 @@ class LeafConnections:
         neighbour.isolated = event.remote.isolate
         link = self._new_link(connection, neighbour)
         sides = {OWN: connection.account.name, REMOTE: info.account}
-        link.incoming.restrict(info.imports)
+        link.incoming.apply_handshake_lists(info.imports)
         link.incoming.deny([with_hashes(each, sides) for each in event.remote.deny_imports])
-        link.outgoing.restrict(info.exports)
+        link.outgoing.apply_handshake_lists(info.exports)
         link.outgoing.deny([with_hashes(each, sides) for each in event.remote.deny_exports])
         return link
 
@@ -351,7 +351,7 @@ class LeafConnections:
         The subscriptions that are sent include the one used to detect leaf node loops.
         """
         account = link.connection.account
-        self._loops.watch(account)
+        self._loops.ensure_subscribed(account)
         if self._shares_jetstream(account):
             link.incoming.allow_jetstream()
             link.outgoing.allow_jetstream()
@@ -404,7 +404,7 @@ class LeafConnections:
             connection.error("Invalid Subscription")
         elif loop := self._loops.find(connection.account, subject):
             self._close_with_error(connection, loop)
-        elif not link.neighbour.is_hub and not link.outgoing.concerns(subject):
+        elif not link.neighbour.is_hub and not link.outgoing.may_pass_any(subject):
             connection.fail(f"Permissions Violation for Subscription to {go_quote(_decode_subject(subject))}")
         else:
             link.heard(operation)
@@ -413,7 +413,7 @@ class LeafConnections:
         """Deliver a remote message, or disconnect a leaf node that publishes on a forbidden subject (LEAF-PRM-001)."""
         link = self.links.get(connection.id)
         subject = operation.subject
-        if link is None or (stays_here(subject) and not self._shares_jetstream(connection.account)):
+        if link is None or (is_blocked_by_default(subject) and not self._shares_jetstream(connection.account)):
             return
         connection.in_msgs += 1
         connection.in_bytes += len(operation.body)
@@ -434,7 +434,7 @@ class LeafConnections:
     def _deliver_traced(self, link: LeafLink, message: LeafMessage, target: Subject) -> None:
         """Deliver a remote message, and trace it if its headers or its account request a trace (PRO-TRC-003)."""
         connection, block = link.connection, message.body[: message.header_size]
-        destination = tracing.destination(self._engine, connection.account, block, continues=True)
+        destination = tracing.find_trace_destination(self._engine, connection.account, block, continues=True)
         if not destination:
             link.deliver(message, target)
         elif not link.to_hub and destination == headers.get(block, DEST) and not link.incoming.passes(destination):
@@ -445,13 +445,13 @@ class LeafConnections:
             trace = tracing.begin(self._engine, connection.account, destination, block, len(message.body))
             trace.arrived(Party(LEAF, connection.id, link.remote_name), connection.account.name, message.subject)
             if target != message.subject:
-                trace.mapped(target)
+                trace.record_subject_mapping(target)
             link.deliver(message, target)
             tracing.end(self._engine)
 
     # -- liveness -----------------------------------------------------------------------------------------------
 
-    def on_timeout(self, connection: Connection) -> None:
+    def ping_or_close(self, connection: Connection) -> None:
         """Ping an established leaf node connection, or close the connection if it is no longer usable.
 
         The connection is closed if its login timed out, its credentials expired or too many PINGs are unanswered.
@@ -481,7 +481,7 @@ class LeafConnections:
             return "Protocol Violation"
         if text == SAME_CLUSTER:
             return "Cluster Names Identical"
-        return "Minimum Version Required" if text.startswith(_OLD_VERSION_TEXT) else reason_of(text)
+        return "Minimum Version Required" if text.startswith(_OLD_VERSION_TEXT) else close_reason_for(text)
 
 
 @final
@@ -493,7 +493,7 @@ class _Watch:
         self._connection = connection
 
     def on_timeout(self, now: Nanos) -> None:
-        self._leafnodes.on_timeout(self._connection)
+        self._leafnodes.ping_or_close(self._connection)
 
 
 def _credentials_expiry(connection: Connection) -> Nanos | None:

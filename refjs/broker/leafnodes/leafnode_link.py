@@ -17,7 +17,7 @@ from refjs.account.subscription import AccountLink, Subscription
 from refjs.broker.leafnodes import loop_detection
 from refjs.broker.leafnodes.leafnode_permissions import LeafPermissions
 from refjs.engine.connection import Connection, LeafOrigin
-from refjs.engine.request_info import with_account
+from refjs.engine.request_info import with_requester_account
 from refjs.engine.router import Distribution, Router
 from refjs.types.message import Message
 from refjs.types.units import Subject
@@ -82,7 +82,7 @@ class LeafLink(AccountLink):
         for subscription in [*self._account.subscriptions(), *self._account.shadows]:
             self._update_subscriber_count(subscription, subscription.weight)
         for (subject, queue), weight in self._advertised.items():
-            self._write(leaf.interest_began(subject, queue, weight))
+            self._write(leaf.encode_subscribe(subject, queue, weight))
         self._account.observers.append(self.changed)
         self._account.shadow_observers.append(self.changed)
         self._account.leafnodes[self.connection.id] = self.connection
@@ -106,9 +106,9 @@ class LeafLink(AccountLink):
         subject, queue = subscription.subject, subscription.queue
         weight = self._advertised.get((subject, queue), 0)
         if weight == 0:
-            self._write(leaf.interest_ended(subject, queue))
+            self._write(leaf.encode_unsubscribe(subject, queue))
         elif queue or weight == delta:
-            self._write(leaf.interest_began(subject, queue, weight))
+            self._write(leaf.encode_subscribe(subject, queue, weight))
 
     def _update_subscriber_count(self, subscription: Subscription, delta: int) -> bool:
         """Update the subscriber count for a subject, and return whether the subscription is advertised remotely."""
@@ -129,7 +129,7 @@ class LeafLink(AccountLink):
             return False
         if subscription.leaf_cluster is not None and not self._relays(subscription):
             return False
-        return self.incoming.concerns(subscription.subject)
+        return self.incoming.may_pass_any(subscription.subject)
 
     def _relays(self, subscription: Subscription) -> bool:
         """Return whether this link forwards a subscription of a leaf node or hub (LEAF-INT-002, LEAF-INT-003)."""
@@ -154,7 +154,7 @@ class LeafLink(AccountLink):
         self.connection.subs[key] = subscription
         self._account.subscribe(subscription)
 
-    def heard_end(self, interest: InterestEnded) -> None:
+    def remove_remote_interest(self, interest: InterestEnded) -> None:
         """Remove a remote subscription."""
         subscription = self.connection.subs.pop(interest.subject + b" " + interest.queue, None)
         if subscription is not None:
@@ -162,10 +162,10 @@ class LeafLink(AccountLink):
 
     # -- messages -------------------------------------------------------------------------------------------------
 
-    def permits(self, subject: Subject) -> bool:
+    def may_forward(self, subject: Subject) -> bool:
         return self.outgoing.passes(subject)
 
-    def carry(self, message: Message, queues: list[bytes]) -> None:
+    def forward_message(self, message: Message, queues: list[bytes]) -> None:
         reply = message.reply
         if message.subject != message.target and reply.startswith(_ACKS):
             # Append the message's original subject to the ack subject, for the remote server to restore (LEAF-MSG-003).
@@ -187,7 +187,7 @@ class LeafLink(AccountLink):
         published.target = target
         published.origin = self._origin
         if reply and message.header_size:
-            published = with_account(published, self._account.name)
+            published = with_requester_account(published, self._account.name)
         route = self._account.route(target)
         distribution = Distribution(self._router, self._account.name, published)
         distribution.link = self

@@ -8,15 +8,15 @@ from refjs.account.account import Account
 from refjs.account.connection_kind import ConnectionKind
 from refjs.account.verdict import Admitted, Hashed, LoginRefused, Undecided
 from refjs.broker.clients.authenticator import Authenticator
-from refjs.broker.clients.login import who
-from refjs.broker.clients.static_users import resolved
+from refjs.broker.clients.login import user_log_suffix
+from refjs.broker.clients.static_users import resolve_verdict
 from refjs.broker.leafnodes.leafnode_link import LeafLink
-from refjs.broker.leafnodes.leafnode_permissions import rule_as_list
+from refjs.broker.leafnodes.leafnode_permissions import rule_to_subject_list
 from refjs.engine.connection import Connection
 from refjs.engine.engine import Engine
 from refjs.engine.events import CheckPassword, HubReached
 from refjs.subject.account_hash import OWN, REMOTE, with_hashes
-from refjs.types.digits import u64_of
+from refjs.types.digits import parse_u64_text
 from refjs.types.quoting import go_quote
 from refjs.types.units import ConnId
 from refjs.wire import encode
@@ -41,7 +41,7 @@ class LeafLogins:
 
     # -- accepting side -----------------------------------------------------------------------------------------
 
-    def welcome(self, connection: Connection) -> None:
+    def send_initial_info(self, connection: Connection) -> None:
         """Send an inbound leaf node the initial INFO, which includes a nonce to sign."""
         connection.nonce = self._engine.secrets.nonce()
         info = self._build_info(connection)
@@ -49,7 +49,7 @@ class LeafLogins:
         info.compression = UNCOMPRESSED
         connection.out.append(encode.info(info.encode()))
 
-    def info_update(self, connection: Connection) -> bytes:
+    def encode_info_update(self, connection: Connection) -> bytes:
         """Return the INFO that gives a leaf node the current leaf node URLs."""
         return self._build_info(connection).encode()
 
@@ -69,7 +69,7 @@ class LeafLogins:
         info.api_level = options.profile.info_api_level
         return info
 
-    def check_connect(self, connection: Connection, text: bytes) -> LeafConnect | LoginRefused | Undecided:
+    def authenticate_connect(self, connection: Connection, text: bytes) -> LeafConnect | LoginRefused | Undecided:
         """Authenticate a leaf node's CONNECT. On success, assign the account and return the parsed CONNECT."""
         said, options = parse_leaf_connect(text), parse_connect(text)
         if said is None or options is None:
@@ -80,13 +80,13 @@ class LeafLogins:
             self._pending_grants[connection.id] = verdict.granted
             self._engine.checks.append(CheckPassword(connection.id, verdict.digest, verdict.password))
             verdict = Undecided()
-        final = resolved(verdict, self._engine.crypto)
+        final = resolve_verdict(verdict, self._engine.crypto)
         if isinstance(final, Undecided):
             self._asked[connection.id] = said
             return final
         return self._apply_verdict(connection, said, final)
 
-    def is_asked(self, connection: Connection) -> bool:
+    def is_login_pending(self, connection: Connection) -> bool:
         """Return whether the login of ``connection`` is pending."""
         return connection.id in self._asked
 
@@ -96,9 +96,11 @@ class LeafLogins:
 
     def verdict(self, connection: Connection) -> Admitted | LoginRefused | Undecided:
         """Authenticate the credentials from the connection's most recent CONNECT."""
-        return resolved(self._authenticator.decide(connection, connection.options), self._engine.crypto)
+        return resolve_verdict(self._authenticator.decide(connection, connection.options), self._engine.crypto)
 
-    def decided(self, connection: Connection, verdict: Admitted | LoginRefused) -> LeafConnect | LoginRefused | None:
+    def complete_pending_login(
+        self, connection: Connection, verdict: Admitted | LoginRefused
+    ) -> LeafConnect | LoginRefused | None:
         """Complete a pending login. Return None if the connection has no pending login (PRO-AUT-006)."""
         said = self._asked.pop(connection.id, None)
         return None if said is None else self._apply_verdict(connection, said, verdict)
@@ -108,7 +110,7 @@ class LeafLogins:
         self._asked.pop(connection.id, None)
         self._pending_grants.pop(connection.id, None)
 
-    def still(self, connection: Connection) -> bool:
+    def is_still_valid(self, connection: Connection) -> bool:
         """Return whether a leaf node would still be accepted with the same account and permissions (PRO-AUT-008)."""
         if self._engine.accounts.get(connection.account.name) is not connection.account:
             return False
@@ -124,7 +126,9 @@ class LeafLogins:
     ) -> LeafConnect | LoginRefused:
         if isinstance(verdict, Admitted):
             return self._validate_connect(said) or self._assign_account(connection, verdict) or said
-        return LoginRefused(verdict.text, verdict.reason or f"authentication error{who(connection.options)}")
+        return LoginRefused(
+            verdict.text, verdict.reason or f"authentication error{user_log_suffix(connection.options)}"
+        )
 
     def _validate_connect(self, said: LeafConnect) -> LoginRefused | None:
         """Return a rejection if the peer is not an acceptable leaf node (LEAF-CON-006, LEAF-CON-008, LEAF-CON-010)."""
@@ -162,10 +166,10 @@ class LeafLogins:
         info.account_is_system = connection.account is self._engine.accounts.system
         permissions = connection.admitted.permissions if connection.admitted is not None else None
         if permissions is not None:
-            info.imports = rule_as_list(permissions.subscribe)
-            info.exports = rule_as_list(permissions.publish, responses=permissions.responses is not None)
-            link.outgoing.restrict(info.imports)
-            link.incoming.restrict(info.exports)
+            info.imports = rule_to_subject_list(permissions.subscribe)
+            info.exports = rule_to_subject_list(permissions.publish, responses=permissions.responses is not None)
+            link.outgoing.apply_handshake_lists(info.imports)
+            link.incoming.apply_handshake_lists(info.exports)
         link.outgoing.deny(said.deny_imports)
         return info.encode()
 
@@ -200,4 +204,4 @@ def _refuse_and_log(text: str) -> LoginRefused:
 def _parse_version(version: str) -> list[int]:
     """Return the numeric parts of a version such as ``2.15.1-beta``, ignoring the suffix."""
     parts = version.removeprefix("v").partition("-")[0].split(".")
-    return [u64_of(part) or 0 for part in parts]
+    return [parse_u64_text(part) or 0 for part in parts]

@@ -16,7 +16,7 @@ NEVER: Final = (b"$JS.API.>", b"$KV.>", b"$OBJ.>")
 _KNOWN_MAX: Final = 1 << 12
 
 
-def stays_here(subject: Subject) -> bool:
+def is_blocked_by_default(subject: Subject) -> bool:
     """Return whether messages on ``subject`` are blocked from crossing a leaf node connection by default."""
     return any(matches(never, subject) for never in NEVER)
 
@@ -45,7 +45,7 @@ class LeafPermissions:
         """Add ``subjects`` to the deny list."""
         self._deny += [subject.encode() for subject in subjects]
 
-    def restrict(self, subjects: SubjectList | None) -> None:
+    def apply_handshake_lists(self, subjects: SubjectList | None) -> None:
         """Apply the allow and deny lists from the leaf node handshake, unless ``subjects`` is None."""
         if subjects is not None:
             if subjects.allow is not None:
@@ -69,7 +69,7 @@ class LeafPermissions:
             return False
         return not any(matches(pattern, subject) for pattern in self._deny)
 
-    def concerns(self, pattern: Subject) -> bool:
+    def may_pass_any(self, pattern: Subject) -> bool:
         """Return whether any subject that matches ``pattern`` may cross the leaf node connection.
 
         A pattern that contains wildcards is checked only against the allow list, not against the deny list.
@@ -81,7 +81,7 @@ class LeafPermissions:
         return has_wildcards(pattern) or not any(matches(denied, pattern) for denied in self._deny)
 
 
-def rule_as_list(rule: SubjectRule, *, responses: bool = False) -> SubjectList | None:
+def rule_to_subject_list(rule: SubjectRule, *, responses: bool = False) -> SubjectList | None:
     """Convert a user's permission rule to the allow and deny lists that are sent to a leaf node in INFO.
 
     Queue names are removed from the allow and deny lists. Return None if the permission rule allows every subject.

@@ -31,7 +31,7 @@ class LoopDetection:
         self._rng = rng
         self._subjects: dict[str, Subject] = {}
 
-    def watch(self, account: Account) -> None:
+    def ensure_subscribed(self, account: Account) -> None:
         """Subscribe to the loop detection subject of ``account``, unless the subscription already exists."""
         if account.name not in self._subjects:
             subject = PREFIX + self._rng.token(_TOKEN_SIZE)

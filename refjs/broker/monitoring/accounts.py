@@ -16,8 +16,8 @@ from refjs.account.config import (
     StreamImport,
 )
 from refjs.broker.monitoring.page_options import BadOptionError
-from refjs.broker.monitoring.page_source import PageSource, plus, total
-from refjs.broker.monitoring.subsz import add_matching
+from refjs.broker.monitoring.page_source import PageSource, add_tallies, total
+from refjs.broker.monitoring.subsz import add_sublist_stats
 from refjs.types.json_members import Members, array
 from refjs.types.json_text import quote, string_array
 
@@ -51,22 +51,22 @@ def account_detail(source: PageSource, name: str) -> str:
     members = Members()
     members.text("account_name", name)
     members.time("update_time", source.process.facts().loaded)
-    members.some_flag("is_system", value=account is source.engine.accounts.system)
+    members.optional_flag("is_system", value=account is source.engine.accounts.system)
     members.flag("expired", value=False)
     members.flag("complete", value=True)
     members.flag("jetstream_enabled", value=source.jetstream is not None and config.jetstream is not None)
     members.number("leafnode_connections", len(source.leaves(account)))
     members.number("client_connections", len(account.connections))
     members.number("subscriptions", len(account))
-    members.some_raw("mappings", _mappings_json(config))
-    members.some_raw("exports", _exports_json(config))
-    members.some_raw("imports", _imports_json(config))
-    members.some_text("jwt", config.token)
-    members.some_text("issuer_key", config.issuer)
+    members.optional_raw("mappings", _mappings_json(config))
+    members.optional_raw("exports", _exports_json(config))
+    members.optional_raw("imports", _imports_json(config))
+    members.optional_text("jwt", config.token)
+    members.optional_text("issuer_key", config.issuer)
     members.text("name_tag", account.tag)
-    members.some_texts("tags", list(config.tags))
+    members.optional_texts("tags", list(config.tags))
     matching = Members()
-    add_matching(matching, [account])
+    add_sublist_stats(matching, [account])
     members.raw("sublist_stats", matching.done())
     return members.done()
 
@@ -91,7 +91,7 @@ def _map_targets_json(targets: tuple[MapTarget, ...]) -> str:
         members = Members()
         members.text("subject", target.subject)
         members.number("weight", sums[target.cluster])
-        members.some_text("cluster", target.cluster)
+        members.optional_text("cluster", target.cluster)
         shown.append(members.done())
     return array(shown)
 
@@ -105,14 +105,14 @@ def _exports_json(config: AccountConfig) -> str:
 
 def _service_export_json(export: ServiceExport) -> str:
     members = _export_fields(export.subject, "service")
-    members.some_texts("approved_accounts", list(export.accounts or ()))
+    members.optional_texts("approved_accounts", list(export.accounts or ()))
     members.text("response_type", _RESPONSES[export.response])
     return members.done()
 
 
 def _stream_export_json(export: StreamExport) -> str:
     members = _export_fields(export.subject, "stream")
-    members.some_texts("approved_accounts", list(export.accounts or ()))
+    members.optional_texts("approved_accounts", list(export.accounts or ()))
     return members.done()
 
 
@@ -144,7 +144,7 @@ def _import_json(subject: str, account: str, to: str, local: str, kind: str, *, 
     members = Members()
     members.text("subject", subject)
     members.text("account", account)
-    members.some_text("to", to)
+    members.optional_text("to", to)
     members.text("local_subject", local)
     members.text("type", kind)
     members.flag("invalid", value=False)
@@ -165,18 +165,18 @@ def accstatz(source: PageSource, names: list[str], *, unused: bool) -> str:
         a for a in source.accounts() if (not names or a.name in names) and (unused or a.connections or source.leaves(a))
     ]
     members = source.head()
-    members.raw("account_statz", array([account_figures(source, account).done() for account in chosen]))
+    members.raw("account_statz", array([add_account_stats(source, account).done() for account in chosen]))
     return members.done()
 
 
-def account_figures(source: PageSource, account: Account, members: Members | None = None) -> Members:
+def add_account_stats(source: PageSource, account: Account, members: Members | None = None) -> Members:
     """Append an account's connection and traffic statistics to ``members``, and return the result."""
     members = Members() if members is None else members
     leaves = [link.connection for link in source.leaves(account)]
     clients = total(account.tally, source.connections_of(account))
     leafnodes = total(account.leaf_tally, leaves)
     routes = source.engine.router.route_traffic.get(account.name) or Tally()
-    everybody = plus(plus(clients, leafnodes), routes)
+    everybody = add_tallies(add_tallies(clients, leafnodes), routes)
     members.text("acc", account.name)
     members.text("name", account.tag)
     members.number("conns", len(account.connections))

@@ -10,9 +10,9 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, final
 
 from refjs.broker.monitoring.page_source import PageSource
-from refjs.consumer.config import replicas_of
+from refjs.consumer.config import replica_count
 from refjs.consumer.consumer import Consumer
-from refjs.jetstream.consumers.consumer_info import group_name_of, replicated_info
+from refjs.jetstream.consumers.consumer_info import follower_consumer_info, group_name_of
 from refjs.types.group_names import stream_group_name
 from refjs.types.records import ConsumerInfo, GroupInfo, PeerInfo
 
@@ -35,9 +35,9 @@ class LocalStream:
         self.consumers: list[Consumer] = list(host.replica.consumers.values())
         if group is not None:
             self.group_name = stream_group_name(host.assignment.group, len(host.assignment.peers), config.storage)
-            sizes = {replicas_of(each.config, config) for each in self.consumers}
+            sizes = {replica_count(each.config, config) for each in self.consumers}
             here = {size for size in sizes if not group.leader or self._me in group.limited_to(size).servers()}
-            self.consumers = [each for each in self.consumers if replicas_of(each.config, config) in here]
+            self.consumers = [each for each in self.consumers if replica_count(each.config, config) in here]
 
     def is_replicated(self) -> bool:
         """Return whether other servers hold the stream too."""
@@ -46,9 +46,9 @@ class LocalStream:
     def replicated_consumers(self) -> list[Consumer]:
         """Return the consumers that have more than one replica."""
         shared = self.consumers if self.is_replicated() else []
-        return [each for each in shared if replicas_of(each.config, self._config) > 1]
+        return [each for each in shared if replica_count(each.config, self._config) > 1]
 
-    def listed_consumers(self) -> int:
+    def listed_consumer_count(self) -> int:
         """Return the number of consumers, without the direct consumers of mirrors and sources."""
         return sum([not each.config.direct for each in self.consumers])
 
@@ -65,7 +65,7 @@ class LocalStream:
         served = self.host.consumers.get(consumer.name)
         if served is not None:
             return served.info()
-        info = replicated_info(consumer, self._config, self._group, self._source.engine.now)
+        info = follower_consumer_info(consumer, self._config, self._group, self._source.engine.now)
         info.cluster = None if info.cluster is None else self._as_seen_by_follower(info.cluster)
         return info
 

@@ -12,10 +12,10 @@ from typing import Final, TypeAlias, final
 
 from refjs.account.claims.account_errors import faults
 from refjs.account.claims.claim_fields import ClaimsError
-from refjs.account.claims.jwt import Claims, read_token
-from refjs.account.claims.nkey import Role, is_public
+from refjs.account.claims.jwt import Claims, decode_jwt
+from refjs.account.claims.nkey import Role, is_public_key
 from refjs.account.subscription import Subscription
-from refjs.broker.clients.claim_ledger import OLDER, ClaimRecord, deletable
+from refjs.broker.clients.claim_ledger import OLDER, ClaimRecord, check_delete_request
 from refjs.broker.clients.claim_lookups import LOOKUP, PACK, ClaimLookups, pack_hash
 from refjs.broker.clients.claimed_accounts import ClaimedAccounts
 from refjs.broker.monitoring.server_info import ServerDescription
@@ -67,7 +67,7 @@ class ClaimRequests:
         """
 
         def receive(message: Message) -> bool:
-            if self._lookups.is_own(message.reply):
+            if self._lookups.is_own_request(message.reply):
                 return False
             tokens = message.subject.decode("utf-8", "replace").split(".")
             handler(tokens[_ACCOUNT_TOKEN] if tokens[2] == "ACCOUNT" else "", message.reply, message.payload())
@@ -78,7 +78,7 @@ class ClaimRequests:
     # -- queries ------------------------------------------------------------------------------------------------
 
     def _handle_lookup(self, account: str, reply: Subject, _body: bytes) -> None:
-        if not is_public(account, Role.ACCOUNT):
+        if not is_public_key(account, Role.ACCOUNT):
             self._engine.log(Level.ERROR, f'DirResolver - Error looking up account "{account}": invalid public key')
             return
         token = self._store.load(account)
@@ -113,7 +113,7 @@ class ClaimRequests:
         # The response names the account of the request subject, except on a full resolver [observed 2.15.4].
         label = named if named and not self._store.complete else _UNKNOWN
         try:
-            signed = read_token(token, self._verify)
+            signed = decode_jwt(token, self._verify)
             if self._is_untrusted(signed) and (self._store.writable or self._accounts.known(named) is not None):
                 label = label if named else signed.subject
                 raise ClaimsError(_UNTRUSTED if self._store.writable else _UNKNOWN_ISSUER)  # noqa: TRY301
@@ -132,7 +132,7 @@ class ClaimRequests:
             self._store_and_apply_jwt(reply, claims.claims)
 
     def _is_untrusted(self, claims: Claims) -> bool:
-        return self._engine.profile.strict_jwts and not self._accounts.trust.trusts(claims.issuer)
+        return self._engine.profile.strict_jwts and not self._accounts.trust.is_trusted_issuer(claims.issuer)
 
     def _store_and_apply_jwt(self, reply: Subject, claims: Claims) -> None:
         """Store an account JWT if the resolver allows it, and apply the JWT if the account is in use."""
@@ -140,12 +140,12 @@ class ClaimRequests:
         if self._store.writable and self._accounts.keeps(account):
             fault = self._accounts.ledger.save(claims)
             if not fault:
-                self._accounts.saved(account, claims.token)
+                self._accounts.apply_saved_jwt(account, claims.token)
         elif self._accounts.known(account) is not None:
             fault = self._update_in_memory(claims)
         else:
             # A cache may hold an older JWT of the unused account, which the next login must not get.
-            self._accounts.merge(ClaimRecord(account, claims.token, received=self._engine.now))
+            self._accounts.apply_record_if_newer(ClaimRecord(account, claims.token, received=self._engine.now))
             self._confirm_update(reply, account, f"jwt update{self._cached} skipped")
             return
         if fault:
@@ -174,9 +174,11 @@ class ClaimRequests:
         """Delete the accounts that are listed in an operator's self-signed JWT."""
         about = ""
         try:
-            claims = read_token(body.decode("utf-8", "replace"), self._verify)
+            claims = decode_jwt(body.decode("utf-8", "replace"), self._verify)
             about = claims.subject
-            accounts = deletable(claims, self._accounts.trust, self._store, self._engine.accounts.system.name)
+            accounts = check_delete_request(
+                claims, self._accounts.trust, self._store, self._engine.accounts.system.name
+            )
         except ClaimsError as error:
             self._refuse_deletion(reply, f"delete accounts request by {about} failed - {error}")
             return

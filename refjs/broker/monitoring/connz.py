@@ -8,8 +8,8 @@ from typing import Final, TypeAlias, final
 from refjs.account.config import GLOBAL
 from refjs.account.subscription import Subscription
 from refjs.broker.monitoring.page_options import ALL, CLOSED, OPEN, BadOptionError, PageOptions
-from refjs.broker.monitoring.page_source import PageSource, span, subscription_detail, window
-from refjs.engine.client_info import certificates_json, client_type, listed_claims_of, tags_of, user_of
+from refjs.broker.monitoring.page_source import PageSource, format_time_span, subscription_json, window
+from refjs.engine.client_info import certificates_json, client_type, connz_jwt_and_issuer, jwt_tags_of, user_of
 from refjs.engine.closed_connections import ClosedConnection
 from refjs.engine.connection import Connection
 from refjs.lazy_dataclass import dataclass
@@ -40,7 +40,7 @@ class ConnzOptions:
     filter_subject: str = ""
 
 
-def read_options(given: PageOptions) -> ConnzOptions:
+def read_connz_options(given: PageOptions) -> ConnzOptions:
     """Parse the ``/connz`` options. Raise ``BadOptionError`` if an option is invalid."""
     return ConnzOptions(
         sort=given.text("sort"),
@@ -49,7 +49,7 @@ def read_options(given: PageOptions) -> ConnzOptions:
         details=given.wants_details(),
         offset=given.integer("offset"),
         limit=given.integer("limit"),
-        cid=given.unsigned("cid"),
+        cid=given.unsigned_integer("cid"),
         state=given.state(),
         user=given.text("user"),
         account=given.text("acc"),
@@ -131,7 +131,7 @@ def _connection_json(source: PageSource, connection: _Shown, options: ConnzOptio
     members = Members()
     members.number("cid", connection.id)
     members.text("kind", "Client" if client_type(connection.kind) else "Leafnode")
-    members.some_text("type", client_type(connection.kind))
+    members.optional_text("type", client_type(connection.kind))
     members.text("ip", connection.host)
     members.number("port", connection.port)
     members.time("start", connection.started)
@@ -140,8 +140,8 @@ def _connection_json(source: PageSource, connection: _Shown, options: ConnzOptio
         members.time("stop", connection.stopped)
         members.text("reason", connection.reason)
     members.text("rtt", format_duration(connection.rtt))
-    members.text("uptime", span(_uptime(connection, source)))
-    members.text("idle", span(_end_time(connection, source) - connection.active))
+    members.text("uptime", format_time_span(_uptime(connection, source)))
+    members.text("idle", format_time_span(_end_time(connection, source) - connection.active))
     members.number("pending_bytes", _pending_bytes(connection, source))
     members.number("in_msgs", connection.in_msgs)
     members.number("out_msgs", connection.out_msgs)
@@ -149,9 +149,9 @@ def _connection_json(source: PageSource, connection: _Shown, options: ConnzOptio
     members.number("out_bytes", connection.out_bytes)
     members.number("subscriptions", _num_subs(connection))
     asked = connection if isinstance(connection, ClosedConnection) else connection.options
-    members.some_text("name", asked.name)
-    members.some_text("lang", asked.lang)
-    members.some_text("version", asked.version)
+    members.optional_text("name", asked.name)
+    members.optional_text("lang", asked.lang)
+    members.optional_text("version", asked.version)
     _add_tls_fields(members, connection, options)
     _add_optional_fields(members, connection, options)
     return members.done()
@@ -165,21 +165,21 @@ def _add_tls_fields(members: Members, connection: _Shown, options: ConnzOptions)
         certificates = certificates_json(connection.tls) if options.auth else ""
     else:
         return
-    members.some_text("tls_version", version)
-    members.some_text("tls_cipher_suite", cipher)
-    members.some_raw("tls_peer_certs", certificates if options.auth else "")
+    members.optional_text("tls_version", version)
+    members.optional_text("tls_cipher_suite", cipher)
+    members.optional_raw("tls_peer_certs", certificates if options.auth else "")
 
 
 def _add_optional_fields(members: Members, connection: _Shown, options: ConnzOptions) -> None:
     """Add a connection's user, subscriptions and JWT to its ``/connz`` entry, if the request asks for them."""
     if options.auth:
-        members.some_text("authorized_user", _user_name(connection))
-        members.some_text("account", _account_name(connection))
+        members.optional_text("authorized_user", _user_name(connection))
+        members.optional_text("account", _account_name(connection))
     if options.details:
-        members.some_raw("subscriptions_list_detail", _subscriptions_json(connection))
+        members.optional_raw("subscriptions_list_detail", _subscriptions_json(connection))
     elif options.subs:
         subjects = [s.subject.decode(errors="replace") for s in _subscriptions(connection)]
-        members.some_texts("subscriptions_list", subjects)
+        members.optional_texts("subscriptions_list", subjects)
     if options.auth:
         _add_claims(members, connection)
 
@@ -190,7 +190,7 @@ def _subscriptions_json(connection: _Shown) -> str:
     If the connection is closed, each subscription entry also includes the account name.
     """
     account = (connection.account, connection.account_tag) if isinstance(connection, ClosedConnection) else None
-    shown = [subscription_detail(s, connection.id, account) for s in _subscriptions(connection)]
+    shown = [subscription_json(s, connection.id, account) for s in _subscriptions(connection)]
     return array(shown) if shown else ""
 
 
@@ -200,12 +200,12 @@ def _add_claims(members: Members, connection: _Shown) -> None:
         jwt, issuer_key, tags = connection.jwt, connection.issuer_key, list(connection.tags)
         tag = connection.account_tag if connection.has_account else ""
     else:
-        jwt, issuer_key = listed_claims_of(connection)
-        tag, tags = connection.account.tag, tags_of(connection)
-    members.some_text("jwt", jwt)
-    members.some_text("issuer_key", issuer_key)
-    members.some_text("name_tag", tag)
-    members.some_texts("tags", tags)
+        jwt, issuer_key = connz_jwt_and_issuer(connection)
+        tag, tags = connection.account.tag, jwt_tags_of(connection)
+    members.optional_text("jwt", jwt)
+    members.optional_text("issuer_key", issuer_key)
+    members.optional_text("name_tag", tag)
+    members.optional_texts("tags", tags)
 
 
 def _user_name(connection: _Shown) -> str:

@@ -78,11 +78,11 @@ class SystemEvents:
 
     # -- accounts -----------------------------------------------------------------------------------------------
 
-    def connections_of(self, account: Account) -> str:
+    def account_conns_json(self, account: Account) -> str:
         """Return an account's connection statistics, for a system event or a CONNS response (EVT-SYS-004)."""
-        from refjs.broker.monitoring.accounts import account_figures  # noqa: PLC0415 - loaded on demand
+        from refjs.broker.monitoring.accounts import add_account_stats  # noqa: PLC0415 - loaded on demand
 
-        return account_figures(self._source, account, self._common_event_fields("account_connections")).done()
+        return add_account_stats(self._source, account, self._common_event_fields("account_connections")).done()
 
     def _publish_connection_stats(self, account: Account) -> None:
         """Publish the connection statistics of an account, unless it is the global account."""
@@ -90,15 +90,15 @@ class SystemEvents:
             return
         for subject in (f"$SYS.SERVER.ACCOUNT.{account.name}.CONNS", f"$SYS.ACCOUNT.{account.name}.SERVER.CONNS"):
             if self._system.has_interest(subject.encode()):
-                self._post(subject.encode(), self.connections_of(account))
+                self._post(subject.encode(), self.account_conns_json(account))
 
     # -- the server ---------------------------------------------------------------------------------------------
 
     def statsz(self) -> str:
         """Return the server's identity and statistics, for a STATSZ event or a server PING response (EVT-SYS-005)."""
-        from refjs.broker.monitoring.varz import statsz  # noqa: PLC0415 - loaded on demand
+        from refjs.broker.monitoring.varz import statsz_json  # noqa: PLC0415 - loaded on demand
 
-        return f'{{"server":{self._info.next()},"statsz":{statsz(self._source)}}}'
+        return f'{{"server":{self._info.next()},"statsz":{statsz_json(self._source)}}}'
 
     def publish_shutdown(self, word: str) -> None:
         """Publish the server's ``SHUTDOWN`` or ``LAMEDUCK`` event (EVT-SYS-006)."""
@@ -118,7 +118,9 @@ class SystemEvents:
             self._engine.timers.set(self._conns_timer, self._engine.now + _CONNS_PERIOD)
 
     def _set_statsz_timer(self) -> None:
-        self._engine.timers.set(self._statsz_timer, next_statsz(self._source.process.facts().started, self._engine.now))
+        self._engine.timers.set(
+            self._statsz_timer, next_statsz_time(self._source.process.facts().started, self._engine.now)
+        )
 
     def _on_statsz_timeout(self, now: Nanos) -> None:
         if self._system.has_interest(self._statsz_subject):
@@ -152,7 +154,7 @@ class SystemEvents:
         self._engine.router.post(self._system, subject, b"", 0, text.encode())
 
 
-def next_statsz(started: Nanos, now: Nanos) -> Nanos:
+def next_statsz_time(started: Nanos, now: Nanos) -> Nanos:
     """Return the time at which the server publishes its next STATSZ event.
 
     STATSZ events are published at short intervals just after startup, and every 10 s from then on.

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, final
 
 from refjs.broker.monitoring.page_options import PageOptions
 from refjs.broker.monitoring.page_source import PageSource
-from refjs.broker.monitoring.raft import meta_of
+from refjs.broker.monitoring.raft import meta_group_view
 from refjs.engine.cluster_state import GroupView
 from refjs.lazy_dataclass import dataclass
 from refjs.types.json_members import Members, array
@@ -49,7 +49,7 @@ class HealthzOptions:
     operators_valid: bool = False
     """Whether the health check requires a trusted operator whose JWT has not expired."""
 
-    def selects(self, stream: AssignStream) -> bool:
+    def includes_stream(self, stream: AssignStream) -> bool:
         """Return whether the ``account`` and ``stream`` options include ``stream``."""
         return self.account in ("", stream.account) and self.stream in ("", stream.name)
 
@@ -84,27 +84,27 @@ class Health:
         if with_code:
             members.number("status_code", self.code)
         if self.error and details:
-            members.raw("errors", array([each.detail() for each in (self, *self.others)]))
+            members.raw("errors", array([each.error_detail_json() for each in (self, *self.others)]))
         else:
-            members.some_text("error", self.error)
+            members.optional_text("error", self.error)
         return members.done()
 
-    def in_short(self, *, details: bool) -> str:
+    def log_summary(self, *, details: bool) -> str:
         """Return the summary of a failed health check for the server log."""
         return f"{1 + len(self.others)} errors" if details else go_quote(self.error)
 
-    def detail(self) -> str:
+    def error_detail_json(self) -> str:
         """Return this error as an entry of the detailed ``errors`` array."""
         members = Members()
         members.text("type", self.kind)
-        members.some_text("account", self.account)
-        members.some_text("stream", self.stream)
-        members.some_text("consumer", self.consumer)
+        members.optional_text("account", self.account)
+        members.optional_text("stream", self.stream)
+        members.optional_text("consumer", self.consumer)
         members.text("error", self.error)
         return members.done()
 
 
-def read_options(given: PageOptions) -> HealthzOptions:
+def read_healthz_options(given: PageOptions) -> HealthzOptions:
     """Parse the ``/healthz`` options. Raise ``BadOptionError`` if an option is invalid."""
     return HealthzOptions(
         enabled_only=given.flag("js-enabled") or given.flag("js-enabled-only"),
@@ -148,9 +148,9 @@ def _check_operator_expiry(source: PageSource) -> list[Health]:
     trust = source.engine.options.security.trust
     if trust is None or not trust.operators:
         return []
-    from refjs.account.claims.jwt import read_token  # noqa: PLC0415 - needed only in operator mode
+    from refjs.account.claims.jwt import decode_jwt  # noqa: PLC0415 - needed only in operator mode
 
-    operators = [read_token(token, source.engine.crypto.signature_matches) for token in trust.operators]
+    operators = [decode_jwt(token, source.engine.crypto.signature_matches) for token in trust.operators]
     if not all(0 < each.expires < source.engine.now // SECOND for each in operators):
         return []
     first = operators[0]
@@ -219,13 +219,13 @@ def _check_stored_streams(jetstream: JetStream, options: HealthzOptions) -> list
         _stream_error(host.assignment, "could not be recovered")
         for streams in jetstream.streams.values()
         for host in streams.hosts.values()
-        if host.log.fault and options.selects(host.assignment)
+        if host.log.fault and options.includes_stream(host.assignment)
     ]
 
 
 def _check_meta(source: PageSource) -> list[Health]:
     """Check that this server is up to date in the meta group (CLU-REC-004)."""
-    meta = meta_of(source)
+    meta = meta_group_view(source)
     if meta is None or not meta.leader or not meta.is_member:
         return [Health(_UNAVAILABLE, "JetStream has not established contact with a meta leader", "JETSTREAM")]
     if meta.heals or not meta.is_current:
@@ -240,11 +240,11 @@ def _check_replicas(source: PageSource, jetstream: JetStream, options: HealthzOp
     faults = [
         _stream_error(each, "is not current: group node unhealthy")
         for each in hosted
-        if options.selects(each) and not _is_healthy(groups.get(each.group), source.engine.now - each.timestamp)
+        if options.includes_stream(each) and not _is_healthy(groups.get(each.group), source.engine.now - each.timestamp)
     ]
     unserved: dict[str, list[AssignStream]] = {}
     for each in jetstream.dormant():
-        if options.selects(each) and _is_assigned_here(source, each):
+        if options.includes_stream(each) and _is_assigned_here(source, each):
             unserved.setdefault(each.account, []).append(each)
     for account, assignments in unserved.items():
         faults += _unserved_stream_errors(source, account, assignments, is_named=options.account != "")
@@ -265,7 +265,7 @@ def _unserved_stream_errors(
     An expired or deleted account is reported only on request, because it would keep every server unhealthy for ever.
     """
     claimed = source.claimed
-    if claimed is not None and claimed.has_ended(account):
+    if claimed is not None and claimed.is_deleted_or_expired(account):
         error = f'JetStream account "{account}" is expired'
         return [Health(_UNAVAILABLE, error, "ACCOUNT", account)] if is_named else []
     if source.engine.accounts.get(account) is None:
@@ -276,7 +276,7 @@ def _unserved_stream_errors(
 
 
 def _is_assigned_here(source: PageSource, stream: AssignStream) -> bool:
-    return source.engine.options.server_name in stream.holders()
+    return source.engine.options.server_name in stream.replica_servers()
 
 
 def _stream_error(stream: AssignStream, reason: str) -> Health:

@@ -5,14 +5,19 @@ from __future__ import annotations
 from typing import Final, final
 
 from refjs.account.config import NO_LIMIT, JetStreamLimits
-from refjs.api_json.answers import consumer_members, state_json
-from refjs.api_json.cluster_json import group_json
+from refjs.api_json.answers import consumer_info_fields, stream_state_json
+from refjs.api_json.cluster_json import cluster_info_json
 from refjs.api_json.config_json import source_info_json, stream_config_json
 from refjs.broker.monitoring.assets import LocalStream, local_streams
 from refjs.broker.monitoring.page_options import BadOptionError, PageOptions
 from refjs.broker.monitoring.page_source import PAGE_LIMIT, PageSource
-from refjs.broker.monitoring.raft import meta_json
-from refjs.broker.monitoring.varz import add_jetstream_stats, add_usage, jetstream_config, jetstream_limits
+from refjs.broker.monitoring.raft import meta_group_json
+from refjs.broker.monitoring.varz import (
+    add_jetstream_stats,
+    add_storage_usage,
+    jetstream_config_json,
+    jetstream_limits_json,
+)
 from refjs.jetstream.api.account_streams import AccountStreams
 from refjs.lazy_dataclass import dataclass
 from refjs.types.config import StorageKind
@@ -46,7 +51,7 @@ class JszOptions:
     limit: int = 0
 
 
-def read_options(given: PageOptions) -> JszOptions:
+def read_jsz_options(given: PageOptions) -> JszOptions:
     """Parse the ``/jsz`` options. Raise ``BadOptionError`` if an option is invalid."""
     direct_consumers = given.flag("direct-consumers", "direct_consumer")
     consumers = given.flag("consumers", "consumer")
@@ -74,13 +79,13 @@ def jsz(source: PageSource, options: JszOptions) -> str:
     add_jetstream_stats(members, source)
     members.text("server_id", source.server_id)
     members.time("now", source.engine.now)
-    members.some_flag("disabled", value=source.jetstream is None)
-    members.raw("config", jetstream_config(source, source.process.facts().store_dir))
+    members.optional_flag("disabled", value=source.jetstream is None)
+    members.raw("config", jetstream_config_json(source, source.process.facts().store_dir))
     if source.jetstream is not None:
-        members.some_raw("limits", jetstream_limits(source))
+        members.optional_raw("limits", jetstream_limits_json(source))
     accounts = [] if source.jetstream is None else list(source.jetstream.streams.values())
     _add_counts(members, local_streams(source), raft=options.raft)
-    members.some_raw("meta_cluster", meta_json(source))
+    members.optional_raw("meta_cluster", meta_group_json(source))
     shown = _select_accounts(accounts, options)
     if shown:
         members.raw("account_details", array([_account_json(source, streams, options) for streams in shown]))
@@ -115,10 +120,10 @@ def _add_counts(members: Members, streams: list[LocalStream], *, raft: bool) -> 
     hosts, leading = [each.host for each in streams], [each for each in streams if each.host.leading]
     members.number("streams", len(hosts))
     if raft:
-        members.some_number("streams_leader", len(leading))
-    members.number("consumers", sum([each.listed_consumers() for each in streams]))
+        members.optional_number("streams_leader", len(leading))
+    members.number("consumers", sum([each.listed_consumer_count() for each in streams]))
     if raft:
-        members.some_number("consumers_leader", sum([each.listed_consumers() for each in leading]))
+        members.optional_number("consumers_leader", sum([each.listed_consumer_count() for each in leading]))
     members.number("messages", sum([len(host.replica.stream.store) for host in hosts]))
     members.number("bytes", sum([host.replica.stream.store.bytes for host in hosts]))
 
@@ -138,7 +143,7 @@ def _account_json(source: PageSource, streams: AccountStreams, options: JszOptio
         StorageKind.MEMORY: _displayed_limit(limits.max_memory),
         StorageKind.FILE: _displayed_limit(limits.max_storage),
     }
-    add_usage(members, used, reserved)
+    add_storage_usage(members, used, reserved)
     members.number("accounts", 0)
     members.number("ha_assets", 0)
     total, errors = streams.api_total + remote.api_total, streams.api_errors + remote.api_errors
@@ -161,28 +166,28 @@ def _displayed_limit(limit: int) -> int:
 
 def _stream_json(stream: LocalStream, options: JszOptions) -> str:
     info = stream.host.info()
-    info.state.consumer_count = stream.listed_consumers()
+    info.state.consumer_count = stream.listed_consumer_count()
     members = Members()
     members.text("name", stream.host.name)
     members.raw("created", f'"{format_time(info.created)}"')
-    members.raw("cluster", group_json(stream.cluster()))
+    members.raw("cluster", cluster_info_json(stream.cluster()))
     if options.config:
         members.raw("config", stream_config_json(info.config, None))
-    members.raw("state", state_json(info.state))
+    members.raw("state", stream_state_json(info.state))
     for name, wanted, direct in (
         ("consumer_detail", options.consumers, False),
         ("direct_consumer_detail", options.consumers and options.direct_consumers, True),
     ):
         consumers = [stream.consumer_info(each) for each in stream.consumers if wanted and each.config.direct is direct]
-        shown = [f"{{{consumer_members(each, config=options.config)}}}" for each in consumers]
-        members.some_raw(name, array(shown) if shown else "")
+        shown = [f"{{{consumer_info_fields(each, config=options.config)}}}" for each in consumers]
+        members.optional_raw(name, array(shown) if shown else "")
     if info.mirror is not None:
         members.raw("mirror", source_info_json(info.mirror))
     if info.sources:
         members.raw("sources", array([source_info_json(each) for each in info.sources]))
     if options.raft and stream.group_name:
         members.text("stream_raft_group", stream.group_name)
-        members.some_raw("consumer_raft_groups", _consumer_groups_json(stream) if options.consumers else "")
+        members.optional_raw("consumer_raft_groups", _consumer_groups_json(stream) if options.consumers else "")
     return members.done()
 
 

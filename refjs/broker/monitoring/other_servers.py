@@ -12,7 +12,7 @@ from typing import Final, final
 from refjs.account.subscription import Subscription
 from refjs.broker.leafnodes.leafnode_link import LeafLink
 from refjs.broker.monitoring.page_options import PageOptions
-from refjs.broker.monitoring.page_source import PageSource, span
+from refjs.broker.monitoring.page_source import PageSource, format_time_span
 from refjs.engine.cluster_state import RouteView
 from refjs.lazy_dataclass import dataclass
 from refjs.types.json_members import Members, array
@@ -89,14 +89,14 @@ def _route_json(source: PageSource, route: RouteView, *, subs: bool, details: bo
     members.text("remote_id", route.server_id)
     members.text("remote_name", route.name)
     members.flag("did_solicit", value=route.solicited)
-    members.some_flag("is_configured", value=route.configured)
+    members.optional_flag("is_configured", value=route.configured)
     members.text("ip", route.host)
     members.number("port", route.port)
     members.time("start", route.started)
     members.time("last_activity", route.active)
     members.text("rtt", format_duration(route.rtt))
-    members.text("uptime", span(now - route.started))
-    members.text("idle", span(now - route.active))
+    members.text("uptime", format_time_span(now - route.started))
+    members.text("idle", format_time_span(now - route.active))
     members.number("pending_size", route.pending)
     members.number("in_msgs", route.in_msgs)
     members.number("out_msgs", route.out_msgs)
@@ -118,7 +118,7 @@ def _route_subscription_json(account: str, subscription: Subscription, route: Ro
     subject, queue = subscription.subject.decode(errors="replace"), subscription.queue.decode(errors="replace")
     members = Members()
     members.text("subject", subject)
-    members.some_text("qgroup", queue)
+    members.optional_text("qgroup", queue)
     members.text("sid", f"R {account} {subject} {queue}" if queue else f"R {account} {subject}")
     members.number("msgs", subscription.delivered)
     members.number("cid", route.number)

@@ -56,7 +56,7 @@ class PageOptions(ABC):
         """Return the value of an integer option."""
 
     @abstractmethod
-    def unsigned(self, name: str) -> int:
+    def unsigned_integer(self, name: str) -> int:
         """Return the value of a non-negative integer option."""
 
     @abstractmethod
@@ -99,7 +99,7 @@ class UrlOptions(PageOptions):
     def integer(self, name: str) -> int:
         return self._parse_number(name, "int", "Atoi", -(1 << 63), (1 << 63) - 1)
 
-    def unsigned(self, name: str) -> int:
+    def unsigned_integer(self, name: str) -> int:
         return self._parse_number(name, "uint64", "ParseUint", 0, (1 << 64) - 1)
 
     def body_text(self, name: str) -> str:
@@ -152,7 +152,7 @@ class BodyOptions(PageOptions):
     def integer(self, name: str) -> int:
         return self._record.integer(name)
 
-    def unsigned(self, name: str) -> int:
+    def unsigned_integer(self, name: str) -> int:
         return self._record.integer(name)
 
     def body_text(self, name: str) -> str:

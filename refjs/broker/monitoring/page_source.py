@@ -83,7 +83,7 @@ class PageSource:
         return members
 
 
-def plus(first: Tally, second: Tally) -> Tally:
+def add_tallies(first: Tally, second: Tally) -> Tally:
     """Return the sum of the message and byte counts of two tallies."""
     tally = Tally()
     tally.in_msgs = first.in_msgs + second.in_msgs
@@ -111,34 +111,34 @@ def window(offset: int, limit: int) -> tuple[int, int]:
     return max(offset, 0), limit if limit > 0 else PAGE_LIMIT
 
 
-def subscription_detail(subscription: Subscription, conn: int, account: tuple[str, str] | None = None) -> str:
+def subscription_json(subscription: Subscription, conn: int, account: tuple[str, str] | None = None) -> str:
     """Return a subscription's details as JSON, including the account's name and tag if ``account`` is given."""
     members = Members()
     if account is not None:
         members.text("account", account[0])
         members.text("account_tag", account[1])
     members.text("subject", subscription.subject.decode(errors="replace"))
-    members.some_text("qgroup", subscription.queue.decode(errors="replace"))
+    members.optional_text("qgroup", subscription.queue.decode(errors="replace"))
     members.text("sid", subscription.sid.decode(errors="replace"))
     members.number("msgs", subscription.delivered)
-    members.some_number("max", subscription.max_msgs)
+    members.optional_number("max", subscription.max_msgs)
     members.number("cid", conn)
     return members.done()
 
 
-def ratio(part: int, whole: int) -> str:
+def format_ratio(part: int, whole: int) -> str:
     """Return ``part`` divided by ``whole`` as a JSON number with up to four decimals, or 0 if ``whole`` is 0."""
     scaled = part * _DECIMALS // whole if whole else 0
     decimals = f"{scaled % _DECIMALS:04d}".rstrip("0")
     return f"{scaled // _DECIMALS}" + (f".{decimals}" if decimals else "")
 
 
-def in_seconds(duration: Nanos) -> str:
+def format_seconds(duration: Nanos) -> str:
     """Return a duration in seconds as a JSON number."""
-    return ratio(duration // 100_000, _DECIMALS)
+    return format_ratio(duration // 100_000, _DECIMALS)
 
 
-def span(duration: Nanos) -> str:
+def format_time_span(duration: Nanos) -> str:
     """Format a duration in whole seconds, as in ``1y2d3h4m5s``, omitting leading zero units (EVT-MON-002)."""
     years, days, hours = duration // _YEAR, duration % _YEAR // _DAY, duration // HOUR % 24
     parts = [(years, "y"), (days, "d"), (hours, "h"), (duration // MINUTE % 60, "m"), (duration // SECOND % 60, "s")]

@@ -14,7 +14,7 @@ from refjs.broker.monitoring.page_options import BadOptionError, PageOptions
 from refjs.broker.monitoring.page_source import PageSource
 from refjs.broker.monitoring.raft import raftz
 from refjs.broker.monitoring.varz import varz
-from refjs.types.json_members import laid_out
+from refjs.types.json_members import indent_json
 from refjs.types.log_line import Level
 
 Write: TypeAlias = Callable[[PageSource, PageOptions], str]
@@ -40,16 +40,16 @@ class Answer(NamedTuple):
 def _render_jsz(source: PageSource, given: PageOptions) -> str:
     from refjs.broker.monitoring import jsz as jetstream  # noqa: PLC0415 - imports the stream modules
 
-    return jetstream.jsz(source, jetstream.read_options(given))
+    return jetstream.jsz(source, jetstream.read_jsz_options(given))
 
 
 PAGES: Final[dict[str, Write]] = {
     "varz": lambda source, _: varz(source),
-    "connz": lambda source, given: connections.connz(source, connections.read_options(given)),
+    "connz": lambda source, given: connections.connz(source, connections.read_connz_options(given)),
     "routez": routez,
     "gatewayz": gatewayz,
     "leafz": lambda source, given: leafz(source, read_leafz_options(given)),
-    "subsz": lambda source, given: subscriptions.subsz(source, subscriptions.read_options(given)),
+    "subsz": lambda source, given: subscriptions.subsz(source, subscriptions.read_subsz_options(given)),
     "accountz": lambda source, given: accountz(source, given.text("acc", "account")),
     "accstatz": lambda source, given: accstatz(
         source, given.body_texts("accounts"), unused=given.flag("unused", "include_unused")
@@ -67,20 +67,20 @@ COUNTED_IF_READABLE: Final = frozenset(("connz", "routez"))
 """The pages for which ``http_req_stats`` counts a request only if its options can be parsed."""
 
 
-def by_http(source: PageSource, name: str, given: PageOptions) -> Answer | None:
+def render_http_page(source: PageSource, name: str, given: PageOptions) -> Answer | None:
     """Return the pretty-printed HTTP response for the page ``name``, or None if no such page exists."""
     if name not in PAGES and name != "healthz":
         return None
     try:
         if name == "healthz":
-            options = health.read_options(given)
+            options = health.read_healthz_options(given)
             verdict = health.healthz(source, options)
             if verdict.code != OK:
-                source.engine.log(Level.WARN, f"Healthcheck failed: {verdict.in_short(details=options.details)}")
+                source.engine.log(Level.WARN, f"Healthcheck failed: {verdict.log_summary(details=options.details)}")
             return Answer(verdict.code, verdict.text(details=options.details))
         text = PAGES[name](source, given)
     except BadOptionError as error:
         return Answer(_BAD_REQUEST, str(error), is_json=False, unreadable=error.unreadable)
     if name == "raftz" and not source.groups():
         return Answer(_NOT_FOUND, NO_RAFT, is_json=False)
-    return Answer(OK, laid_out(text, _WIDE) if name == "ipqueuesz" else laid_out(text))
+    return Answer(OK, indent_json(text, _WIDE) if name == "ipqueuesz" else indent_json(text))

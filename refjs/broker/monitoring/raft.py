@@ -58,19 +58,19 @@ def _group_json(source: PageSource, group: GroupView) -> str:
     members.number("quorum_needed", group.quorum)
     members.number("committed", group.committed)
     members.number("applied", group.applied)
-    members.some_text("leader", _peer_id_or_empty(group.leader))
+    members.optional_text("leader", _peer_id_or_empty(group.leader))
     if group.leader_since:
         members.time("leader_since", group.leader_since)
-    members.some_flag("ever_had_leader", value=group.last_index > 0)
+    members.optional_flag("ever_had_leader", value=group.last_index > 0)
     members.number("term", group.term)
-    members.some_text("voted_for", _peer_id_or_empty(group.vote))
+    members.optional_text("voted_for", _peer_id_or_empty(group.vote))
     members.number("pterm", group.last_term)
     members.number("pindex", group.last_index)
     members.flag("system_account", value=True)
     members.text("traffic_account", source.engine.accounts.system.name)
     for queue in ("proposal", "entry", "resp", "apply"):
         members.number(f"ipq_{queue}_len", 0)
-    members.some_text("write_error", group.fault)
+    members.optional_text("write_error", group.fault)
     log = Members()
     log.number("messages", max(0, group.last_index - group.first_index + 1))
     log.number("bytes", group.log_bytes)
@@ -90,32 +90,32 @@ def _peer_json(source: PageSource, peer: MemberView) -> str:
     members = Members()
     members.text("name", peer.name)
     members.flag("known", value=True)
-    members.some_number("last_replicated_index", peer.match)
+    members.optional_number("last_replicated_index", peer.match)
     if peer.heard_at:
         members.text("last_seen", format_duration(source.engine.now - peer.heard_at))
     return members.done()
 
 
-def meta_of(source: PageSource) -> GroupView | None:
+def meta_group_view(source: PageSource) -> GroupView | None:
     """Return the meta group, or None on a standalone server."""
     return next((group for group in source.groups() if group.name == META), None)
 
 
-def meta_json(source: PageSource, *, brief: bool = False) -> str:
+def meta_group_json(source: PageSource, *, brief: bool = False) -> str:
     """Return the meta group as JSON, or an empty string on a standalone server.
 
     With ``brief``, only the meta leader reports the cluster's name and the replicas.
     """
-    meta = meta_of(source)
+    meta = meta_group_view(source)
     if meta is None:
         return ""
     brief = brief and meta.leader != source.engine.options.server_name
     members = Members()
     members.text("name", META if brief else source.engine.options.cluster_name)
-    members.some_text("leader", meta.leader)
-    members.some_text("peer", _peer_id_or_empty(meta.leader))
+    members.optional_text("leader", meta.leader)
+    members.optional_text("peer", _peer_id_or_empty(meta.leader))
     if not brief:
-        members.some_raw("replicas", _replicas_json(source, meta))
+        members.optional_raw("replicas", _replicas_json(source, meta))
     members.number("cluster_size", meta.size)
     members.number("quorum_needed", meta.quorum)
     if meta.rescued:

@@ -120,7 +120,7 @@ class RequestOptions:
 
     record: Record
 
-    def matches(self, source: PageSource) -> bool:
+    def matches_server(self, source: PageSource) -> bool:
         """Return whether this server matches the request's filter."""
         options, record = source.engine.options, self.record
         exact = record.flag("exact_match")

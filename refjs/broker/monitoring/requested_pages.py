@@ -25,7 +25,7 @@ class Pages:
         """Return the server-wide page ``kind``. Raise ``BadOptionError`` if an option is invalid."""
         given = BodyOptions(record)
         if kind == "HEALTHZ":
-            options = health.read_options(given)
+            options = health.read_healthz_options(given)
             return health.healthz(self._source, options).text(details=options.details, with_code=True)
         if kind == "PROFILEZ":
             asked = record.text("name")
@@ -41,7 +41,7 @@ class Pages:
             case "INFO":
                 return account_detail(self._source, name)
             case "JSZ":
-                return jetstream.account_jsz(self._source, name, jetstream.read_options(BodyOptions(record)))
+                return jetstream.account_jsz(self._source, name, jetstream.read_jsz_options(BodyOptions(record)))
             case "CONNZ":
                 record.values["acc"] = name
             case _:

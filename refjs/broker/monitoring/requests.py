@@ -64,10 +64,10 @@ class SystemRequests(AccountWatcher):
         SubscriberCount(source.engine)
         self._purges = False
         if source.jetstream is not None:
-            self.serve_purges()
+            self.enable_account_purge()
         source.engine.accounts.watch(self)
 
-    def serve_purges(self) -> None:
+    def enable_account_purge(self) -> None:
         """Start serving account purge requests, which are available once JetStream is enabled."""
         if not self._purges:
             self._purges = True
@@ -114,7 +114,7 @@ class SystemRequests(AccountWatcher):
         kind = tokens[-1]
         match kind:
             case "IDZ":
-                self._post_reply(account, reply, self._info.brief())
+                self._post_reply(account, reply, self._info.idz_json())
             case "STATSZ":
                 self._answer_statsz(account, reply, body)
             case "KICK" | "LDM":
@@ -131,7 +131,7 @@ class SystemRequests(AccountWatcher):
         record = read_body(body, REQUESTS["STATSZ"])
         if isinstance(record, str):
             self._refuse(account, reply, _BAD_REQUEST, record)
-        elif RequestOptions(record).matches(self._source):
+        elif RequestOptions(record).matches_server(self._source):
             self._post_reply(account, reply, self._events.statsz())
 
     def _handle_account_request(self, account: Account, tokens: list[str], reply: Subject, body: bytes) -> None:
@@ -139,13 +139,13 @@ class SystemRequests(AccountWatcher):
         asked = self._engine.accounts.get(name)
         if kind == "CONNS":
             if asked is not None and asked.connections:
-                self._post_reply(account, reply, self._events.connections_of(asked))
+                self._post_reply(account, reply, self._events.account_conns_json(asked))
         elif kind == "STATZ":
-            self.statz(account, reply, body, "" if name == _PING else name)
+            self.respond_to_statz(account, reply, body, "" if name == _PING else name)
         else:
             self.answer(account, reply, kind, body, lambda record: self.pages().account_page(kind, name, record))
 
-    def statz(self, account: Account, reply: Subject, body: bytes, name: str) -> None:
+    def respond_to_statz(self, account: Account, reply: Subject, body: bytes, name: str) -> None:
         """Respond with the statistics of the account ``name``, or of the accounts listed in the request body.
 
         No response is sent if there are no account statistics to report.
@@ -170,7 +170,7 @@ class SystemRequests(AccountWatcher):
         if isinstance(record, str):
             self._refuse(account, reply, _BAD_REQUEST, record)
             return
-        if not RequestOptions(record).matches(self._source):
+        if not RequestOptions(record).matches_server(self._source):
             return
         if kind == "JSZ" and record.flag("leader_only") and not self._is_meta_leader():
             return
@@ -196,7 +196,7 @@ class SystemRequests(AccountWatcher):
     def _refuse(self, account: Account, reply: Subject, code: int, text: str, data: str = "") -> None:
         members = Members()
         members.raw("server", self._info.next())
-        members.some_raw("data", data)
+        members.optional_raw("data", data)
         members.raw("error", f'{{"code":{code},"description":{quote(text)}}}')
         self._post_reply(account, reply, members.done())
 
@@ -204,7 +204,7 @@ class SystemRequests(AccountWatcher):
         if reply:
             self._engine.router.post(account, reply, b"", 0, text.encode())
 
-    def reloaded(self, ticket: int, error: str) -> None:
+    def respond_to_reload(self, ticket: int, error: str) -> None:
         """Respond to a reload request. ``error`` is empty if the reload succeeded."""
         account, reply = self._asked[ticket]
         if error:
@@ -230,16 +230,16 @@ class SystemRequests(AccountWatcher):
             found[0].closing = "Kicked"
             self._engine.router.dirty.append(found[0])
         else:
-            self._source.clients.ask_to_leave(found[0])
+            self._source.clients.send_lame_duck_notice(found[0])
         self._post_reply(account, reply, f'{{"server":{self._info.next()}}}')
 
     def _handle_user_info(self, account: Account, _tokens: list[str], reply: Subject, _body: bytes) -> None:
         """Send a client the details of its own user (EVT-REQ-005)."""
         speaker = self._engine.router.speaker
         if speaker is not None:
-            from refjs.broker.monitoring.user_info import user_info
+            from refjs.broker.monitoring.user_info import user_info_json
 
-            data = user_info(speaker, self._engine.now)
+            data = user_info_json(speaker, self._engine.now)
             self._post_reply(account, reply, f'{{"server":{self._info.next()},"data":{data}}}')
 
     def _handle_account_purge(self, message: Message) -> bool:
@@ -249,11 +249,11 @@ class SystemRequests(AccountWatcher):
             return True
         from refjs.api_json import answers
         from refjs.errors.table import REQUIRED_API_LEVEL
-        from refjs.jetstream.api_level import demands_too_much
+        from refjs.jetstream.api_level import requires_higher_level
         from refjs.replica.metadata_entries import RemoveStream
 
         text = '{"type":"io.nats.jetstream.api.v1.account_purge_response","initiated":true}'
-        if demands_too_much(message.headers(), self._engine.profile):
+        if requires_higher_level(message.headers(), self._engine.profile):
             text = answers.refusal("account_purge_response", REQUIRED_API_LEVEL).decode()
         elif (streams := jetstream.streams.get(name)) is not None:
             for stream in list(streams.assignments):
@@ -275,4 +275,4 @@ class _OwnRequests:
         self._requests.answer(account, reply, "CONNZ", body, lambda record: pages.account_page("CONNZ", name, record))
 
     def statz(self, account: Account, _tokens: list[str], reply: Subject, body: bytes) -> None:
-        self._requests.statz(account, reply, body, self._name)
+        self._requests.respond_to_statz(account, reply, body, self._name)

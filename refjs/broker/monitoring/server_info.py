@@ -32,7 +32,7 @@ class ServerDescription:
         self._source = source
         self._seq = 0
 
-    def brief(self) -> str:
+    def idz_json(self) -> str:
         """Return the server's name, host and ID, which form the response to an IDZ request."""
         members = Members()
         self._add_identity_fields(members)
@@ -44,11 +44,11 @@ class ServerDescription:
         options, facts = self._source.engine.options, self._source.process.facts()
         members = Members()
         self._add_identity_fields(members)
-        members.some_text("cluster", options.cluster_name)
-        members.some_text("domain", options.domain)
+        members.optional_text("cluster", options.cluster_name)
+        members.optional_text("domain", options.domain)
         members.text("ver", options.profile.release)
-        members.some_texts("tags", list(facts.tags))
-        members.some_map("metadata", dict(facts.metadata))
+        members.optional_texts("tags", list(facts.tags))
+        members.optional_map("metadata", dict(facts.metadata))
         members.raw("feature_flags", feature_flags(facts))
         enabled = self._source.jetstream is not None
         members.flag("jetstream", value=enabled)

@@ -7,7 +7,7 @@ from typing import final
 from refjs.account.account import Account
 from refjs.account.subscription import Subscription
 from refjs.broker.monitoring.page_options import BadOptionError, PageOptions
-from refjs.broker.monitoring.page_source import PageSource, ratio, subscription_detail, window
+from refjs.broker.monitoring.page_source import PageSource, format_ratio, subscription_json, window
 from refjs.engine.connection import Connection
 from refjs.lazy_dataclass import dataclass
 from refjs.subject.grammar import is_valid_literal, matches
@@ -30,7 +30,7 @@ class SubszOptions:
     test: str = ""
 
 
-def read_options(given: PageOptions) -> SubszOptions:
+def read_subsz_options(given: PageOptions) -> SubszOptions:
     """Parse the ``/subsz`` options. Raise ``BadOptionError`` if an option is invalid."""
     return SubszOptions(
         subs=given.flag("subs"),
@@ -48,7 +48,7 @@ def subsz(source: PageSource, options: SubszOptions) -> str:
     accounts = [a for a in source.accounts() if not options.account or a.name == options.account]
     offset, limit = window(options.offset, options.limit)
     members = source.head()
-    add_matching(members, accounts)
+    add_sublist_stats(members, accounts)
     found: list[tuple[Account, Subscription]] = []
     if options.subs:
         found = [(a, s) for a in accounts for s in a.subscriptions() if _matches_test_subject(s, options.test)]
@@ -65,9 +65,9 @@ def _matches_test_subject(subscription: Subscription, test: str) -> bool:
     return not test or matches(subscription.subject, test.encode())
 
 
-def add_matching(members: Members, accounts: list[Account]) -> None:
+def add_sublist_stats(members: Members, accounts: list[Account]) -> None:
     """Add the subscription matching and cache statistics of ``accounts`` to ``members``."""
-    fanouts = [fanout for account in accounts for fanout in account.fanouts()]
+    fanouts = [fanout for account in accounts for fanout in account.cached_fanouts()]
     matched = sum([account.matches for account in accounts])
     missed = sum([account.misses for account in accounts])
     members.number("num_subscriptions", sum([len(account) for account in accounts]))
@@ -75,12 +75,12 @@ def add_matching(members: Members, accounts: list[Account]) -> None:
     members.number("num_inserts", sum([account.inserts for account in accounts]))
     members.number("num_removes", sum([account.removes for account in accounts]))
     members.number("num_matches", matched)
-    members.raw("cache_hit_rate", ratio(matched - missed, matched))
+    members.raw("cache_hit_rate", format_ratio(matched - missed, matched))
     members.number("max_fanout", max(fanouts, default=0))
-    members.raw("avg_fanout", ratio(sum(fanouts), len(fanouts)))
+    members.raw("avg_fanout", format_ratio(sum(fanouts), len(fanouts)))
 
 
 def _subscription_json(subscription: Subscription, account: Account) -> str:
     client = subscription.client
     conn = client.id if isinstance(client, Connection) else 0
-    return subscription_detail(subscription, conn, (account.name, account.tag))
+    return subscription_json(subscription, conn, (account.name, account.tag))

@@ -9,7 +9,7 @@ from refjs.types.json_members import Members
 from refjs.types.units import SECOND, Nanos
 
 
-def user_info(connection: Connection, now: Nanos) -> str:
+def user_info_json(connection: Connection, now: Nanos) -> str:
     """Return a connection's user and account as JSON, along with any permissions and login expiry."""
     admitted = connection.admitted
     members = Members()
@@ -19,7 +19,7 @@ def user_info(connection: Connection, now: Nanos) -> str:
     if admitted is not None and admitted.by_callout:
         members.text("user_name", admitted.user)
     elif admitted is not None and admitted.claims is not None:
-        members.some_text("user_name", admitted.claims.claims.name)
+        members.optional_text("user_name", admitted.claims.claims.name)
     if admitted is not None and admitted.permissions not in (None, Permissions()):
         members.raw("permissions", _permissions_json(admitted.permissions))
     if admitted is not None and admitted.expires is not None:
@@ -38,6 +38,6 @@ def _permissions_json(permissions: Permissions) -> str:
 
 def _subject_rule_json(rule: SubjectRule) -> str:
     members = Members()
-    members.some_texts("allow", list(rule.allow or ()))
-    members.some_texts("deny", list(rule.deny))
+    members.optional_texts("allow", list(rule.allow or ()))
+    members.optional_texts("deny", list(rule.deny))
     return members.done()

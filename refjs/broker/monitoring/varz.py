@@ -1,4 +1,4 @@
-"""The ``/varz`` page of server configuration and statistics, and its short form ``statsz`` (EVT-MON-002)."""
+"""The ``/varz`` page of server configuration and statistics, and its short form ``statsz_json`` (EVT-MON-002)."""
 
 from __future__ import annotations
 
@@ -6,8 +6,15 @@ from typing import Final
 
 from refjs.account.claims.jwt import payload_of
 from refjs.account.closed_counts import Tally
-from refjs.broker.monitoring.page_source import PageSource, in_seconds, plus, ratio, span, total
-from refjs.broker.monitoring.raft import meta_json
+from refjs.broker.monitoring.page_source import (
+    PageSource,
+    add_tallies,
+    format_ratio,
+    format_seconds,
+    format_time_span,
+    total,
+)
+from refjs.broker.monitoring.raft import meta_group_json
 from refjs.broker.monitoring.server_info import feature_flags
 from refjs.engine.cluster_state import RouteView
 from refjs.engine.process_info import ServerFacts
@@ -32,21 +39,21 @@ def varz(source: PageSource) -> str:
     members.text("go", facts.runtime)
     members.text("host", options.host)
     members.number("port", options.port)
-    members.some_flag("auth_required", value=source.clients.logins.authenticator.required)
-    members.some_flag("tls_required", value=facts.tls_required)
-    members.some_flag("tls_verify", value=facts.tls_verify)
+    members.optional_flag("auth_required", value=source.clients.logins.authenticator.required)
+    members.optional_flag("tls_required", value=facts.tls_required)
+    members.optional_flag("tls_verify", value=facts.tls_verify)
     said = source.clients.announcement
-    members.some_texts("connect_urls", list(said.connect_urls))
-    members.some_texts("ws_connect_urls", list(said.ws_connect_urls))
+    members.optional_texts("connect_urls", list(said.connect_urls))
+    members.optional_texts("ws_connect_urls", list(said.ws_connect_urls))
     members.number("max_connections", options.max_connections)
-    members.some_number("max_subscriptions", facts.max_subscriptions)
+    members.optional_number("max_subscriptions", facts.max_subscriptions)
     members.number("ping_interval", options.ping_interval)
     members.number("ping_max", options.ping_max)
     members.text("http_host", facts.http_host)
     members.number("http_port", facts.http_port)
     members.text("http_base_path", facts.http_base_path)
     members.number("https_port", facts.https_port)
-    members.raw("auth_timeout", in_seconds(options.security.timeout))
+    members.raw("auth_timeout", format_seconds(options.security.timeout))
     members.number("max_control_line", options.max_control_line)
     if options.profile.shows_connect_line:
         members.number("max_connect_line", facts.max_connect_line or options.max_control_line)
@@ -54,12 +61,12 @@ def varz(source: PageSource) -> str:
     members.number("max_pending", facts.max_pending)
     for name in ("cluster", "gateway", "leaf", "mqtt", "websocket"):
         members.raw(name, facts.block(name))
-    members.raw("jetstream", jetstream_block(source, facts.store_dir))
-    members.raw("tls_timeout", in_seconds(facts.tls_timeout))
+    members.raw("jetstream", jetstream_varz_json(source, facts.store_dir))
+    members.raw("tls_timeout", format_seconds(facts.tls_timeout))
     members.number("write_deadline", facts.write_deadline)
     members.time("start", facts.started)
     members.time("now", source.engine.now)
-    members.text("uptime", span(source.engine.now - facts.started))
+    members.text("uptime", format_time_span(source.engine.now - facts.started))
     _add_statistics(members, source)
     _add_configuration(members, source, facts)
     return members.done()
@@ -74,7 +81,7 @@ def _add_statistics(members: Members, source: PageSource) -> None:
     members.number("mem", process.memory)
     members.number("cores", facts.cores)
     members.number("gomaxprocs", 1)
-    members.raw("cpu", ratio(process.cpu, _TENTHS))
+    members.raw("cpu", format_ratio(process.cpu, _TENTHS))
     members.number("connections", len(source.connections()))
     members.number("total_connections", sums.connections)
     members.number("routes", len(routes))
@@ -97,21 +104,23 @@ def _add_configuration(members: Members, source: PageSource, facts: ServerFacts)
     sums = _client_traffic(source)
     members.time("config_load_time", facts.loaded)
     members.text("config_digest", facts.digest)
-    members.some_texts("tags", list(facts.tags))
-    members.some_map("metadata", dict(facts.metadata))
+    members.optional_texts("tags", list(facts.tags))
+    members.optional_map("metadata", dict(facts.metadata))
     members.raw("feature_flags", feature_flags(facts))
     trust = source.engine.options.security.trust
     operators = trust.operators if trust is not None else ()
-    members.some_texts("trusted_operators_jwt", list(operators))
-    members.some_raw("trusted_operators_claim", array([payload_of(each) for each in operators]) if operators else "")
+    members.optional_texts("trusted_operators_jwt", list(operators))
+    members.optional_raw(
+        "trusted_operators_claim", array([payload_of(each) for each in operators]) if operators else ""
+    )
     if source.engine.profile.shows_connect_line:
-        members.some_texts("allowed_algorithms", list(source.engine.options.security.allowed_algorithms))
-        members.some_texts("key_algorithms", ["ed25519"])
+        members.optional_texts("allowed_algorithms", list(source.engine.options.security.allowed_algorithms))
+        members.optional_texts("key_algorithms", ["ed25519"])
     members.text("system_account", source.engine.accounts.system.name)
     members.raw("slow_consumer_stats", _PEERS % sums.slow_consumers)
     members.raw("stale_connection_stats", _PEERS % sums.stale)
     members.raw("disk_io_wait_stats", '{"waiters":0,"waits":0,"wait_time":0,"max_wait_time":0}')
-    members.some_texts("not_served", list(facts.not_served))
+    members.optional_texts("not_served", list(facts.not_served))
     if facts.certificate_ends:
         members.time("tls_cert_not_after", facts.certificate_ends)
 
@@ -122,30 +131,32 @@ def _client_traffic(source: PageSource) -> Tally:
 
 def _total_traffic(source: PageSource, clients: Tally) -> Tally:
     """Return the sum of the traffic of ``clients``, leaf node connections and routes."""
-    everybody = plus(clients, total(source.clients.closed.leaf_tally, [link.connection for link in source.leaves()]))
+    everybody = add_tallies(
+        clients, total(source.clients.closed.leaf_tally, [link.connection for link in source.leaves()])
+    )
     for routed in source.engine.router.route_traffic.values():
-        everybody = plus(everybody, routed)
+        everybody = add_tallies(everybody, routed)
     return everybody
 
 
 # -- JetStream -------------------------------------------------------------------------------------------------------
 
 
-def jetstream_block(source: PageSource, store_dir: str) -> str:
+def jetstream_varz_json(source: PageSource, store_dir: str) -> str:
     """Return JetStream's configuration, statistics and limits, or an empty object if JetStream is disabled."""
     if source.jetstream is None:
         return "{}"
     members = Members()
-    members.raw("config", jetstream_config(source, store_dir))
+    members.raw("config", jetstream_config_json(source, store_dir))
     stats = Members()
     add_jetstream_stats(stats, source)
     members.raw("stats", stats.done())
-    members.some_raw("meta", meta_json(source, brief=not store_dir))
-    members.some_raw("limits", jetstream_limits(source))
+    members.optional_raw("meta", meta_group_json(source, brief=not store_dir))
+    members.optional_raw("limits", jetstream_limits_json(source))
     return members.done()
 
 
-def jetstream_config(source: PageSource, store_dir: str) -> str:
+def jetstream_config_json(source: PageSource, store_dir: str) -> str:
     """Return the JetStream configuration as JSON, omitting ``store_dir`` if it is empty."""
     options, facts = source.engine.options, source.process.facts()
     members = Members()
@@ -153,18 +164,18 @@ def jetstream_config(source: PageSource, store_dir: str) -> str:
     members.number("max_memory", facts.max_memory if enabled else 0)
     members.number("max_storage", facts.max_storage if enabled else 0)
     if enabled:
-        members.some_text("store_dir", store_dir)
-        members.some_number("sync_interval", options.sync_interval)
-        members.some_text("domain", options.domain)
-        members.some_flag("compress_ok", value=facts.compress_ok and source.engine.cluster_view.is_standalone)
-        members.some_flag("strict", value=options.profile.strict_json)
+        members.optional_text("store_dir", store_dir)
+        members.optional_number("sync_interval", options.sync_interval)
+        members.optional_text("domain", options.domain)
+        members.optional_flag("compress_ok", value=facts.compress_ok and source.engine.cluster_view.is_standalone)
+        members.optional_flag("strict", value=options.profile.strict_json)
     return members.done()
 
 
-def jetstream_limits(source: PageSource) -> str:
+def jetstream_limits_json(source: PageSource) -> str:
     """Return the JetStream limits that apply to all accounts."""
     members = Members()
-    members.some_number("default_max_consumers", source.engine.profile.default_max_consumers)
+    members.optional_number("default_max_consumers", source.engine.profile.default_max_consumers)
     return members.done()
 
 
@@ -181,7 +192,7 @@ def add_jetstream_stats(members: Members, source: PageSource) -> None:
                 stream = host.replica.stream
                 used[stream.store.storage] += stream.store.bytes
                 reserved[stream.store.storage] += max(stream.config.max_bytes, 0)
-    add_usage(members, used, reserved)
+    add_storage_usage(members, used, reserved)
     members.number("accounts", num_accounts)
     members.number("ha_assets", _count_ha_assets(source))
     level = source.engine.profile.api_level if source.jetstream is not None else 0
@@ -196,7 +207,7 @@ def _count_ha_assets(source: PageSource) -> int:
     return ha_assets(source)
 
 
-def add_usage(members: Members, used: dict[StorageKind, int], reserved: dict[StorageKind, int]) -> None:
+def add_storage_usage(members: Members, used: dict[StorageKind, int], reserved: dict[StorageKind, int]) -> None:
     """Add the used and reserved memory and storage to ``members``, in bytes."""
     members.number("memory", used[StorageKind.MEMORY])
     members.number("storage", used[StorageKind.FILE])
@@ -207,7 +218,7 @@ def add_usage(members: Members, used: dict[StorageKind, int], reserved: dict[Sto
 # -- statsz ----------------------------------------------------------------------------------------------------------
 
 
-def statsz(source: PageSource) -> str:
+def statsz_json(source: PageSource) -> str:
     """Return the statistics that a server publishes periodically in its STATSZ event (EVT-SYS-005)."""
     process, facts = source.process.figures(), source.process.facts()
     sums = _client_traffic(source)
@@ -215,7 +226,7 @@ def statsz(source: PageSource) -> str:
     members.time("start", facts.started)
     members.number("mem", process.memory)
     members.number("cores", facts.cores)
-    members.raw("cpu", ratio(process.cpu, _TENTHS))
+    members.raw("cpu", format_ratio(process.cpu, _TENTHS))
     members.number("connections", len(source.connections()))
     members.number("total_connections", sums.connections)
     system = source.engine.accounts.system  # always active, because the server itself uses it
@@ -229,10 +240,10 @@ def statsz(source: PageSource) -> str:
         members.raw(name, f'{{"msgs":{tally.in_msgs},"bytes":{tally.in_bytes}}}')
     members.number("slow_consumers", sums.slow_consumers)
     routes = source.process.routes()
-    members.some_raw("routes", array([_route_json(route) for route in routes]) if routes else "")
+    members.optional_raw("routes", array([_route_json(route) for route in routes]) if routes else "")
     members.number("active_servers", 1 + len({route.server_id for route in routes}))
     if source.jetstream is not None:
-        members.raw("jetstream", jetstream_block(source, ""))
+        members.raw("jetstream", jetstream_varz_json(source, ""))
     members.number("gomaxprocs", 1)
     return members.done()
 

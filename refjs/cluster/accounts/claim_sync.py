@@ -1,7 +1,8 @@
 """Synchronization of the account JWTs in the servers' resolver directories (PRO-AUT-021).
 
 Two servers exchange a digest of their JWTs as soon as they can reach each other, and then at the resolver's interval.
-If the digests differ, each server sends all of its records, and ``ClaimedAccounts.merge`` keeps the newer ones.
+If the digests differ, each server sends all of its records, and ``ClaimedAccounts.apply_record_if_newer`` keeps the
+newer ones.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ class ClaimSync(NoteReceiver):
 
     def receive(self, sender: ServerId, topic: int, body: Reader) -> None:
         if topic == CLAIMS_RECORD:
-            self._accounts.merge(ClaimRecord(body.text(), body.text(), body.flag(), body.u64()))
+            self._accounts.apply_record_if_newer(ClaimRecord(body.text(), body.text(), body.flag(), body.u64()))
         elif topic == CLAIMS_DIGEST and body.blob() != pack_hash(self._store):
             if body.flag():
                 self._send_digest([sender], wants_digest=False)

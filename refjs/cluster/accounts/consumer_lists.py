@@ -41,7 +41,7 @@ class ConsumerLists(NoteReceiver):
                 if _needs_report(host, peers):
                     self._report_changes(host, sent.get(host.assignment.group), peers)
 
-    def send_noted(self, noted: list[tuple[str, str, str]]) -> None:
+    def flush_consumer_reports(self, noted: list[tuple[str, str, str]]) -> None:
         """Report the consumers in ``noted``, each given by account, stream and name, and empty the list."""
         jetstream, peers = self._broker.jetstream, list(self._notes.peers)
         for account, stream, name in noted:
@@ -114,7 +114,7 @@ class ConsumerLists(NoteReceiver):
             if each.group in self._sent or (each.group in self._lists and view.all_offline(each)):
                 self._send([peer], each.group, self._lists[each.group], [], is_complete=True)
 
-    def forget_deleted(self) -> None:
+    def drop_deleted_streams(self) -> None:
         """Drop the lists of deleted streams. Call this only while the server's metadata is current."""
         jetstream = self._broker.jetstream
         if self._lists:

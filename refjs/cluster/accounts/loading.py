@@ -35,7 +35,7 @@ class FirstLogins(AccountWatcher):
     def account_added(self, account: Account) -> None:
         missing = {str(peer) for peer in self._notes.peers} - {each.peer for each in account.subscriptions()}
         if missing:
-            self._lookups.hold(account.name, _WAIT_MAX)
+            self._lookups.hold_logins(account.name, _WAIT_MAX)
             account.observers.append(_Awaited(self._lookups, account.name, missing).interest_changed)
 
     def account_changed(self, account: Account) -> None:

@@ -9,7 +9,7 @@ from typing import Final, final
 
 from refjs.account.account import Account
 from refjs.account.subscription import Subscription
-from refjs.broker.imports.service_latency import Responder, responder_of
+from refjs.broker.imports.service_latency import Responder, describe_responder
 from refjs.broker.imports.service_replies import ServiceReplies
 from refjs.cluster.accounts.notes import RESPONDER, NoteReceiver, Notes
 from refjs.engine.connection import Connection
@@ -51,7 +51,7 @@ class RemoteResponders(NoteReceiver):
     def _on_service_reply(self, account: Account, reply: Message) -> bool:
         origin = reply.origin
         if isinstance(origin, Connection):
-            responder = responder_of(self._engine, origin)
+            responder = describe_responder(self._engine, origin)
             out = Writer()
             out.text(account.name)
             out.blob(reply.target)
@@ -64,4 +64,4 @@ class RemoteResponders(NoteReceiver):
     def receive(self, sender: ServerId, topic: int, body: Reader) -> None:
         account = self._engine.accounts.get(body.text()) if topic == RESPONDER else None
         if account is not None:
-            self._replies.of(account).identify(body.blob(), Responder(body.text(), body.i64()))
+            self._replies.of(account).record_responder(body.blob(), Responder(body.text(), body.i64()))

@@ -77,17 +77,17 @@ class SharedAccounts:
         if self._claimed is not None and isinstance(message, (InterestUpdate, InterestSnapshot)):
             for interest in message.added if isinstance(message, InterestUpdate) else message.interest:
                 if self._broker.accounts.get(interest.account) is None:
-                    self._claimed.want(interest.account)
+                    self._claimed.load_when_available(interest.account)
 
     def load_stream_owners(self) -> None:
         """In operator mode, load the accounts that have streams in the cluster."""
         if self._claimed is not None and self._broker.jetstream is not None:
             for name in self._broker.jetstream.sleeping_accounts():
-                self._claimed.want(name)
+                self._claimed.load_when_available(name)
 
     def tick(self, now: Nanos) -> None:
         """Do the periodic work, which is due whenever this server sends its status."""
-        for peer in [peer for peer in self._notes.peers if not self._roster.online(peer, now)]:
+        for peer in [peer for peer in self._notes.peers if not self._roster.is_online(peer, now)]:
             self.lost(peer)
         self.load_stream_owners()
         self.usage.tick()

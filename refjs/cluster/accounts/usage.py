@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, final
 
 from refjs.account.account import Account
 from refjs.account.config import NO_LIMIT
-from refjs.broker.clients.connection_limit import close_excess
+from refjs.broker.clients.connection_limit import close_excess_connection
 from refjs.cluster.accounts.notes import USAGE, NoteReceiver, Notes
 from refjs.engine.connection import Connection
 from refjs.lazy_dataclass import dataclass
@@ -226,7 +226,7 @@ class ClusterUsage(NoteReceiver):
         room = limit - sum([each.count for each in others.values()])
         newest_elsewhere = max([(each.newest, str(peer)) for peer, each in others.items()])
         while ours and len(ours) > room and (ours[-1].started, str(self._notes.me)) > newest_elsewhere:
-            close_excess(self._engine, ours.pop())
+            close_excess_connection(self._engine, ours.pop())
 
 
 def _inbound_leafnodes(account: Account) -> list[Connection]:

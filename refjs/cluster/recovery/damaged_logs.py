@@ -16,7 +16,7 @@ from typing import Final
 from refjs.cluster.group import Group
 from refjs.cluster.logs import ClusterLogs
 from refjs.cluster.messages import ReplicaNote
-from refjs.cluster.recovery.salvage import read_log, salvage
+from refjs.cluster.recovery.salvage import read_intact_entries, salvage_entries
 from refjs.cluster.replica_work import LogReport, Topic
 from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.raft.durable_state import UNTIL_CAUGHT_UP, Survivors
@@ -34,7 +34,7 @@ _ASKED_MAX: Final = 64
 """The number of entries that one round asks for."""
 
 
-def survivors_of(group: Group) -> Survivors:
+def read_surviving_entries(group: Group) -> Survivors:
     """Return the readable entries after the damage in a fenced replica's log."""
     log = group.raft.state.memory_log
     found = group.raft.state.store.survivors() if group.raft.fenced else None
@@ -50,7 +50,7 @@ def survivors_of(group: Group) -> Survivors:
 
 def read_surviving_bodies(group: Group) -> dict[Seq, bytes]:
     """Return the published bodies of the messages that a fenced replica had stored after the damage in its log."""
-    entries, bodies = survivors_of(group).entries, dict[Seq, bytes]()
+    entries, bodies = read_surviving_entries(group).entries, dict[Seq, bytes]()
     for index, fact in group.bodies.read_journal().items() if entries else ():
         if index in entries and entries[index].term == fact.term and fact.after > fact.before:
             entry = GroupCodec().decode(entries[index].data)
@@ -61,7 +61,7 @@ def read_surviving_bodies(group: Group) -> dict[Seq, bytes]:
     return bodies
 
 
-def members_after(group: Group, entries: dict[int, Entry], last: int) -> Members:
+def members_at_index(group: Group, entries: dict[int, Entry], last: int) -> Members:
     """Return the group's members at the index ``last``, given the readable ``entries`` after the end of its log."""
     changes = [entries[index] for index in sorted(entries) if index <= last and entries[index].kind is EntryKind.PEERS]
     return decode_members(changes[-1].data) if changes else group.raft.members
@@ -77,12 +77,12 @@ def _build_log_report(group: Group, found: Survivors, facts: dict[int, Applied])
 
 def _possible_members(group: Group, host: StreamHost) -> set[ServerId]:
     """Return all servers that may be members. The membership in a damaged log can be out of date."""
-    return {*group.raft.members.everybody(), *[ServerId(each) for each in host.assignment.holders()]}
+    return {*group.raft.members.everybody(), *[ServerId(each) for each in host.assignment.replica_servers()]}
 
 
-def ask_for_logs(logs: ClusterLogs, group: Group, host: StreamHost) -> None:
+def request_log_reports(logs: ClusterLogs, group: Group, host: StreamHost) -> None:
     """Start a round in which every other member reports on its log."""
-    work, raft, found, writer = group.work, group.raft, survivors_of(group), Writer()
+    work, raft, found, writer = group.work, group.raft, read_surviving_entries(group), Writer()
     if group.wanted or raft.state.hard_state.fence >= UNTIL_CAUGHT_UP:
         return
     mine = _build_log_report(group, found, group.bodies.read_journal())
@@ -94,9 +94,9 @@ def ask_for_logs(logs: ClusterLogs, group: Group, host: StreamHost) -> None:
         logs.send(peer, group, Topic.LOG_REQUEST, writer.done())
 
 
-def send_log(logs: ClusterLogs, group: Group, note: ReplicaNote) -> None:
+def send_log_report(logs: ClusterLogs, group: Group, note: ReplicaNote) -> None:
     """Answer a fenced replica, unless the group has a leader that will repair it."""
-    raft, found, writer = group.raft, survivors_of(group), Writer()
+    raft, found, writer = group.raft, read_surviving_entries(group), Writer()
     number, *asked = Reader(note.body).u64s()
     if raft.leader:
         return
@@ -108,7 +108,7 @@ def send_log(logs: ClusterLogs, group: Group, note: ReplicaNote) -> None:
     logs.send(note.sender, group, Topic.LOG, writer.done())
 
 
-def take_log(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNote) -> None:
+def receive_log_report(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNote) -> None:
     """Record a member's report, and act once all members have reported."""
     work, raft, reader = group.work, group.raft, Reader(note.body)
     number, term, index, is_intact, base, is_end_known = reader.u64s()
@@ -127,7 +127,7 @@ def take_log(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNot
     if best.server != raft.me:
         raft.resume_voting(best.end, logs.now)
     elif len(work.asked_entries) == _ASKED_MAX:
-        ask_for_logs(logs, group, host)
+        request_log_reports(logs, group, host)
     else:
         _restore_log(logs, group, host, best.end)
         work.found_entries = {}
@@ -137,7 +137,7 @@ def take_log(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNot
 def _restore_log(logs: ClusterLogs, group: Group, host: StreamHost, end: tuple[int, int]) -> None:
     """Extend this replica's log to ``end``, skipping the committed entries that no member can read."""
     raft, work, facts = group.raft, group.work, group.bodies.read_journal()
-    entries, lost = survivors_of(group).entries, list[int]()
+    entries, lost = read_surviving_entries(group).entries, list[int]()
     for index in [each for each in range(raft.last_index + 1, end[1] + 1) if each not in entries]:
         # An index and a term identify an entry. The journal has the term, or else both neighbours must share it.
         before = entries[index - 1].term if index - 1 in entries else raft.state.memory_log.term_at(index - 1)
@@ -154,16 +154,16 @@ def _restore_log(logs: ClusterLogs, group: Group, host: StreamHost, end: tuple[i
     snapshot = None
     if lost:
         last = max(facts)
-        state, loss = salvage(group, host, read_log(group) | entries, last)
-        snapshot = Snapshot(last, facts[last].term, members_after(group, entries, last), state)
-        logs.log_about(group, Level.ERROR, f"no replica can read the log entries {format_ranges(lost)}: {loss}")
+        state, loss = salvage_entries(group, host, read_intact_entries(group) | entries, last)
+        snapshot = Snapshot(last, facts[last].term, members_at_index(group, entries, last), state)
+        logs.log_for_group(group, Level.ERROR, f"no replica can read the log entries {format_ranges(lost)}: {loss}")
     else:
-        logs.log_about(group, Level.WARN, "the damaged log was repaired with the entries of the other replicas")
+        logs.log_for_group(group, Level.WARN, "the damaged log was repaired with the entries of the other replicas")
     tail = [entries[index] for index in sorted(entries) if snapshot is None or index > snapshot.index]
     raft.extend_log(snapshot, tail)
     raft.resume_voting(end, logs.now)
     if snapshot is not None and not raft.halted:
-        group.bodies.compacted()
+        group.bodies.finish_save()
 
 
 def _has_common_last_entry(group: Group, end: tuple[int, int]) -> bool:

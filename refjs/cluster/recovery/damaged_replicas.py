@@ -7,14 +7,14 @@ snapshot from the leader until the snapshot arrives.
 from __future__ import annotations
 
 from refjs.cluster.logs import ClusterLogs
-from refjs.cluster.recovery.message_repair import ask_whether_broken
+from refjs.cluster.recovery.message_repair import ask_if_peers_broken
 from refjs.cluster.replica_health import ReplicaHealth
 from refjs.cluster.roster import Roster
 from refjs.jetstream.api.jetstream import JetStream
 from refjs.types.units import Nanos
 
 
-def renew_damaged(logs: ClusterLogs, now: Nanos) -> None:
+def recover_damaged_replicas(logs: ClusterLogs, now: Nanos) -> None:
     """Make each damaged replica transfer leadership if it is the leader, or request a snapshot if it is not.
 
     A replica that has only lost messages does neither if it can fetch them (``recovery.message_repair``).
@@ -22,18 +22,18 @@ def renew_damaged(logs: ClusterLogs, now: Nanos) -> None:
     for group in logs.groups.values():
         if group.health not in (ReplicaHealth.INCOMPLETE, ReplicaHealth.BROKEN):
             continue
-        is_broken, exchanges_notes = group.health is ReplicaHealth.BROKEN, logs.exchanges_notes(group)
+        is_broken, exchanges_notes = group.health is ReplicaHealth.BROKEN, logs.can_exchange_notes(group)
         if exchanges_notes and not is_broken:
             continue
         if group.raft.leads():
-            if not (exchanges_notes and ask_whether_broken(logs, group)):
+            if not (exchanges_notes and ask_if_peers_broken(logs, group)):
                 group.step_aside(now, for_any=is_broken)
         else:
             group.raft.renew(now)
             group.touch()
 
 
-def hand_over_sleeping(logs: ClusterLogs, jetstream: JetStream, roster: Roster, now: Nanos) -> None:
+def hand_over_disabled_streams(logs: ClusterLogs, jetstream: JetStream, roster: Roster, now: Nanos) -> None:
     """Transfer leadership of streams whose account does not have JetStream enabled on this server.
 
     Leadership moves to a server on which the stream's account has JetStream enabled. An account can have JetStream
@@ -44,7 +44,11 @@ def hand_over_sleeping(logs: ClusterLogs, jetstream: JetStream, roster: Roster, 
         group = logs.groups.get(known.group)
         if group is not None and known.account in asleep and group.raft.leads():
             progress = group.raft.state.progress
-            awake = [peer for peer in progress if peer in group.raft.peers and roster.serves(peer, known.account, now)]
+            awake = [
+                peer
+                for peer in progress
+                if peer in group.raft.peers and roster.can_serve_account(peer, known.account, now)
+            ]
             if awake:
                 last = max(progress[peer].match for peer in awake)
                 successors = [peer for peer in awake if progress[peer].match == last]

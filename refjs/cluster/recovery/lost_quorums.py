@@ -14,7 +14,7 @@ from refjs.cluster.logs import META, ClusterLogs
 from refjs.cluster.replica_health import ReplicaHealth
 from refjs.cluster.roster import Roster
 from refjs.jetstream.api.jetstream import JetStream
-from refjs.jetstream.streams.direct_get import DirectGet, read_directly
+from refjs.jetstream.streams.direct_get import DirectGet, direct_get_subscriptions
 from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.raft.node import Raft
 from refjs.raft.state import Role
@@ -43,14 +43,14 @@ class LostQuorums:
         self._reported_at: dict[str, Nanos] = {}
         self._leaderless_streams = LeaderlessStreams()
 
-    def look_after(self, jetstream: JetStream, now: Nanos) -> None:
+    def publish_advisories(self, jetstream: JetStream, now: Nanos) -> None:
         """Publish an advisory for each stream that has lost its quorum.
 
         Every remaining replica publishes its own lost-quorum advisory, because the stream has no leader to do so.
         """
         reported, self._reported_at = self._reported_at, {}
-        is_left_out = _is_leaderless(self._logs.groups[META], now) and self._roster.is_led(now)
-        self._logs.left_out = self._roster.leaderless(now) if is_left_out else set()
+        is_left_out = _is_leaderless(self._logs.groups[META], now) and self._roster.is_meta_leader_reported(now)
+        self._logs.left_out = self._roster.peers_without_meta_leader(now) if is_left_out else set()
         for group in self._logs.groups.values():
             is_lost = _is_quorum_lost(group, now)
             # A server that is cut off from a working cluster does not answer clients, because the other servers will.
@@ -65,7 +65,7 @@ class LostQuorums:
                 self._reported_at[group.name] = last
         leaderless = [group.name for group in self._logs.groups.values() if group.is_leaderless()]
         hosts = {name: host for name in leaderless if (host := jetstream.host_of(name)) is not None}
-        self._leaderless_streams.look_after(hosts)
+        self._leaderless_streams.update_direct_gets(hosts)
 
     def _report_lost_quorum(self, group: Group, jetstream: JetStream, *, again: bool) -> None:
         """Publish a lost-quorum advisory for a stream, or log a warning for the meta group.
@@ -74,7 +74,7 @@ class LostQuorums:
         """
         raft, host = group.raft, jetstream.host_of(group.name)
         if host is not None and raft.me in raft.peers and group.health is not ReplicaHealth.HALTED:
-            host.leader_advisories().lost_quorum(again=again)
+            host.leader_advisories().publish_quorum_lost(again=again)
         elif group.name == META and not again:
             self._logs.log(Level.WARN, _ALONE)
 
@@ -117,7 +117,7 @@ class LeaderlessStreams:
         self._hosts: dict[str, StreamHost] = {}
         self._subscriptions: dict[str, list[Subscription]] = {}
 
-    def look_after(self, hosts: dict[str, StreamHost]) -> None:
+    def update_direct_gets(self, hosts: dict[str, StreamHost]) -> None:
         """Serve direct gets for the streams in ``hosts``, and stop serving them for all other streams."""
         for group in [group for group, host in self._hosts.items() if hosts.get(group) is not host]:
             host = self._hosts.pop(group)
@@ -126,7 +126,7 @@ class LeaderlessStreams:
         for group, host in hosts.items():
             if group not in self._hosts and host.replica.stream.config.allow_direct:
                 self._hosts[group] = host
-                self._subscriptions[group] = read_directly(host.name, _direct_get_receiver(host))
+                self._subscriptions[group] = direct_get_subscriptions(host.name, _direct_get_receiver(host))
                 host.account.subscribe_all(self._subscriptions[group])
 
 

@@ -12,7 +12,7 @@ from refjs.cluster.messages import GroupAbandoned, GroupMembersFinal
 from refjs.cluster.roster import Roster
 from refjs.errors.table import ApiError
 from refjs.jetstream.api.jetstream import JetStream
-from refjs.jetstream.api.stream_moves import moved
+from refjs.jetstream.api.stream_moves import make_move_entry
 from refjs.replica.metadata_entries import AssignStream, FinalizeStream, RemoveStream
 from refjs.types.log_line import Level
 from refjs.types.plain import decode_stream_config
@@ -37,7 +37,7 @@ class MembershipManager:
         self._removed: dict[ServerId, Nanos] = {}
         self._unknown_servers: dict[ServerId, None] = {}
 
-    def look_after(self, jetstream: JetStream, now: Nanos) -> None:
+    def reconcile_membership(self, jetstream: JetStream, now: Nanos) -> None:
         """Add new servers, move streams off removed servers, and add replicas to under-replicated streams."""
         meta = self._logs.groups[META]
         self._record_removed_servers(meta, now)
@@ -62,12 +62,12 @@ class MembershipManager:
         # If an account has no JetStream on this server, its under-replicated streams are not tracked in ``short``, so
         # check all of its streams.
         short, asleep = self._logs.short, jetstream.sleeping_accounts()
-        away = [str(server) for server in self._members if not self._roster.online(server, now)]
+        away = [str(server) for server in self._members if not self._roster.is_online(server, now)]
         for known in jetstream.assignments() if short or asleep else []:
             if known.move is None and (known.group in short or known.account in asleep):
                 chosen = self._peers_with_new_server(known, [*away, *short.get(known.group, [])])
                 if chosen:
-                    jetstream.propose(moved(known, known.config, chosen, now))
+                    jetstream.propose(make_move_entry(known, known.config, chosen, now))
 
     def _peers_with_new_server(self, known: AssignStream, unfit: list[str]) -> list[str]:
         """Return the stream's servers plus one new server, or an empty list if none is needed or available."""
@@ -87,7 +87,7 @@ class MembershipManager:
             groups = [known.group for known in jetstream.assignments() if known.group in short]
             self._logs.short = {group: [each for each in short[group] if each in self._members] for group in groups}
 
-    def note_members(self, meta: Group) -> None:
+    def record_committed_members(self, meta: Group) -> None:
         """Record the cluster's committed members as soon as they change.
 
         The periodic membership check alone would miss a server that is added and removed between two checks.
@@ -118,7 +118,7 @@ class MembershipManager:
         A server without JetStream always reports that it is leaving.
         """
         status = self._roster.status(server)
-        if status is None or status.leaving or not self._roster.online(server, now):
+        if status is None or status.leaving or not self._roster.is_online(server, now):
             return False
         if server in self._members or not status.leader or status.leader in self._members:
             return True
@@ -147,20 +147,20 @@ class MembershipManager:
             left = [peer for peer in assignment.peers if peer in members]
             if left and len(left) < len(assignment.peers):
                 jetstream.propose(
-                    moved(assignment, assignment.config, self._choose_replacements(assignment, left), now)
+                    make_move_entry(assignment, assignment.config, self._choose_replacements(assignment, left), now)
                 )
 
     def _choose_replacements(self, assignment: AssignStream, left: list[str]) -> list[str]:
         chosen = self._logs.choose(decode_stream_config(assignment.config), left)
         return left if isinstance(chosen, ApiError) else chosen
 
-    def report_members_final(self, jetstream: JetStream, message: GroupMembersFinal) -> None:
+    def record_change_complete(self, jetstream: JetStream, message: GroupMembersFinal) -> None:
         """Record in the metadata that a group has completed its membership change."""
         known = jetstream.assignment_of(message.group)
         if jetstream.leads() and known is not None and known.move is not None and known.revision == message.revision:
             jetstream.propose(FinalizeStream(known.account, known.name, known.group, known.revision, message.term))
 
-    def abandoned(self, jetstream: JetStream, message: GroupAbandoned) -> None:
+    def remove_failed_restore(self, jetstream: JetStream, message: GroupAbandoned) -> None:
         """Remove a stream whose restore failed from the metadata (STR-RST-004)."""
         known = jetstream.assignment_of(message.group)
         if jetstream.leads() and known is not None and known.upload is not None:

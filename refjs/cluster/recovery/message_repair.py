@@ -15,7 +15,7 @@ from typing import Final
 from refjs.cluster.group import Group
 from refjs.cluster.logs import ClusterLogs
 from refjs.cluster.messages import ReplicaNote
-from refjs.cluster.recovery.salvage import salvage_broken
+from refjs.cluster.recovery.salvage import salvage_broken_leader
 from refjs.cluster.replica_health import ReplicaHealth
 from refjs.cluster.replica_work import Topic
 from refjs.jetstream.streams.stream_host import StreamHost
@@ -35,16 +35,16 @@ _ANSWER_MAX: Final = 1 << 20
 _PATIENCE: Final[Nanos] = SECOND
 
 
-def read_body(logs: ClusterLogs, group: Group, host: StreamHost, seq: Seq) -> bytes | None:
+def read_body_or_repair(logs: ClusterLogs, group: Group, host: StreamHost, seq: Seq) -> bytes | None:
     """Return the body of a message of this replica, or None. If the body is unreadable, its repair begins."""
     try:
         message = (host.replica.stream.store if group.work.remains is None else group.work.remains).get(seq)
     except LostBodyError as error:
-        logs.note_damage(group, str(error), ReplicaHealth.BROKEN)
+        logs.mark_damaged(group, str(error), ReplicaHealth.BROKEN)
         return None
     loss = None if message is None else message.find_loss()
     if loss is not None:
-        logs.note_unreadable(group, host.replica, loss)
+        logs.start_segment_repair(group, host.replica, loss)
     return None if message is None or loss is not None else message.body
 
 
@@ -100,7 +100,7 @@ def send_bodies(logs: ClusterLogs, group: Group, host: StreamHost, note: Replica
     """Answer another replica's request for messages."""
     found, lacking, size = dict[Seq, bytes](), list[Seq](), 0
     for seq in Reader(note.body).u64s():
-        body = read_body(logs, group, host, seq)
+        body = read_body_or_repair(logs, group, host, seq)
         if body is not None:
             found[seq], size = body, size + len(body)
         # A replica that is behind or broken may still get the message from its log or from a snapshot.
@@ -117,7 +117,7 @@ def send_bodies(logs: ClusterLogs, group: Group, host: StreamHost, note: Replica
     logs.send(note.sender, group, Topic.BODIES, writer.done())
 
 
-def take_bodies(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNote) -> None:
+def receive_bodies(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNote) -> None:
     """Store the messages that another replica has sent, and give up those that no replica can read."""
     reader, work, store = Reader(note.body), group.work, host.replica.stream.store
     term, is_broken, lacking = reader.u64(), reader.flag(), reader.u64s()
@@ -141,13 +141,13 @@ def take_bodies(logs: ClusterLogs, group: Group, host: StreamHost, note: Replica
     lost = [seq for seq in lacking if work.unreadable[seq].issuperset(group.others())]
     if lost and host.leading:
         text = f"no replica can read the messages {format_ranges(sorted(lost))}, so they are lost"
-        logs.log_about(group, Level.ERROR, text)
+        logs.log_for_group(group, Level.ERROR, text)
         for seq in lost:
             work.unreadable[seq] = set()
             host.propose(MessageLost(seq, host.timestamp()))
 
 
-def ask_whether_broken(logs: ClusterLogs, group: Group) -> bool:
+def ask_if_peers_broken(logs: ClusterLogs, group: Group) -> bool:
     """Ask, once in a broken leader's term, whether the other replicas are broken too. Return whether it asked now."""
     if group.work.broken_peers[0] == group.raft.term:
         return False
@@ -173,4 +173,4 @@ def _handle_broken_replicas(
         return
     broken.add(peer)
     if broken.issuperset(group.others()):
-        salvage_broken(logs, group, host)
+        salvage_broken_leader(logs, group, host)

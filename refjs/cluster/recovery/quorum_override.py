@@ -12,8 +12,8 @@ from __future__ import annotations
 from typing import Final, final
 
 from refjs.cluster.group import Group
-from refjs.cluster.logs import META, ClusterLogs, last_revision
-from refjs.cluster.membership_change import Change, may_go_alone
+from refjs.cluster.logs import META, ClusterLogs, last_unapplied_revision
+from refjs.cluster.membership_change import Change, can_continue_alone
 from refjs.cluster.replica_health import ReplicaHealth
 from refjs.engine.engine import Engine
 from refjs.jetstream.api.jetstream import JetStream
@@ -38,7 +38,7 @@ class QuorumOverride:
         self._logs = logs
         self._engine = engine
 
-    def look_after(self, jetstream: JetStream, now: Nanos) -> None:
+    def end_if_expired(self, jetstream: JetStream, now: Nanos) -> None:
         """Restore the meta group's quorum if the operator's override has expired.
 
         Also lower the quorum of each stream that has lost its majority because servers were removed from the cluster.
@@ -80,6 +80,6 @@ def _can_continue_alone(group: Group, jetstream: JetStream) -> bool:
     raft, host = group.raft, jetstream.host_of(group.name)
     if host is None or group.health is not ReplicaHealth.WHOLE:
         return False
-    adopted = max(host.replica.revision, last_revision(group))
+    adopted = max(host.replica.revision, last_unapplied_revision(group))
     change = Change(group.origin, group.wanted, group.revision)
-    return may_go_alone(raft.members, raft.me, change, settled=group.settled, adopted=adopted)
+    return can_continue_alone(raft.members, raft.me, change, settled=group.settled, adopted=adopted)

@@ -9,7 +9,7 @@ from refjs.cluster.logs import ClusterLogs
 from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.raft.durable_state import NO_PAST
 from refjs.raft.messages import Entry, EntryKind, Snapshot
-from refjs.replica.damaged_state import format_ranges, go_on_without_lost, recount, replay_after_loss
+from refjs.replica.damaged_state import drop_lost_references, format_ranges, recount_consumers, replay_after_loss
 from refjs.replica.entries import GroupCodec
 from refjs.replica.locations import count_messages
 from refjs.replica.replica import Replica
@@ -27,7 +27,7 @@ class Salvaged(NamedTuple):
     loss: str
 
 
-def read_log(group: Group) -> dict[int, Entry]:
+def read_intact_entries(group: Group) -> dict[int, Entry]:
     """Return the readable entries of a group's log after its snapshot."""
     state = group.raft.state
     index, entries = group.snapshot_index() + 1, dict[int, Entry]()
@@ -38,7 +38,7 @@ def read_log(group: Group) -> dict[int, Entry]:
     return entries | {each.index: each for each in state.memory_log.slice(index, state.memory_log.last_index)}
 
 
-def salvage(group: Group, host: StreamHost, entries: dict[int, Entry], last: int, hidden: int = 0) -> Salvaged:
+def salvage_entries(group: Group, host: StreamHost, entries: dict[int, Entry], last: int, hidden: int = 0) -> Salvaged:
     """Apply the readable ``entries`` up to the index ``last`` to the group's checkpoint.
 
     The sequence journal keeps every message at its original sequence. If the journal does not cover a lost entry, the
@@ -51,7 +51,7 @@ def salvage(group: Group, host: StreamHost, entries: dict[int, Entry], last: int
     else:
         bodies.clear()
         replica = Replica(decode_stream_config(host.assignment.config), host.assignment.timestamp, profile, bodies)
-    go_on_without_lost(replica)
+    drop_lost_references(replica)
     is_adrift, dropped = False, 0
     for index in range(group.snapshot_index() + 1, last + 1):
         entry, fact = entries.get(index), facts.get(index)
@@ -72,10 +72,10 @@ def salvage(group: Group, host: StreamHost, entries: dict[int, Entry], last: int
             paging.make_room(replica.stream.store)
     if is_adrift and replica.stream.config.mirror is None:  # A mirror fetches the messages again.
         replica.stream.lose(replica.stream.store.last_seq + dropped + hidden)
-    recount(replica)
+    recount_consumers(replica)
     replica.terminated.clear()
     if replica.erased or bodies.segments.usage.is_erasing:
-        bodies.condemn(replica.erased)
+        bodies.mark_for_erasure(replica.erased)
         bodies.prepare_erasure(replica.stream.store)
     group.work.lost = replica.stream.lost
     return Salvaged(bodies.save(replica), _describe_lost_messages(sorted(replica.stream.lost)))
@@ -85,15 +85,15 @@ def _describe_lost_messages(lost: list[Seq]) -> str:
     return f"messages {format_ranges(lost)} are lost" if lost else "no message is lost"
 
 
-def salvage_broken(logs: ClusterLogs, group: Group, host: StreamHost) -> None:
+def salvage_broken_leader(logs: ClusterLogs, group: Group, host: StreamHost) -> None:
     """Make a broken leader continue from what it can read, because no other replica is intact."""
     raft = group.raft
-    state, loss = salvage(group, host, read_log(group), raft.state.applied)
+    state, loss = salvage_entries(group, host, read_intact_entries(group), raft.state.applied)
     raft.compact(raft.state.applied, state, NO_PAST, again=True)
     if raft.halted or raft.state.snapshot is None:
         return
-    group.bodies.compacted()
-    logs.log_about(group, Level.ERROR, f"no replica is intact, so the stream was rebuilt: {loss}")
+    group.bodies.finish_save()
+    logs.log_for_group(group, Level.ERROR, f"no replica is intact, so the stream was rebuilt: {loss}")
     head = raft.state.snapshot
     raft.state.restoring = Snapshot(head.index, head.term, head.members, state)
     group.touch()

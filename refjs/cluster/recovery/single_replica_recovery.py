@@ -12,15 +12,15 @@ from typing import Final, final
 
 from refjs.cluster.group import Group
 from refjs.cluster.logs import META, ClusterLogs
-from refjs.cluster.recovery.damaged_logs import ask_for_logs, members_after, survivors_of
-from refjs.cluster.recovery.salvage import read_log, salvage
+from refjs.cluster.recovery.damaged_logs import members_at_index, read_surviving_entries, request_log_reports
+from refjs.cluster.recovery.salvage import read_intact_entries, salvage_entries
 from refjs.engine.engine import Engine
 from refjs.jetstream.api.jetstream import JetStream
 from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.raft.durable_state import Survivors
 from refjs.raft.messages import EntryKind, Members, Snapshot
 from refjs.raft.node import Raft
-from refjs.replica.damaged_state import rebuild
+from refjs.replica.damaged_state import rebuild_replica
 from refjs.replica.entries import GroupCodec
 from refjs.replica.replica import Replica
 from refjs.storage.codec import CorruptData
@@ -43,7 +43,7 @@ class SingleReplicaRecovery:
         self._logs = logs
         self._engine = engine
 
-    def look_after(self, jetstream: JetStream, now: Nanos) -> None:
+    def recover_damaged_streams(self, jetstream: JetStream, now: Nanos) -> None:
         """Recover each stream that has a damaged log and no other replica to restore the log from."""
         if not self._logs.groups[META].raft.leader:
             return
@@ -60,10 +60,10 @@ class SingleReplicaRecovery:
         raft, host = group.raft, jetstream.host_of(group.name)
         if host is None or raft.state.restoring is not None:
             return
-        if host.assignment.holders() != [raft.me]:
-            ask_for_logs(self._logs, group, host)
+        if host.assignment.replica_servers() != [raft.me]:
+            request_log_reports(self._logs, group, host)
             return
-        label, found = f"JetStream stream '{host.account.name} > {host.name}' resumes", survivors_of(group)
+        label, found = f"JetStream stream '{host.account.name} > {host.name}' resumes", read_surviving_entries(group)
         if raft.last_index or found.is_first_file or (found.damaged_bytes and self._had_only_one_file(group)):
             self._skip_damage(group, host, found, label, now)
             return
@@ -93,17 +93,17 @@ class SingleReplicaRecovery:
         raft, facts = group.raft, group.bodies.read_journal()
         ends = [raft.state.memory_log.end, *[(each.term, each.index) for each in found.entries.values()]]
         term, last = max(ends + [(fact.term, index) for index, fact in facts.items()])
-        if members_after(group, found.entries, last).everybody() != (raft.me,):
+        if members_at_index(group, found.entries, last).everybody() != (raft.me,):
             return
         if not found.is_end_intact:
             last += 1  # The journal is written late, so the damaged end may hold entries that it does not know.
-        entries = read_log(group) | found.entries
-        state, loss = salvage(group, host, entries, last, found.damaged_bytes // _MESSAGE_MIN + 1)
+        entries = read_intact_entries(group) | found.entries
+        state, loss = salvage_entries(group, host, entries, last, found.damaged_bytes // _MESSAGE_MIN + 1)
         text = f"{label} after losing {last - group.snapshot_index() - len(entries)} log entries: {loss}"
         self._engine.log(Level.ERROR, f"{text}; the damaged file is kept next to the log")
         raft.recover_as_sole_member(b"", now, Snapshot(last, term, Members((raft.me,)), state))
         if not raft.halted:
-            group.bodies.compacted()
+            group.bodies.finish_save()
         group.touch()
 
     def _rebuild_replica(self, raft: Raft) -> tuple[Replica, Snapshot, str] | None:
@@ -117,7 +117,7 @@ class SingleReplicaRecovery:
         snapshot, entries = remains
         try:
             commands = [entry.data for entry in entries if entry.kind is EntryKind.NORMAL]
-            replica, lost = rebuild(snapshot.data, commands, self._engine.profile)
+            replica, lost = rebuild_replica(snapshot.data, commands, self._engine.profile)
         except CorruptData:
             return None
         newest = entries[-1] if entries else snapshot

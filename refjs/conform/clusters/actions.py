@@ -131,7 +131,7 @@ _PHRASES: Final = {
 }
 
 
-def phrase_of(action: Action) -> str:
+def describe_action(action: Action) -> str:
     """Return an imperative phrase for an action, such as ``stop the leader of S``."""
     body = "" if action.json is None else f" with {json.dumps(action.json)}".replace(SERVER, f"<{action.server}>")
     return _PHRASES[action.do].format(
@@ -145,22 +145,25 @@ def phrase_of(action: Action) -> str:
     )
 
 
-def phrases_of(trace: ClusterTrace) -> list[str]:
+def describe_trace_actions(trace: ClusterTrace) -> list[str]:
     """Return an imperative phrase for the start of the cluster, and one for each action."""
     layout = trace.layout
     servers = ", ".join(f"{name} ({' '.join(tags)})" if tags else name for name, tags in layout.servers.items())
-    settings = [*layout.setup.phrases(), *["a leaf node"] * layout.has_leaf]
+    settings = [*layout.setup.describe_settings(), *["a leaf node"] * layout.has_leaf]
     settings += [f"{name} {value}" for name in ("domain", "unique_tag") if (value := getattr(layout, name))]
-    return [f"start the servers {servers} with {', '.join(settings)}", *map(phrase_of, trace.actions)]
+    return [f"start the servers {servers} with {', '.join(settings)}", *map(describe_action, trace.actions)]
 
 
-def as_json(trace: ClusterTrace) -> Json:
+def cluster_trace_to_json(trace: ClusterTrace) -> Json:
     """Return a trace as plain JSON values."""
     return json.loads(msgspec.json.encode(trace))
 
 
-def from_json(value: Json) -> ClusterTrace:
-    """Return the trace that ``as_json`` has converted. Raise ``TraceError`` if ``value`` is not a trace."""
+def cluster_trace_from_json(value: Json) -> ClusterTrace:
+    """Return the trace that ``cluster_trace_to_json`` has converted.
+
+    Raise ``TraceError`` if ``value`` is not a trace.
+    """
     try:
         return _DECODER.decode(json.dumps(value))
     except msgspec.DecodeError as error:

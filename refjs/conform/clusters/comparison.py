@@ -14,8 +14,8 @@ from refjs.conform.clusters.actions import SERVER, Action, ClusterTrace, Layout,
 from refjs.conform.clusters.operator import API, Operator
 from refjs.conform.clusters.overview import Overview
 from refjs.conform.clusters.servers import Cores, Servers
-from refjs.conform.clusters.views import UNAVAILABLE, Probe, Viewer, field, probes_of, servers_of
-from refjs.conform.differences import FieldDifference, exactly, of_message
+from refjs.conform.clusters.views import UNAVAILABLE, Probe, Viewer, field, group_member_names, probes_for_cluster
+from refjs.conform.differences import FieldDifference, diff_message, exact_pattern
 from refjs.conform.matching import Json
 from refjs.types.profile import Profile
 from refjs.types.units import MILLISECOND, SECOND, Nanos
@@ -73,7 +73,7 @@ class _Reference:
         self.overview = Overview(self.cores)
 
     def play(self, turn: _Turn) -> Json:
-        self.cores.prefer(turn.placements)
+        self.cores.set_preferred_placements(turn.placements)
         reply = _perform_action(self.operator, turn.action, turn.server)
         self.operator.wait(_SETTLE)
         self.cores.cluster.check()
@@ -82,12 +82,12 @@ class _Reference:
         return reply
 
     def follow(self, turn: _Turn) -> None:
-        self.cores.elect(turn.leaders)
+        self.cores.transfer_leadership(turn.leaders)
         self.overview.refresh()
 
 
 def _perform_action(operator: Operator, action: Action, server: str) -> Json:
-    reply = operator.perform(action, server)
+    reply = operator.perform_action(action, server)
     # A removed server may return after five minutes, and the two clusters have different clocks.
     if action.name == _REMOVE and field(reply, "success") and server in operator.up:
         operator.wait(SECOND)
@@ -137,7 +137,7 @@ class Comparison:
         self._current = []
         expected = self._reference.play(self._turns[-1])
         viewer = Viewer(self._target, action, {})
-        found = self._find_differences(None, viewer.of_reply(expected), viewer.of_reply(actual))
+        found = self._find_differences(None, viewer.view_of_reply(expected), viewer.view_of_reply(actual))
         return [*found] or self._compare(self._turns[-1], roles)
 
     def _leader_roles(self, action: Action, server: str) -> dict[str, dict[str, str]]:
@@ -162,7 +162,9 @@ class Comparison:
             infos = target.request(target.connect(target.up[0]), requests, SECOND)
             groups = {name: field(info, "cluster") for name, info in zip(names, infos, strict=True)}
             placements |= {
-                name: servers_of(field(each, "desired") or each, target) for name, each in groups.items() if each
+                name: group_member_names(field(each, "desired") or each, target)
+                for name, each in groups.items()
+                if each
             }
             if not any(field(each, "desired") for each in groups.values()) or target.servers.now() >= end:
                 return placements
@@ -173,7 +175,7 @@ class Comparison:
         expected = self._expected(turn, roles)
         while True:
             timeout = SECOND if all(each is UNAVAILABLE for each in expected.values()) else _LIST
-            actual = viewer.look([*expected], timeout)
+            actual = viewer.collect_views([*expected], timeout)
             found = [
                 each for probe in expected for each in self._find_differences(probe, expected[probe], actual[probe])
             ]
@@ -189,20 +191,22 @@ class Comparison:
         return found
 
     def _expected(self, turn: _Turn, roles: Mapping[str, Mapping[str, str]]) -> dict[Probe, Json]:
-        return Viewer(self._reference.operator, turn.action, roles).look([*probes_of(self.overview)], _LIST)
+        return Viewer(self._reference.operator, turn.action, roles).collect_views(
+            [*probes_for_cluster(self.overview)], _LIST
+        )
 
     def _replay_trace(self, last: _Turn) -> _Turn:
         """Play the trace on new cores, because the cluster under test has chosen servers later than expected."""
         leader, self._turns[-1] = self.overview.meta_leader, last
         self._reference = _Reference(self.overview.layout, self._profile)
-        self._reference.cores.elect({"": leader})
+        self._reference.cores.transfer_leadership({"": leader})
         for turn in self._turns:
             self._reference.play(turn)
             self._reference.follow(turn)
         return last
 
     def _find_differences(self, probe: Probe | None, expected: Json, actual: Json) -> Iterator[Difference]:
-        for each in of_message({"json": exactly(expected)}, {"json": actual}, {}):
+        for each in diff_message({"json": exact_pattern(expected)}, {"json": actual}, {}):
             difference = Difference(self.trace, probe, each, expected, actual, self._describe_cluster_state())
             if (self._strict or each.imitation is None) and not self.is_ignored(difference):
                 yield difference

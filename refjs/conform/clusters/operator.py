@@ -11,8 +11,8 @@ from typing import Final, final
 
 from refjs.conform.clusters.actions import ACCOUNT, IMPORTED_API, IMPORTER, OWNER, SERVER, Action, Verb, Via
 from refjs.conform.clusters.servers import LEAF, Servers
-from refjs.conform.frames import bytes_of, header_block_of, status_of, text_of
-from refjs.conform.limits import is_too_deep
+from refjs.conform.frames import decode_text, encode_header_block, encode_text, parse_status
+from refjs.conform.limits import is_nested_too_deeply
 from refjs.conform.link import TargetError
 from refjs.conform.matching import Json
 from refjs.conform.owned.setups import SYSTEM
@@ -51,7 +51,7 @@ class Operator:
 
     # -- actions --------------------------------------------------------------------------------------------------
 
-    def perform(self, action: Action, server: str) -> Json:
+    def perform_action(self, action: Action, server: str) -> Json:
         """Perform an action whose role has been resolved to ``server``, and return what its client has received."""
         self.wait(0)
         self.advisories.clear()
@@ -171,7 +171,7 @@ class Operator:
         self._deliveries.clear()
         inbox = self._send_request(conn, subject, json.dumps({"batch": batch, "expires": SECOND}).encode())
         self.wait(3 * SECOND, lambda: inbox in self._responses or len(self._deliveries) >= batch)
-        replies = [text_of(each.reply) for each in self._deliveries]
+        replies = [decode_text(each.reply) for each in self._deliveries]
         if not replies:
             return _response_json(self._responses.pop(inbox, None))
         confirmed = self.request(conn, [(each, b"+ACK") for each in replies], _TIMEOUT)
@@ -212,7 +212,7 @@ class Operator:
         info = _parse_json_or_text(self._sessions[f"{server} {OWNER}"].info)
         fields = info if isinstance(info, dict) else {}
         urls = fields.get("connect_urls")
-        names = sorted(self.servers.name_at(str(each)) for each in urls) if isinstance(urls, list) else []
+        names = sorted(self.servers.server_name_at(str(each)) for each in urls) if isinstance(urls, list) else []
         return {"connect_urls": names} | {name: fields[name] for name in ("cluster", "domain", "ldm") if name in fields}
 
     def request(self, conn: str, requests: Sequence[tuple[str, bytes]], timeout: Nanos) -> list[Json]:
@@ -223,7 +223,7 @@ class Operator:
 
     def _send_request(self, conn: str, subject: str, body: bytes, block: bytes = b"") -> bytes:
         inbox = b"%b.%d" % (_inbox_prefix(conn), next(self._numbers))
-        target = bytes_of(subject)
+        target = encode_text(subject)
         self.servers.send(conn, wire.hpub(target, block, body, inbox) if block else wire.pub(target, body, inbox))
         return inbox
 
@@ -253,7 +253,7 @@ class Operator:
             while subscription.waiting:
                 message = subscription.waiting.popleft()[1]
                 if sid == _ADVISORIES:
-                    self.advisories.add(text_of(message.subject))
+                    self.advisories.add(decode_text(message.subject))
                 elif message.subject.startswith(b"_INBOX.") and not message.subject.endswith(b".backup"):
                     self._responses.setdefault(message.subject, message)
                 else:
@@ -267,19 +267,19 @@ def _inbox_prefix(conn: str) -> bytes:
 
 
 def _encode_headers(headers: dict[str, str]) -> bytes:
-    return header_block_of({name: [value] for name, value in headers.items()}) if headers else b""
+    return encode_header_block({name: [value] for name, value in headers.items()}) if headers else b""
 
 
 def _response_json(response: MsgReceived | None) -> Json:
     if response is None:
         return None
-    status = status_of(response.headers)
-    return _parse_json_or_text(text_of(response.payload)) if status is None else {"error": {"code": status[0]}}
+    status = parse_status(response.headers)
+    return _parse_json_or_text(decode_text(response.payload)) if status is None else {"error": {"code": status[0]}}
 
 
 def _parse_json_or_text(text: str) -> Json:
     with suppress(ValueError, RecursionError):
         value = json.loads(text)
-        if not is_too_deep(value):
+        if not is_nested_too_deeply(value):
             return value
     return text

@@ -51,7 +51,7 @@ class Overview:
         return [each for each in self.members if each not in self.up]
 
     @property
-    def next_name(self) -> str:
+    def next_server_name(self) -> str:
         """The name for a new server."""
         return f"n{len(self._cores.tags) + 1}"
 
@@ -85,23 +85,25 @@ class Overview:
         known = node.broker.jetstream.streams[OWNER]
         self.members, self.streams = sorted(node.group(META).raft.members.everybody()), {}
         for name, each in sorted(known.assignments.items()):
-            facts = StreamFacts(known.configs[name], sorted(each.peers), sorted(each.holders()), each.move is not None)
+            facts = StreamFacts(
+                known.configs[name], sorted(each.peers), sorted(each.replica_servers()), each.move is not None
+            )
             self.streams[name] = facts._replace(consumers=before[name].consumers) if name in before else facts
 
     def server_for(self, action: Action) -> str | None:
         """Return the server that an action is about, or None if no server fits, so that the action is impossible."""
         if action.do is Verb.ADD:
-            return self.next_name
+            return self.next_server_name
         if not action.server:
             return ""
-        fitting = self.servers_in(action.server)
+        fitting = self.servers_with_role(action.server)
         if action.do in (Verb.START, Verb.START_EMPTY):
             fitting = [each for each in fitting if each in self.down]
         elif action.do is not Verb.REQUEST:
             fitting = [each for each in fitting if each in self.up and len(self.up) > 1]
         return fitting[0] if fitting else None
 
-    def servers_in(self, role: str) -> list[str]:
+    def servers_with_role(self, role: str) -> list[str]:
         """Return the servers that have a role. A role may also be the name of a server."""
         roles = {
             actions.META_LEADER: [self.meta_leader] if self.meta_leader else [],

@@ -23,11 +23,11 @@ from refjs.conform.link import Arrival, SocketLink, TargetError, parse_url
 from refjs.conform.matching import Json
 from refjs.conform.owned import OwnedServer, setups
 from refjs.conform.owned.server import HOST
-from refjs.conform.traces.setup import PASSWORD, Account, Setup, password_login, security_of
+from refjs.conform.traces.setup import PASSWORD, Account, Setup, password_login, security_config_of
 from refjs.engine.announcement import Announcement
 from refjs.engine.events import Announced, ConnectionClosed, Received, Stopping
 from refjs.engine.options import BrokerOptions
-from refjs.processes.ports import free_port
+from refjs.processes.ports import find_free_port
 from refjs.types.profile import Profile
 from refjs.types.rng import Rng
 from refjs.types.units import SECOND, ConnId, Nanos, ServerId
@@ -100,7 +100,7 @@ class Servers(ABC):
         """Return the name by which the servers know an account."""
         return account
 
-    def name_at(self, address: str) -> str:
+    def server_name_at(self, address: str) -> str:
         """Return the name of the server with an address that INFO lists."""
         return address
 
@@ -138,7 +138,7 @@ class Cores(Servers):
 
     def _new_node(self, name: str) -> Node:
         layout, cluster = self.layout, self.cluster
-        security = replace(security_of(_with_system_account(layout.setup)), system_account=setups.SYSTEM)
+        security = replace(security_config_of(_with_system_account(layout.setup)), system_account=setups.SYSTEM)
         options = BrokerOptions(
             name, name, cluster_name=CLUSTER, domain=layout.domain, profile=self._profile, security=security
         )
@@ -146,11 +146,11 @@ class Cores(Servers):
         member = ClusterOptions(ServerId(name), founders, name not in founders, [*self.tags[name]], self._spread)
         return Node(options, member, disk=cluster.disks[name], now=cluster.now, seed=self._rng.next64())
 
-    def prefer(self, placements: Mapping[str, Sequence[str]]) -> None:
+    def set_preferred_placements(self, placements: Mapping[str, Sequence[str]]) -> None:
         """Place each stream on the given servers from now on, as far as the rules of placement leave a choice."""
         self._spread.preferred = {stream: [*servers] for stream, servers in placements.items()}
 
-    def elect(self, leaders: Mapping[str, str]) -> None:
+    def transfer_leadership(self, leaders: Mapping[str, str]) -> None:
         """Transfer the leadership of each stream to the given server. The empty name stands for the meta group."""
         for stream, leader in leaders.items():
             self.cluster.transfer(f"{OWNER}/{stream}-" if stream else META, leader)
@@ -247,7 +247,7 @@ class Processes(Servers):
 
     def _address(self, name: str, listener: str) -> str:
         if (name, listener) not in self._ports:
-            self._ports[name, listener] = free_port()
+            self._ports[name, listener] = find_free_port()
         return f"{HOST}:{self._ports[name, listener]}"
 
     def _launch_server(self, name: str) -> None:
@@ -262,7 +262,7 @@ class Processes(Servers):
         jetstream = {"domain": layout.domain, "unique_tag": layout.unique_tag}
         return {
             "system_account": setups.SYSTEM,
-            **setups.settings_of(setup),
+            **setups.settings_for_setup(setup),
             "jetstream": {key: value for key, value in jetstream.items() if value},
             "cluster": {"name": CLUSTER, "listen": self._address(name, "routes"), "routes": routes},
             "http": self._address(name, "http"),
@@ -273,7 +273,7 @@ class Processes(Servers):
 
     def _leaf_settings(self) -> dict[str, Json]:
         urls = [f"nats://{OWNER}:{PASSWORD}@{self._address(each, LEAF)}" for each in self.layout.servers]
-        accounts = setups.settings_of(Setup(accounts=(Account(name=OWNER, limits=None),)))
+        accounts = setups.settings_for_setup(Setup(accounts=(Account(name=OWNER, limits=None),)))
         return {**accounts, "jetstream": False, "leafnodes": {"remotes": [{"urls": urls, "account": OWNER}]}}
 
     def start(self, name: str, *, is_empty: bool = False) -> None:
@@ -335,5 +335,5 @@ class Processes(Servers):
     def account_id(self, account: str) -> str:
         return setups.account_id(self.layout.setup, account)
 
-    def name_at(self, address: str) -> str:
+    def server_name_at(self, address: str) -> str:
         return next((name for name, each in self._servers.items() if each.url == f"nats://{address}"), address)

@@ -60,12 +60,12 @@ class Probe(NamedTuple):
         return endpoint_of(self.subject) if self.subject.startswith(API) else self.subject
 
     @property
-    def about(self) -> str:
+    def target_name(self) -> str:
         """The server, stream or consumer that the view describes, if any."""
         return self.server or self.subject.removeprefix(API).removeprefix(self.name).strip(".")
 
 
-def probes_of(overview: Overview) -> Iterator[Probe]:
+def probes_for_cluster(overview: Overview) -> Iterator[Probe]:
     """Yield the probes for a cluster in a given state, with those whose differences say the most at the front."""
     for stream in overview.streams:
         yield Probe(f"{API}STREAM.INFO.{stream}")
@@ -87,7 +87,7 @@ def field(value: Json, *path: str) -> Json:
     return value
 
 
-def servers_of(group: Json, operator: Operator) -> list[str]:
+def group_member_names(group: Json, operator: Operator) -> list[str]:
     """Return the sorted names of the leader and the replicas in the cluster info of a stream or consumer."""
     by_id = {peer_id(name): name for name in operator.servers.tags}  # A restarted nats-server may know only the ID.
     replicas = [
@@ -107,13 +107,13 @@ class Viewer:
         self.leaders: dict[str, str] = {}
         """The leader of each stream that a view has named. The empty name stands for the meta group."""
 
-    def look(self, probes: Sequence[Probe], timeout: Nanos) -> dict[Probe, Json]:
+    def collect_views(self, probes: Sequence[Probe], timeout: Nanos) -> dict[Probe, Json]:
         """Return the view of each probe."""
         operator = self._operator
         requests = [each for each in probes if each.subject.startswith(API)]
         conn = operator.connect(operator.up[self._action.entry % len(operator.up)])
         responses = operator.request(conn, [(each.subject, b"") for each in requests], timeout)
-        views = {probe: self.of_response(each) for probe, each in zip(requests, responses, strict=True)}
+        views = {probe: self.view_of_response(each) for probe, each in zip(requests, responses, strict=True)}
         for probe, view in views.items():
             if isinstance(view, dict) and probe.name == "CONSUMER.LIST" and view.get("missing"):
                 view["missing"] = sorted(map(str, _list_or_empty(view["missing"])))
@@ -144,18 +144,18 @@ class Viewer:
         ours = [each for each in wanted if each[0] == "STREAM" or each[1] != "LEADER_ELECTED"]
         return sorted(map(".".join, ours))
 
-    def of_reply(self, reply: Json) -> Json:
+    def view_of_reply(self, reply: Json) -> Json:
         """Return the view of the reply to an action.
 
         A reply may describe a group, a mirror or a source that has not settled yet. Only a standalone nats-server
         includes its domain.
         """
-        view = self.of_response(reply)
+        view = self.view_of_response(reply)
         if not isinstance(view, dict):
             return view
         return {name: each for name, each in view.items() if name not in ("cluster", "mirror", "sources", "domain")}
 
-    def of_response(self, response: Json) -> Json:
+    def view_of_response(self, response: Json) -> Json:
         """Return the view of a response to an API request or a publish."""
         code = field(response, "error", "err_code")
         if response is None or code in _UNAVAILABLE_CODES or field(response, "error") == {"code": NO_RESPONDERS}:
@@ -174,12 +174,12 @@ class Viewer:
 
     def _group_view(self, info: Mapping[str, Json]) -> Json:
         group, is_consumer = info["cluster"], "stream_name" in info
-        servers, leader = servers_of(group, self._operator), field(group, "leader")
+        servers, leader = group_member_names(group, self._operator), field(group, "leader")
         if is_consumer:  # A consumer may have any of its stream's servers, and any of them may lead.
             return {"name": field(group, "name"), "servers": len(servers), "has_leader": bool(leader)}
         view = {"name": field(group, "name"), "leader": self._leader_role(str(field(info, "config", "name")), leader)}
         if desired := field(group, "desired"):
-            return view | {"desired": servers_of(desired, self._operator)}
+            return view | {"desired": group_member_names(desired, self._operator)}
         replicas = _list_or_empty(field(group, "replicas")) if leader else []
         up = [each for each in replicas if field(each, "name") in self._operator.up]
         behind = [field(each, "name") for each in up if field(each, "offline") or not field(each, "current")]

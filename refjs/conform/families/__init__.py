@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from refjs.conform.families import consumers, streams
-from refjs.conform.families.needs import applies_to
+from refjs.conform.families.needs import is_trace_applicable
 from refjs.conform.families.streams import paging
 from refjs.conform.traces.builder import Case, Family
 from refjs.types.profile import DEFAULT, Profile
@@ -26,5 +26,5 @@ def cases(profile: Profile = DEFAULT) -> Iterator[Case]:
     """Yield every case that applies to the nats-server release of ``profile``."""
     for family in FAMILIES:
         for case in family():
-            if applies_to(case.trace, profile):
+            if is_trace_applicable(case.trace, profile):
                 yield case

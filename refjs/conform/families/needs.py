@@ -83,9 +83,9 @@ _CONSUMER_LIMITS: Final = frozenset(
 )
 
 
-def applies_to(trace: Trace, profile: Profile) -> bool:
+def is_trace_applicable(trace: Trace, profile: Profile) -> bool:
     """Return whether ``profile`` describes how its release is meant to respond to everything in ``trace``."""
-    if needed_level(trace) > profile.api_level:
+    if required_api_level(trace) > profile.api_level:
         return False
     return profile.api_level >= _NORMALISING or not any(map(_has_negative_limit, trace.steps))
 
@@ -100,12 +100,12 @@ def _has_negative_limit(step: Step) -> bool:
     )
 
 
-def level_of_name(name: str) -> int:
+def api_level_of_name(name: str) -> int:
     """Return the API level that introduced a field or a header."""
     return _LEVELS.get(name, 0)
 
 
-def needed_level(trace: Trace) -> int:
+def required_api_level(trace: Trace) -> int:
     """Return the lowest API level that supports every feature that ``trace`` uses."""
     requests = (step for step in trace.steps if isinstance(step, Request))
     return max((level for step in requests for level in _required_levels(step)), default=0)

@@ -16,7 +16,7 @@ from typing import Final
 import msgspec
 
 from refjs.conform.matching import Json
-from refjs.conform.traces.compare import UNORDERED, Observations, without_times
+from refjs.conform.traces.compare import UNORDERED, Observations, serialize_without_times
 from refjs.conform.traces.normalize import said
 from refjs.conform.traces.trace import Trace
 
@@ -26,7 +26,7 @@ _CREATED: Final = "io.nats.jetstream.api.v1.stream_create_response"
 _ELECTED: Final = ".LEADER_ELECTED."
 
 
-def anywhere(lanes: Observations, *, restarts: bool = False) -> Observations:
+def strip_cluster_details(lanes: Observations, *, restarts: bool = False) -> Observations:
     """Return the observed responses without the details that differ between a cluster and a standalone server.
 
     The argument ``restarts`` is passed unchanged to the function ``said``.
@@ -36,7 +36,7 @@ def anywhere(lanes: Observations, *, restarts: bool = False) -> Observations:
         for lane, heard in lanes.items()
     }
     return {
-        lane: sorted(heard, key=without_times) if lane.startswith(UNORDERED) else heard
+        lane: sorted(heard, key=serialize_without_times) if lane.startswith(UNORDERED) else heard
         for lane, heard in said(kept, restarts=restarts).items()
     }
 
@@ -66,18 +66,18 @@ def _strip_source_status(value: Json) -> Json:
     return value.get("name") if isinstance(value, dict) and "lag" in value else value
 
 
-def key_of(trace: Trace) -> str:
+def trace_digest_key(trace: Trace) -> str:
     """Return the key under which a trace's digest is recorded. Any change to the trace changes the key."""
     return blake2b(msgspec.json.encode(trace), digest_size=5).hexdigest()
 
 
-def digest_of(lanes: Observations) -> str:
+def response_digest(lanes: Observations) -> str:
     """Return a digest of a test case's normalised responses, ignoring their arrival times."""
-    return blake2b(without_times(dict(lanes)).encode(), digest_size=3).hexdigest()
+    return blake2b(serialize_without_times(dict(lanes)).encode(), digest_size=3).hexdigest()
 
 
 @cache
 def recorded() -> Mapping[str, str]:
-    """Return the recorded digest of each case's responses, keyed by ``key_of``."""
+    """Return the recorded digest of each case's responses, keyed by ``trace_digest_key``."""
     words = FILE.read_text(encoding="ascii").split()
     return dict(zip(words[::2], words[1::2], strict=True))

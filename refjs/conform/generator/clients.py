@@ -6,7 +6,7 @@ import json
 from typing import Final
 
 from refjs.conform.generator.draft import Draft, Option
-from refjs.conform.generator.values import last_seq, literal
+from refjs.conform.generator.values import draw_literal_subject, last_seq
 from refjs.conform.matching import Json
 from refjs.conform.traces.compare import MEMBER, UNORDERED
 from refjs.conform.traces.run import PREFIX
@@ -35,7 +35,7 @@ def _draw_connect_options(draft: Draft) -> dict[str, Json]:
     options: dict[str, Json] = {name: draft.happens(0.5) for name in _OPTIONS if draft.has(f"CONNECT {name}", 0.4)}
     if not draft.has(Option.HEADERS):
         options["headers"] = False
-    if not options.get("headers", True) and not draft.is_odd():
+    if not options.get("headers", True) and not draft.should_use_boundary():
         options["no_responders"] = False
     return options
 
@@ -59,17 +59,17 @@ def disconnect(draft: Draft) -> None:
 
 def _forget_subscriptions(draft: Draft, client: str) -> None:
     for kind in ("subscriptions", "push subscriptions", "core subscriptions"):
-        draft.noted(f"{kind} {client}").clear()
+        draft.notes_of_kind(f"{kind} {client}").clear()
 
 
 def _draw_pattern(draft: Draft) -> str:
-    return draft.pick(*_ODD_SUBJECTS) if draft.is_odd() else draft.pick(*PATTERNS)
+    return draft.pick(*_ODD_SUBJECTS) if draft.should_use_boundary() else draft.pick(*PATTERNS)
 
 
 def subscribe(draft: Draft) -> None:
     """Subscribe to a subject."""
     lane = draft.subscribe(draft.pick(*PATTERNS))
-    draft.noted(f"core subscriptions {draft.client}").append(lane)
+    draft.notes_of_kind(f"core subscriptions {draft.client}").append(lane)
 
 
 def join_queue_group(draft: Draft) -> None:
@@ -81,7 +81,7 @@ def join_queue_group(draft: Draft) -> None:
 
 def unsubscribe(draft: Draft) -> None:
     """Cancel a subscription, at once or after a number of messages."""
-    lanes = draft.noted(f"core subscriptions {draft.client}")
+    lanes = draft.notes_of_kind(f"core subscriptions {draft.client}")
     if lanes:
         draft.add(Unsubscribe(at=draft.now, lane=str(draft.pick(*lanes)), max=draft.pick(0, 0, 1, 2, 3)))
 
@@ -89,7 +89,11 @@ def unsubscribe(draft: Draft) -> None:
 def publish(draft: Draft) -> None:
     """Publish a message that no stream stores, with or without headers and a reply subject."""
     headers = {"A": draft.pick("1", "", "a b")} if draft.has(Option.HEADERS) and draft.happens(0.25) else {}
-    subject, text, repeat = draft.pick(*(_ODD_SUBJECTS if draft.is_odd() else _SUBJECTS)), draft.pick(*_PAYLOADS), 1
+    subject, text, repeat = (
+        draft.pick(*(_ODD_SUBJECTS if draft.should_use_boundary() else _SUBJECTS)),
+        draft.pick(*_PAYLOADS),
+        1,
+    )
     if draft.has(Option.LARGE) and draft.happens(0.2):
         text, repeat = "x", draft.pick(511, 512, 65_536, 70_000)
     lane, copies = draft.lane(draft.pick("", "", "core")), draft.pick(1, 1, 1, 3)
@@ -112,11 +116,11 @@ def write_operations(draft: Draft) -> None:
 def publish_header_block(draft: Draft) -> None:
     """Publish to the current stream with a header block or a reply subject that no client library would write."""
     block, payload, inbox = f"NATS/1.0{draft.pick(*_BLOCKS)}\r\n\r\n", draft.pick("", "x"), "_INBOX.%.raw"
-    reply = draft.pick(*_RESERVED_REPLIES) if draft.is_odd(0.3) else inbox
-    text = f"HPUB {literal(draft)} {reply} {len(block)} {len(block + payload)}\r\n{block}{payload}\r\n"
+    reply = draft.pick(*_RESERVED_REPLIES) if draft.should_use_boundary(0.3) else inbox
+    text = f"HPUB {draw_literal_subject(draft)} {reply} {len(block)} {len(block + payload)}\r\n{block}{payload}\r\n"
     draft.add(Connect(at=draft.now, client=RAW, lane=draft.lane("connection")))
     draft.add(Send(at=draft.now, client=RAW, lane=draft.lane("written"), text=f"SUB {inbox} s\r\n{text}"))
-    draft.look(draft.stream_name, REST)
+    draft.request_stream_info(draft.stream_name, REST)
     draft.ask(f"STREAM.MSG.GET.{draft.stream_name}", {"seq": last_seq(draft)}, "get")
 
 
@@ -131,7 +135,7 @@ def _draw_repeated_connect(draft: Draft) -> str:
 def _draw_raw_operation(draft: Draft) -> str:
     sid, subject, payload = draft.pick("s", "s", "t", "é"), draft.pick(*_SUBJECTS), draft.pick("", "x", "a\r\nb", "%")
     size, block = len(payload.replace("%", PREFIX)), "NATS/1.0\r\nA: 1\r\n\r\n"
-    reply = [draft.pick(*_RESERVED_REPLIES) if draft.is_odd(0.3) else "k%.b"] * draft.happens(0.3)
+    reply = [draft.pick(*_RESERVED_REPLIES) if draft.should_use_boundary(0.3) else "k%.b"] * draft.happens(0.3)
     with_headers = ["HPUB", subject, *reply, str(len(block)), str(len(block) + size)], f"{block}{payload}\r\n"
     words, body = draft.pick(
         (["SUB", _draw_pattern(draft), sid], ""),
@@ -143,7 +147,7 @@ def _draw_raw_operation(draft: Draft) -> str:
         ([draft.pick("PING", "PONG")], ""),
         *[(["CONNECT", _draw_repeated_connect(draft)], "")] * draft.has("second CONNECT", 0.4),
     )
-    if draft.is_odd(0.25):
+    if draft.should_use_boundary(0.25):
         return (
             draft.pick("FOO", "PUB", "SUB k%", "PUB k% x", "PUB k% -1", f"PUB k% {_MAX_PAYLOAD + 1}", "PUB k% 1\r\nxy")
             + "\r\n"

@@ -7,9 +7,9 @@ from typing import Final
 from refjs.api_json import consumer_requests, delivery_requests, fields
 from refjs.api_json.consumer_requests import CONSUMER_CONFIG
 from refjs.conform.generator import values
-from refjs.conform.generator.draft import Draft, lanes_of
+from refjs.conform.generator.draft import Draft, notes_as_strings
 from refjs.conform.generator.publishes import publish
-from refjs.conform.generator.streams import COPY, api_headers
+from refjs.conform.generator.streams import COPY, draw_api_headers
 from refjs.conform.generator.values import HOUR, change_fields, draw_fields, draw_value
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Object
@@ -63,7 +63,7 @@ def has_consumers(draft: Draft) -> bool:
 
 def _excluded_fields(draft: Draft, *, is_push: bool) -> tuple[str, ...]:
     """Return the fields that the request should not draw."""
-    if draft.is_odd():
+    if draft.should_use_boundary():
         return _OWN
     # A replay at the original pace depends on the time between the publishes.
     timed = () if draft.is_timed else ("replay_policy",)
@@ -80,7 +80,7 @@ def _draw_config(draft: Draft, name: str) -> Object:
         config["deliver_subject"] = values.destination(draft, f"p%.{draft.stream_name[1:]}.{name}")
     elif "pinned_client" in draft.settings and draft.happens(0.8):
         config["priority_policy"] = "pinned_client"
-    elif values.enables(draft, "priorities", "priority_policy", 0.15) and draft.happens(0.8):
+    elif values.is_field_enabled(draft, "priorities", "priority_policy", 0.15) and draft.happens(0.8):
         config["priority_policy"] = draft.pick("overflow", "pinned_client", "prioritized")
     if stream is not None and stream.replica.stream.config.retention is Retention.WORK_QUEUE and draft.happens(0.9):
         config |= {"ack_policy": "explicit", "deliver_policy": "all"}
@@ -123,7 +123,7 @@ def _create_or_update(draft: Draft, name: str, config: Object, action: str) -> s
     body: Object = {"stream_name": stream, "config": config}
     body |= draw_fields(draft, consumer_requests.CREATE, 0.1, without=("stream_name", "config"))
     body |= {"action": action} if draft.happens(0.3) else {}
-    lane = draft.ask(subject, body, "consumer", headers=api_headers(draft))
+    lane = draft.ask(subject, body, "consumer", headers=draw_api_headers(draft))
     if "config" in draft.reply(lane):
         draft.configs[draft.account, f"{stream}.{name}"] = config
     return lane
@@ -134,9 +134,9 @@ def create_consumer(draft: Draft) -> None:
     existing = _existing_consumers(draft)
     free = [name for name in _NAMES if name not in existing]
     name = free[0] if free and draft.happens(0.9) else draft.pick(*_NAMES)
-    if draft.attempt(lambda: _create_or_update(draft, name, _draw_config(draft, name), "create")) and draft.happens(
-        0.85
-    ):
+    if draft.retry_until_accepted(
+        lambda: _create_or_update(draft, name, _draw_config(draft, name), "create")
+    ) and draft.happens(0.85):
         _subscribe_to_push(draft, name)
 
 
@@ -150,7 +150,7 @@ def update_consumer(draft: Draft) -> None:
         new = change_fields(draft, CONSUMER_CONFIG, old, _ENABLED, without) if draft.happens(0.9) else dict(old)
         return _create_or_update(draft, name, _add_required_fields(draft, new), "update")
 
-    draft.attempt(send)
+    draft.retry_until_accepted(send)
 
 
 def _send_consumer_request(draft: Draft, endpoint: str, table: fields.Struct | None, kind: str) -> None:
@@ -196,7 +196,7 @@ def list_consumers(draft: Draft) -> None:
     draft.ask(f"CONSUMER.{draft.pick('NAMES', 'LIST')}.{draft.stream_name}", body, UNSETTLED)
 
 
-def audit_consumers(draft: Draft) -> None:
+def get_all_consumer_infos(draft: Draft) -> None:
     """Request the info of every consumer of the current stream."""
     for name in _existing_consumers(draft):
         draft.ask(f"CONSUMER.INFO.{draft.stream_name}.{name}", kind="info")
@@ -212,7 +212,7 @@ def pull(draft: Draft) -> None:
     if host is not None and not host.consumer.num_pending and draft.happens(0.4):
         publish(draft)
     body = draw_fields(
-        draft, table, 0.45, without=("batch", "idle_heartbeat", *_PRIORITY_FIELDS * (not draft.is_odd()))
+        draft, table, 0.45, without=("batch", "idle_heartbeat", *_PRIORITY_FIELDS * (not draft.should_use_boundary()))
     )
     body["batch"] = draw_value(draft, "batch", fields.INT)
     expires = body.get("expires")
@@ -226,7 +226,7 @@ def pull(draft: Draft) -> None:
     subject = f"CONSUMER.MSG.NEXT.{draft.stream_name}.{name}"
     lane = draft.ask(subject, body if text is None else None, "pull", text=text or "")
     if host is not None and host.service.waiting():
-        draft.noted(f"subscriptions {draft.client}").append(lane)
+        draft.notes_of_kind(f"subscriptions {draft.client}").append(lane)
 
 
 def _draw_ack_text(draft: Draft) -> str:
@@ -235,7 +235,7 @@ def _draw_ack_text(draft: Draft) -> str:
     kinds = {"-NAK": 0.6, delayed: 0.3, "+WPI": 0.3, "+TERM": 0.4, "+TERM why": 0.1, "": 0.1, "+NXT": 0.15}
     kinds['+NXT {"batch":2,"no_wait":true}'] = 0.1
     enabled = [text for number, (text, odds) in enumerate(kinds.items()) if draft.has(f"ack {number}", odds)]
-    if draft.is_odd():
+    if draft.should_use_boundary():
         return draft.pick("x", "+OK", "+ack", "-NAK x")
     return draft.pick(*enabled) if enabled and draft.happens(0.55) else "+ACK"
 
@@ -267,20 +267,20 @@ def _subscribe_to_push(draft: Draft, name: str) -> None:
     subject, group = config.get("deliver_subject"), host.consumer.config.deliver_group if host else ""
     if host is not None and str(subject).startswith("p%") and not host.service.active() and group in {"", "q"}:
         lane = draft.subscribe(str(subject), group)
-        draft.noted(f"subscriptions {draft.client}").append(lane)
-        draft.noted(f"push subscriptions {draft.client}").append(lane)
+        draft.notes_of_kind(f"subscriptions {draft.client}").append(lane)
+        draft.notes_of_kind(f"push subscriptions {draft.client}").append(lane)
 
 
 def answer_flow_control(draft: Draft) -> None:
     """Reply to the latest flow control request of a push consumer."""
-    lanes = lanes_of(draft.noted(f"push subscriptions {draft.client}"))
+    lanes = notes_as_strings(draft.notes_of_kind(f"push subscriptions {draft.client}"))
     if lanes:
         headers: dict[str, str] = {"Nats-Last-Consumer": "{consumer}", "Nats-Last-Stream": "{stream}"}
-        draft.confirm(draft.pick(*lanes), headers)
+        draft.answer_flow_control(draft.pick(*lanes), headers)
 
 
 def unsubscribe(draft: Draft) -> None:
     """Unsubscribe from a push consumer, or from the inbox of a waiting pull request."""
-    lanes: list[Json] = draft.noted(f"subscriptions {draft.client}")
+    lanes: list[Json] = draft.notes_of_kind(f"subscriptions {draft.client}")
     if lanes:
         draft.unsubscribe(str(lanes.pop(draft.chance.randrange(len(lanes)))))

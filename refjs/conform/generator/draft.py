@@ -10,7 +10,7 @@ from typing import Final, TypeVar, final
 
 from msgspec.structs import replace
 
-from refjs.conform.families.needs import applies_to
+from refjs.conform.families.needs import is_trace_applicable
 from refjs.conform.generator.rehearsal import Rehearsal
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Object, TraceBuilder
@@ -138,7 +138,7 @@ class Draft(TraceBuilder):
         """Return one of the arguments."""
         return self.chance.choice(choices)
 
-    def is_odd(self, probability: float = 0.06) -> bool:
+    def should_use_boundary(self, probability: float = 0.06) -> bool:
         """Return whether the next value should lie on or just outside a boundary."""
         return self.has(Option.BOUNDARIES) and self.happens(probability * self._oddness)
 
@@ -158,7 +158,7 @@ class Draft(TraceBuilder):
         """The configuration that the trace gave the current stream."""
         return self.configs.get((self.account, self.stream_name), {})
 
-    def noted(self, kind: str) -> list[Json]:
+    def notes_of_kind(self, kind: str) -> list[Json]:
         """Return the list of notes of one kind for the current account."""
         return self.notes.setdefault(f"{self.account} {kind}", [])
 
@@ -172,7 +172,7 @@ class Draft(TraceBuilder):
 
     def add(self, step: Step) -> None:
         """Append and play ``step``, unless it uses a feature that the release lacks."""
-        if not applies_to(Trace(steps=[step], end=0), self.profile):
+        if not is_trace_applicable(Trace(steps=[step], end=0), self.profile):
             return
         client = "" if isinstance(step, Restart) else step.client or self.client
         super().add(replace(step, client=client) if client else step)
@@ -195,7 +195,7 @@ class Draft(TraceBuilder):
             self.now = max(self.now, due + (_AFTER_EXPIRY if expires else _AFTER_TIMER))
         self.rehearsal.wait_until(self.now - 1)
 
-    def attempt(self, send: Callable[[], str]) -> str:
+    def retry_until_accepted(self, send: Callable[[], str]) -> str:
         """Call ``send`` until refjs accepts the one API request that it makes, and return that request's lane.
 
         Most refused requests are removed from the trace. The result is empty if no request was accepted.
@@ -210,13 +210,13 @@ class Draft(TraceBuilder):
             if accepted or self.happens(_KEEPS_REFUSED):
                 break
             self.steps.pop()
-            self.rehearsal.retract()
+            self.rehearsal.remove_last_step()
             self.now = now
         self._may_retract = False
         self._avoid_timers()
         return accepted
 
 
-def lanes_of(notes: Sequence[Json]) -> list[str]:
+def notes_as_strings(notes: Sequence[Json]) -> list[str]:
     """Return notes that are names as strings."""
     return [str(each) for each in notes]

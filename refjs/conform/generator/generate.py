@@ -33,7 +33,7 @@ class Operation(NamedTuple):
 
     @property
     def feature(self) -> str:
-        """The name with which ``generate`` can enable or disable the operation."""
+        """The name with which ``generate_trace`` can enable or disable the operation."""
         return self.perform.__qualname__ + self.option
 
 
@@ -99,7 +99,9 @@ class Generated(NamedTuple):
     recording: Recording
 
 
-def generate(seed: int, number: int, fixed: Mapping[str, bool] | None = None, profile: Profile = DEFAULT) -> Generated:
+def generate_trace(
+    seed: int, number: int, fixed: Mapping[str, bool] | None = None, profile: Profile = DEFAULT
+) -> Generated:
     """Return the random trace with this seed and number, which uses only the features of the release ``profile``.
 
     ``fixed`` enables or disables options, and chance decides the others. The trace also depends on the behaviour of
@@ -127,8 +129,8 @@ def generate(seed: int, number: int, fixed: Mapping[str, bool] | None = None, pr
 
 
 def random_trace(seed: int, number: int, fixed: Mapping[str, bool] | None = None) -> Trace:
-    """Return only the trace that ``generate`` builds."""
-    return generate(seed, number, fixed).trace
+    """Return only the trace that ``generate_trace`` builds."""
+    return generate_trace(seed, number, fixed).trace
 
 
 def _enabled_operations(draft: Draft) -> list[Operation]:
@@ -136,7 +138,7 @@ def _enabled_operations(draft: Draft) -> list[Operation]:
         possible = [each for each in OPERATIONS if draft.has(each.option)]
     else:
         possible = [each for each in OPERATIONS if each.option in _WITHOUT_JETSTREAM]
-    enabled = [each for each in possible if values.enables(draft, each.feature, each.setting, each.odds)]
+    enabled = [each for each in possible if values.is_field_enabled(draft, each.feature, each.setting, each.odds)]
     draft.settings = [each.setting for each in enabled if each.setting]
     return enabled
 
@@ -177,7 +179,7 @@ def _add_random_operation(draft: Draft, operations: list[Operation]) -> None:
         perform = consumers.create_consumer
     perform(draft)
     if perform is streams.create_stream or not operation.reads:
-        streams.await_copies(draft)
+        streams.wait_for_source_catch_up(draft)
 
 
 def _request_all_state(draft: Draft) -> None:
@@ -185,10 +187,10 @@ def _request_all_state(draft: Draft) -> None:
     draft.client = ""
     for account in ("", clients.OTHER_ACCOUNT) if draft.has(Option.ACCOUNTS) else ("",):
         draft.account = account
-        streams.await_copies(draft)
+        streams.wait_for_source_catch_up(draft)
         for name in list(draft.streams()):
             draft.stream_name = name
-            draft.look(name, "info")
-            consumers.audit_consumers(draft)
+            draft.request_stream_info(name, "info")
+            consumers.get_all_consumer_infos(draft)
             for seq in values.stored(draft)[-1:]:
                 draft.ask(f"STREAM.MSG.GET.{draft.stream_name}", {"seq": seq}, "get")

@@ -184,7 +184,7 @@ class ActionGenerator:
         if self._current_stream is not None and not self._state.down and not self._is_in_memory:
             yield Action(do=Verb.RESTORE, subject=self._name)
 
-    def use_messages(self) -> Iterator[Action]:
+    def get_or_remove_messages(self) -> Iterator[Action]:
         """Get, delete or purge messages."""
         seq = self._chance.randint(1, 1 + (self._current_stream.last_seq if self._current_stream else 0))
         yield self._request_action(f"STREAM.MSG.GET.{self._name}", {"seq": seq})
@@ -204,7 +204,7 @@ class ActionGenerator:
             f"CONSUMER.CREATE.{self._name}.{name}", {"stream_name": self._name, "config": config}
         )
 
-    def use_consumer(self) -> Iterator[Action]:
+    def exercise_consumer(self) -> Iterator[Action]:
         """Fetch from a consumer, or pause, reset or delete it."""
         for name in self._current_stream.consumers if self._current_stream else ():
             path = f"{self._name}.{name}"
@@ -268,7 +268,7 @@ class ActionGenerator:
     def remove_server(self) -> Iterator[Action]:
         """Evacuate a server, or remove it from the cluster."""
         role, state = self._draw_role(), self._state
-        if not state.killed - set(state.servers_in(role)[:1]):
+        if not state.killed - set(state.servers_with_role(role)[:1]):
             yield self._request_action("SERVER.EVACUATE", {"peer": SERVER}, role, Via.SYSTEM)
             if len(state.members) > _SAFE_REPLICAS:
                 yield self._request_action("SERVER.REMOVE", {"peer": SERVER}, role, Via.SYSTEM)
@@ -278,7 +278,7 @@ class ActionGenerator:
         if not self._state.down or (not self._is_in_memory and self._happens(0.4)):
             yield Action(do=self._pick(Verb.STOP, Verb.STOP, Verb.KILL, Verb.LAME_DUCK), server=self._draw_role())
 
-    def interrupt_server(self) -> Iterator[Action]:
+    def restart_or_pause_server(self) -> Iterator[Action]:
         """Restart or pause a server."""
         if not (self._is_in_memory and self._state.down):
             yield Action(do=self._pick(Verb.RESTART, Verb.RESTART, Verb.PAUSE), server=self._draw_role())
@@ -291,7 +291,7 @@ class ActionGenerator:
         if len(state.down) == 1 and all(len(each.peers) >= _SAFE_REPLICAS and not each.is_moving for each in held):
             yield Action(do=Verb.START_EMPTY, server=actions.ABSENTEE)
 
-    def reload_server(self) -> Iterator[Action]:
+    def change_server_tags(self) -> Iterator[Action]:
         """Change the tags of a server."""
         yield Action(
             do=Verb.RELOAD, server=self._draw_role(), tags=self._pick(*_TAGS, ("c", "az:4"), ("a", "!jetstream"))
@@ -327,8 +327,8 @@ KINDS: Final[tuple[tuple[Callable[[ActionGenerator], Iterator[Action]], float, f
     (ActionGenerator.publish, 5, 1),
     (ActionGenerator.start_server, 8, 1),
     (ActionGenerator.create_consumer, 3, 0.8),
-    (ActionGenerator.use_consumer, 4, 0.8),
-    (ActionGenerator.use_messages, 2, 0.6),
+    (ActionGenerator.exercise_consumer, 4, 0.8),
+    (ActionGenerator.get_or_remove_messages, 2, 0.6),
     (ActionGenerator.update_stream, 6, 0.7),
     (ActionGenerator.delete_stream, 1, 0.5),
     (ActionGenerator.restore_stream, 1.5, 0.3),
@@ -339,9 +339,9 @@ KINDS: Final[tuple[tuple[Callable[[ActionGenerator], Iterator[Action]], float, f
     (ActionGenerator.move_stream, 3, 0.5),
     (ActionGenerator.remove_server, 2, 0.5),
     (ActionGenerator.stop_server, 4, 0.6),
-    (ActionGenerator.interrupt_server, 2, 0.4),
-    (ActionGenerator.reload_server, 1, 0.3),
+    (ActionGenerator.restart_or_pause_server, 2, 0.4),
+    (ActionGenerator.change_server_tags, 1, 0.3),
     (ActionGenerator.add_server, 1, 0.4),
 )
 """Each kind of action, its weight, and the probability that a trace enables it."""
-_OUTAGES: Final = (ActionGenerator.stop_server, ActionGenerator.interrupt_server, ActionGenerator.remove_server)
+_OUTAGES: Final = (ActionGenerator.stop_server, ActionGenerator.restart_or_pause_server, ActionGenerator.remove_server)

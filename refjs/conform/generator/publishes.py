@@ -57,9 +57,9 @@ HEADERS: Final[Mapping[str, Callable[[Draft, str], str]]] = {
 }
 """The headers of a publish, each with a function that draws its value for a subject."""
 SCHEDULE_HEADERS: Final[Mapping[str, Callable[[Draft, str], str]]] = {
-    "Nats-Schedule-Source": lambda draft, _: draft.pick(values.stored_subject, values.stored_subject, values.pattern)(
-        draft
-    ),
+    "Nats-Schedule-Source": lambda draft, _: draft.pick(
+        values.draw_stored_subject, values.draw_stored_subject, values.pattern
+    )(draft),
     "Nats-Schedule-TTL": lambda draft, _: _draw_ttl(draft),
     "Nats-Schedule-Rollup": _one_of("sub", "sub", "all"),
     "Nats-Schedule-Time-Zone": _one_of("UTC", "Nowhere"),
@@ -87,10 +87,10 @@ def _draw_headers(draft: Draft, subject: str, table: Mapping[str, Callable[[Draf
         if not draft.config.get(setting):
             odds = 0.05 if setting else 0.8 if draft.has(f"frequent {name}", 0.3) else 0.3
             usual = 0.4 if name in _OF_COUNTERS and "Nats-Incr" in headers else 0.12
-            odds *= values.enables(draft, name, name, _ENABLED.get(name, usual))
+            odds *= values.is_field_enabled(draft, name, name, _ENABLED.get(name, usual))
         if odds and draft.happens(odds):
-            spelling = draft.pick(name.lower(), f"X-{name}", f"{name}-X") if draft.is_odd() else name
-            headers[spelling] = draft.pick(*_ODD_VALUES) if draft.is_odd(0.15) else draw(draft, subject)
+            spelling = draft.pick(name.lower(), f"X-{name}", f"{name}-X") if draft.should_use_boundary() else name
+            headers[spelling] = draft.pick(*_ODD_VALUES) if draft.should_use_boundary(0.15) else draw(draft, subject)
     other = headers.get("Nats-Expected-Last-Subject-Sequence-Subject")
     if other is not None and draft.happens(0.85):
         headers["Nats-Expected-Last-Subject-Sequence"] = _draw_nearby_seq(draft, _last_seq_on(draft, other))
@@ -101,7 +101,7 @@ def _publish_message(
     draft: Draft, lane: str, extra: Mapping[str, str], copies: int = 1, subject: str = ""
 ) -> dict[str, str]:
     """Publish to the current stream with random headers besides ``extra``, and return all headers."""
-    subject = subject or values.literal(draft)
+    subject = subject or values.draw_literal_subject(draft)
     is_batched = "Nats-Batch-Id" in extra or lane.endswith("$FI")
     odds = 0.4 if draft.config.get("allow_msg_schedules") else 0.15 * draft.has("schedules in batches", 0.1)
     if is_batched and draft.profile.api_level > 1 and draft.happens(odds):
@@ -133,7 +133,7 @@ def publish_atomic_batch(draft: Draft) -> None:
         headers = {"Nats-Batch-Id": name, "Nats-Batch-Sequence": str(sequence)}
         if is_last:
             headers["Nats-Batch-Commit"] = draft.pick("1", "1", "1", "eob")
-        if draft.is_odd():
+        if draft.should_use_boundary():
             headers[draft.pick(*headers)] = draft.pick(*_ODD_VALUES, "b" * 65)
         _publish_message(draft, draft.lane("batch" if is_last or draft.happens(0.7) else ""), headers)
 
@@ -146,14 +146,14 @@ def publish_fast_batch(draft: Draft) -> None:
             draft.pick(2, 2, 3) if is_last else int(sequence > 1) if draft.happens(0.92) else draft.pick(0, 4, 4)
         )
         tokens = [name, str(flow), gaps, str(sequence), str(operation)]
-        if draft.is_odd():
+        if draft.should_use_boundary():
             tokens[draft.chance.randrange(len(tokens))] = draft.pick("0", "-1", "x", "65536", "b" * 65)
         _publish_message(draft, f"{draft.lane('fast')}.{'.'.join(tokens)}.$FI", {})
 
 
 def _continue_batch(draft: Draft, kind: str) -> list[tuple[str, int, bool]]:
     """Return the ID and the batch sequence of the next messages of a batch, and whether each one commits it."""
-    notes = draft.noted(f"{kind} {draft.stream_name}")
+    notes = draft.notes_of_kind(f"{kind} {draft.stream_name}")
     name, sequence = (str(notes.pop()), int(str(notes.pop()))) if notes else (f"b{len(draft.steps)}", 0)
     sequence *= not (sequence and draft.happens(0.15))  # The client starts its open batch again.
     count, commits, messages = draft.pick(1, 2, 2, 3, 4), draft.happens(0.8), list[tuple[str, int, bool]]()
@@ -167,7 +167,7 @@ def _continue_batch(draft: Draft, kind: str) -> list[tuple[str, int, bool]]:
 
 def publish_schedule(draft: Draft) -> None:
     """Publish or cancel a schedule. Unless the trace depends on time, only a schedule for the past fires."""
-    subject = values.literal(draft)
+    subject = values.draw_literal_subject(draft)
     soon = ("@every 1s", f"@at {{@{draft.now + 400}}}") if draft.is_timed else ()
     headers = _schedule_headers(draft, subject, (_PAST, _PAST, *_DISTANT, *soon, *soon))
     _publish_message(draft, draft.lane("ask"), headers, subject=subject)
@@ -177,14 +177,16 @@ def publish_schedule(draft: Draft) -> None:
 
 def _schedule_headers(draft: Draft, subject: str, times: Sequence[str]) -> dict[str, str]:
     """Return headers that schedule a message on ``subject`` for one of ``times``, or that cancel a schedule."""
-    scheduled = draft.noted("schedules")
+    scheduled = draft.notes_of_kind("schedules")
     if draft.happens(0.25 if scheduled else 0.05):
         scheduler = str(draft.pick(*scheduled)) if scheduled and draft.happens(0.7) else values.pattern(draft)
         return {
-            "Nats-Schedule-Next": draft.pick(*_ODD_VALUES) if draft.is_odd(0.2) else "purge",
+            "Nats-Schedule-Next": draft.pick(*_ODD_VALUES) if draft.should_use_boundary(0.2) else "purge",
             "Nats-Scheduler": scheduler,
         }
     scheduled.append(subject)
-    headers = {"Nats-Schedule": draft.pick(*(("@every 1ms", "@at x", "") if draft.is_odd() else times))}
-    headers["Nats-Schedule-Target"] = values.pattern(draft) if draft.is_odd() else values.literal(draft)
+    headers = {"Nats-Schedule": draft.pick(*(("@every 1ms", "@at x", "") if draft.should_use_boundary() else times))}
+    headers["Nats-Schedule-Target"] = (
+        values.pattern(draft) if draft.should_use_boundary() else values.draw_literal_subject(draft)
+    )
     return headers | _draw_headers(draft, subject, SCHEDULE_HEADERS)

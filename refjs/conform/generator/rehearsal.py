@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, final
 
-from refjs.conform.traces.play import await_pongs, hear, restart_server, transmit
+from refjs.conform.traces.play import await_pongs, receive_for_players, restart_server, send_step
 from refjs.conform.traces.player import Player
 from refjs.conform.traces.run import PREFIX, LocalServer
 from refjs.conform.traces.setup import password_login
@@ -29,7 +29,7 @@ class Rehearsal:
         self.player = Player(Trace(steps=self._steps, end=0), PREFIX)
         self._players = {_NAME: self.player}
         link.open(_NAME)
-        link.send(_NAME, self.player.greeting({}))
+        link.send(_NAME, self.player.handshake_bytes({}))
         await_pongs(link, self._players, SECOND)
         self._start = link.now()
         self.player.begin(self._start, 0)
@@ -38,16 +38,16 @@ class Rehearsal:
         """Wait until ``step`` is due, perform it, and record the immediate replies."""
         self._steps.append(step)
         while self._link.now() < self.player.due():
-            hear(self._link, self._players, self.player.due())
+            receive_for_players(self._link, self._players, self.player.due())
         if isinstance(step, Restart):
             restart_server(self._link, self._players, [_NAME], self._server.restart, password_login)
         else:
-            transmit(self._link, _NAME, self.player, self.player.act(self._link.now()))
+            send_step(self._link, _NAME, self.player, self.player.start_next_step(self._link.now()))
         self._receive_until(self._link.now())
 
-    def retract(self) -> None:
+    def remove_last_step(self) -> None:
         """Remove the latest step, which must have had no effect."""
-        transmit(self._link, _NAME, self.player, self.player.retract())
+        send_step(self._link, _NAME, self.player, self.player.retract_last_step())
         self._steps.pop()
 
     def wait_until(self, at: int) -> None:
@@ -55,7 +55,7 @@ class Rehearsal:
         self._receive_until(self._start + at * MILLISECOND)
 
     def _receive_until(self, until: Nanos) -> None:
-        while hear(self._link, self._players, until) or self._link.now() < until:
+        while receive_for_players(self._link, self._players, until) or self._link.now() < until:
             pass
 
     def next_deadline(self) -> int | None:

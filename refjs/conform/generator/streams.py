@@ -35,7 +35,7 @@ _PEER: Final[Json] = {"peer": "nobody"}
 
 def _draw_subjects(draft: Draft) -> Json:
     first = "o%" if draft.stream_name == COPY else values.root(draft)
-    if draft.is_odd():
+    if draft.should_use_boundary():
         return [values.pattern(draft), values.pattern(draft)]
     tails = draft.pick((">",), (">",), (">",), (">",), ("*", "x.*"), ("a", "b", "x.>"), ("*",))
     return [f"{first}.{tail}" for tail in tails]
@@ -48,7 +48,9 @@ def _draw_config(draft: Draft) -> Object:
         "subjects": _draw_subjects(draft),
         "storage": "file" if is_file else "memory",
     }
-    config |= draw_fields(draft, STREAM_CONFIG, _ENABLED, without=_OWN if draft.is_odd() else _NOT_AT_FIRST)
+    config |= draw_fields(
+        draft, STREAM_CONFIG, _ENABLED, without=_OWN if draft.should_use_boundary() else _NOT_AT_FIRST
+    )
     if draft.has("rollups", 0.15):
         config["allow_rollup_hdrs"] = True
     if draft.has(Option.COMPRESSION):
@@ -80,7 +82,7 @@ def _draw_source(draft: Draft, name: str) -> Json:
     assert isinstance(table, fields.Struct)
     draft.stream_name = name
     # These two fields name an API or a consumer that does not exist, so the stream would copy nothing.
-    unreachable = () if draft.is_odd() else ("external", "consumer")
+    unreachable = () if draft.should_use_boundary() else ("external", "consumer")
     origin = {"name": name, **draw_fields(draft, table, 0.25, without=("name", *unreachable))}
     draft.stream_name = own
     return origin
@@ -98,7 +100,7 @@ def _add_mirror_or_sources(draft: Draft, config: Object) -> None:
 
 def _with_boundary_value(draft: Draft, config: Object) -> Object:
     """Return ``config``, in which one of the fields that the operations set themselves may have a boundary value."""
-    if not draft.is_odd(0.2):
+    if not draft.should_use_boundary(0.2):
         return config
     name = draft.pick(*_OWN)
     return {**config, name: "%N" if name == "name" else values.draw_boundary(draft, name, STREAM_CONFIG.fields[name])}
@@ -106,7 +108,7 @@ def _with_boundary_value(draft: Draft, config: Object) -> Object:
 
 def _send_config(draft: Draft, endpoint: str, config: Object) -> str:
     config = _with_boundary_value(draft, config)
-    lane = draft.ask(f"{endpoint}.{draft.stream_name}", config, UNSETTLED, headers=api_headers(draft))
+    lane = draft.ask(f"{endpoint}.{draft.stream_name}", config, UNSETTLED, headers=draw_api_headers(draft))
     if "config" in draft.reply(lane):
         draft.configs[draft.account, draft.stream_name] = config
         if COPY in draft.streams():
@@ -114,9 +116,9 @@ def _send_config(draft: Draft, endpoint: str, config: Object) -> str:
     return lane
 
 
-def api_headers(draft: Draft) -> dict[str, str]:
+def draw_api_headers(draft: Draft) -> dict[str, str]:
     """Return the headers of an API request, which are nearly always none."""
-    return {"Nats-Required-Api-Level": draft.pick("1", "99", "x", "")} if draft.is_odd() else {}
+    return {"Nats-Required-Api-Level": draft.pick("1", "99", "x", "")} if draft.should_use_boundary() else {}
 
 
 def create_stream(draft: Draft) -> None:
@@ -125,12 +127,14 @@ def create_stream(draft: Draft) -> None:
     missing = [name for name in names if name not in draft.streams()]
     draft.stream_name = missing[0] if missing else draft.stream_name
     is_repeated = not missing and bool(draft.config) and draft.happens(0.6)
-    draft.attempt(lambda: _send_config(draft, "STREAM.CREATE", draft.config if is_repeated else _draw_config(draft)))
+    draft.retry_until_accepted(
+        lambda: _send_config(draft, "STREAM.CREATE", draft.config if is_repeated else _draw_config(draft))
+    )
 
 
 def update_stream(draft: Draft) -> None:
     """Change one or two settings of a stream."""
-    draft.attempt(lambda: _send_config(draft, "STREAM.UPDATE", _draw_config_update(draft)))
+    draft.retry_until_accepted(lambda: _send_config(draft, "STREAM.UPDATE", _draw_config_update(draft)))
 
 
 def _draw_config_update(draft: Draft) -> Object:
@@ -151,13 +155,13 @@ def _draw_config_update(draft: Draft) -> Object:
 
 def delete_stream(draft: Draft) -> None:
     """Delete a stream."""
-    draft.ask(f"STREAM.DELETE.{draft.stream_name}", {"a": 1} if draft.is_odd() else None, "delete")
-    draft.noted("deleted copies").extend([COPY] * (draft.stream_name == COPY))
+    draft.ask(f"STREAM.DELETE.{draft.stream_name}", {"a": 1} if draft.should_use_boundary() else None, "delete")
+    draft.notes_of_kind("deleted copies").extend([COPY] * (draft.stream_name == COPY))
 
 
 def _send_stream_request(draft: Draft, endpoint: str, table: fields.Struct, probability: float, kind: str) -> str:
     subject = f"{endpoint}.{draft.stream_name}"
-    return draft.attempt(lambda: draft.ask(subject, draw_fields(draft, table, probability) or None, kind))
+    return draft.retry_until_accepted(lambda: draft.ask(subject, draw_fields(draft, table, probability) or None, kind))
 
 
 def get_stream_info(draft: Draft) -> None:
@@ -174,7 +178,7 @@ def list_streams(draft: Draft) -> None:
 
 def get_account_info(draft: Draft) -> None:
     """Request the account's usage and limits, unless a former mirror or source may have left its consumer behind."""
-    if not draft.noted("deleted copies"):
+    if not draft.notes_of_kind("deleted copies"):
         draft.ask("INFO", kind="account")
 
 
@@ -219,7 +223,7 @@ def get_message(draft: Draft) -> None:
     # In virtual time, the messages of a burst or a batch share a timestamp. On a real server, each has its own.
     timestamps = {each.seq: each.ts for each in stream.replica.stream.store.messages()}
     if [*timestamps.values()].count(timestamps.get(int(str(message["seq"])), 0)) == 1:
-        draft.noted(f"read messages {draft.stream_name}").append(lane)
+        draft.notes_of_kind(f"read messages {draft.stream_name}").append(lane)
 
 
 def get_directly(draft: Draft) -> None:
@@ -229,13 +233,13 @@ def get_directly(draft: Draft) -> None:
         return
     if draft.happens(0.15):
         body = draw_fields(draft, stream_requests.MESSAGE_GET, 0.3) if draft.happens(0.3) else None
-        draft.ask(f"{subject}.{values.stored_subject(draft)}", body, "direct", headers=api_headers(draft))
+        draft.ask(f"{subject}.{values.draw_stored_subject(draft)}", body, "direct", headers=draw_api_headers(draft))
     else:
         draft.ask(
             subject,
             _draw_message_selectors(draft, *_ONE_MESSAGE, *_MANY_MESSAGES),
             "direct",
-            headers=api_headers(draft),
+            headers=draw_api_headers(draft),
         )
 
 
@@ -273,7 +277,7 @@ def back_up_and_restore(draft: Draft) -> None:
             draft.rest(COPY, CONNECTED_MS)
 
 
-def await_copies(draft: Draft) -> None:
+def wait_for_source_catch_up(draft: Draft) -> None:
     """Wait until a mirror or a stream with sources has copied everything, and its origin has removed what it may."""
     streams = draft.streams()
     if COPY in streams:

@@ -11,8 +11,8 @@ from typing import Final
 
 from refjs.api_json import fields
 from refjs.api_json.fields import Kind, Struct
-from refjs.conform.families.needs import level_of_name
-from refjs.conform.generator.draft import Draft, Option, lanes_of
+from refjs.conform.families.needs import api_level_of_name
+from refjs.conform.generator.draft import Draft, Option, notes_as_strings
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Object
 from refjs.conform.traces.run import PREFIX
@@ -52,7 +52,7 @@ def _has_odd_subjects(draft: Draft) -> bool:
     return draft.has(Option.BOUNDARIES) and draft.has("odd subjects", 0.25)
 
 
-def literal(draft: Draft) -> str:
+def draw_literal_subject(draft: Draft) -> str:
     """Return a subject that the current stream most likely listens to."""
     listened = draft.config.get("subjects")
     patterns = [str(each).encode() for each in listened] if isinstance(listened, list) else []
@@ -62,10 +62,10 @@ def literal(draft: Draft) -> str:
     return draft.pick(*found) if found and draft.happens(0.98) else f"{root(draft)}.{draft.pick(*_TAILS)}"
 
 
-def stored_subject(draft: Draft) -> str:
+def draw_stored_subject(draft: Draft) -> str:
     """Return the subject of a stored message, or else any subject."""
     seqs = stored(draft)
-    return subject_at(draft, draft.pick(*seqs)) if seqs and draft.happens(0.85) else literal(draft)
+    return subject_at(draft, draft.pick(*seqs)) if seqs and draft.happens(0.85) else draw_literal_subject(draft)
 
 
 def subject_at(draft: Draft, seq: int) -> str:
@@ -76,11 +76,11 @@ def subject_at(draft: Draft, seq: int) -> str:
 
 def pattern(draft: Draft) -> str:
     """Return a filter, which may have wildcards."""
-    if draft.is_odd():
+    if draft.should_use_boundary():
         return draft.pick(*_ODD_SUBJECTS)
     if _has_odd_subjects(draft) and draft.happens(0.5):
         return f"{root(draft)}.{draft.pick(*_ODD_TAILS)}"
-    return stored_subject(draft) if draft.happens(0.4) else f"{root(draft)}.{draft.pick(*_PATTERN_TAILS)}"
+    return draw_stored_subject(draft) if draft.happens(0.4) else f"{root(draft)}.{draft.pick(*_PATTERN_TAILS)}"
 
 
 def patterns(draft: Draft) -> Json:
@@ -143,7 +143,7 @@ def duration(draft: Draft) -> int:
 
 def moment(draft: Draft) -> str:
     """Return the time between two earlier steps, the timestamp of a stored message, or a distant time."""
-    read = lanes_of(draft.noted(f"read messages {draft.stream_name}"))
+    read = notes_as_strings(draft.notes_of_kind(f"read messages {draft.stream_name}"))
     if read and draft.happens(0.4):
         return f"{{time {draft.pick(*read)}}}"
     if draft.steps and draft.happens(0.75):
@@ -159,7 +159,7 @@ def _draw_deadline(draft: Draft) -> str:
 
 def destination(draft: Draft, usual: str) -> str:
     """Return ``usual``, or rarely a subject to which the server should refuse to send."""
-    return draft.pick(*_ODD_DESTINATIONS) if draft.is_odd(0.2) else usual
+    return draft.pick(*_ODD_DESTINATIONS) if draft.should_use_boundary(0.2) else usual
 
 
 def transform(draft: Draft, first: str = "d%") -> Object:
@@ -171,7 +171,12 @@ def transform(draft: Draft, first: str = "d%") -> Object:
         ("x.*", "y.{{wildcard(1)}}"),
         ("*.*", "$2.$1"),
         ("*", "{{partition(2,1)}}.{{wildcard(1)}}"),
-        ("*.*", "{{split(1,x)}}.{{wildcard(2)}}" if draft.is_odd(0.3) else "{{split(1,y)}}.{{slicefromleft(2,1)}}"),
+        (
+            "*.*",
+            "{{split(1,x)}}.{{wildcard(2)}}"
+            if draft.should_use_boundary(0.3)
+            else "{{split(1,y)}}.{{slicefromleft(2,1)}}",
+        ),
     )
     return {"src": f"{root(draft)}.{source}", "dest": destination(draft, f"{first}.{target}")}
 
@@ -215,7 +220,7 @@ _MEANINGS: Final[Mapping[str, Callable[[Draft], Json]]] = {
 
 def draw_value(draft: Draft, name: str, kind: Kind) -> Json:
     """Return a value for the field ``name``."""
-    if draft.is_odd():
+    if draft.should_use_boundary():
         return draw_boundary(draft, name, kind)
     if name in _MEANINGS:
         return _MEANINGS[name](draft)
@@ -267,13 +272,15 @@ def draw_fields(draft: Draft, table: Struct, probability: float, *, without: Col
     return {
         name: draw_value(draft, name, kind)
         for name, kind in table.fields.items()
-        if name not in without and enables(draft, f"{table.go_type} {name}", name, probability) and draft.happens(_USED)
+        if name not in without
+        and is_field_enabled(draft, f"{table.go_type} {name}", name, probability)
+        and draft.happens(_USED)
     }
 
 
-def enables(draft: Draft, feature: str, name: str, probability: float) -> bool:
+def is_field_enabled(draft: Draft, feature: str, name: str, probability: float) -> bool:
     """Return whether the trace uses the field or header ``name``, which the release must have."""
-    return level_of_name(name) <= draft.profile.api_level and draft.has(
+    return api_level_of_name(name) <= draft.profile.api_level and draft.has(
         feature, max(probability * draft.density, int(probability))
     )
 
@@ -281,7 +288,9 @@ def enables(draft: Draft, feature: str, name: str, probability: float) -> bool:
 def change_fields(draft: Draft, table: Struct, old: Object, probability: float, without: Collection[str]) -> Object:
     """Return ``old`` with one or two fields set, changed or removed."""
     new = dict(old)
-    names = [name for name in table.fields if name not in without and level_of_name(name) <= draft.profile.api_level]
+    names = [
+        name for name in table.fields if name not in without and api_level_of_name(name) <= draft.profile.api_level
+    ]
     names = [name for name in names if not draft.forbids(f"{table.go_type} {name}")]
     enabled = [name for name in names if draft.has(f"{table.go_type} {name}", probability)] or names
     for _ in range(draft.pick(1, 1, 2)):

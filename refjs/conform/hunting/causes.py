@@ -9,15 +9,18 @@ import msgspec
 
 from refjs.conform.endpoint import endpoint_of
 from refjs.conform.hunting import known_bugs
-from refjs.conform.hunting.symptoms import features, name_of, step_of, symptom_of
+from refjs.conform.hunting.symptoms import features, find_step_by_lane, short_step_name, symptom_of
 from refjs.conform.matching import Json
-from refjs.conform.traces.compare import is_creation_time
-from refjs.conform.traces.differences import passable_field
+from refjs.conform.traces.compare import is_creation_time_mismatch
+from refjs.conform.traces.differences import skippable_field
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Request, Step, Trace
 
 _CREATES: Final = ("STREAM.CREATE", "STREAM.UPDATE", "CONSUMER.CREATE", "CONSUMER.DURABLE.CREATE")
-"""Later steps depend on these requests. To avoid a known bug, ``beyond`` removes only some of their fields."""
+"""Later steps depend on these requests.
+
+To avoid a known bug, ``trace_avoiding_cause`` removes only some of their fields.
+"""
 _VARIANTS: Final = 10
 """The number of differences with one symptom after which a search spends no more time on that symptom."""
 _KNOWN_VARIANTS: Final = 3
@@ -37,7 +40,7 @@ class Cause:
         self.symptom = symptom_of(finding)
         self.bug = known_bugs.match(finding, is_shrunk=minimal)
         # No setting affects a creation time, so one trace explains all others with that symptom.
-        self.parts = frozenset[str]() if is_creation_time(finding.mismatch) else features(finding.trace.steps)
+        self.parts = frozenset[str]() if is_creation_time_mismatch(finding.mismatch) else features(finding.trace.steps)
 
 
 @final
@@ -55,7 +58,7 @@ class Causes:
     def __iter__(self) -> Iterator[Cause]:
         return iter(self._all)
 
-    def learn(self, finding: Finding) -> Cause:
+    def record_external_finding(self, finding: Finding) -> Cause:
         """Record a difference that another search has shrunk and reported."""
         self._of_others.append(Cause(finding))
         return self._of_others[-1]
@@ -71,7 +74,7 @@ class Causes:
         known = self.find(finding)
         if known is not None:
             known.explains += 1
-            if known.explains >= _COMMON and (field := passable_field(finding.mismatch)):
+            if known.explains >= _COMMON and (field := skippable_field(finding.mismatch)):
                 self.passed.add(field)
         return known
 
@@ -93,11 +96,11 @@ class Causes:
         return self._all[-1]
 
 
-def beyond(finding: Finding, cause: Cause) -> Trace | None:
+def trace_avoiding_cause(finding: Finding, cause: Cause) -> Trace | None:
     """Return a copy of the finding's trace that avoids the known bug ``cause``, or None if that is impossible."""
     trace = finding.trace
-    shown = step_of(trace, finding.mismatch.lane)
-    if not isinstance(shown, Request) or is_creation_time(finding.mismatch):
+    shown = find_step_by_lane(trace, finding.mismatch.lane)
+    if not isinstance(shown, Request) or is_creation_time_mismatch(finding.mismatch):
         return None
     if endpoint_of(shown.subject).startswith(_CREATES):
         steps = [_strip_known_bug_fields(step, cause) for step in trace.steps]
@@ -112,7 +115,7 @@ def _strip_known_bug_fields(step: Step, cause: Cause) -> Step:
     """Remove from a create or update request the fields that the reproduction of a known bug uses."""
     if not isinstance(step, Request) or not endpoint_of(step.subject).startswith(_CREATES):
         return step
-    return msgspec.structs.replace(step, json=_strip_blamed_fields(step.json, cause.parts, name_of(step)))
+    return msgspec.structs.replace(step, json=_strip_blamed_fields(step.json, cause.parts, short_step_name(step)))
 
 
 def _strip_blamed_fields(body: Json, parts: frozenset[str], name: str, path: str = "") -> Json:

@@ -8,8 +8,8 @@ from typing import Final, TypeVar
 
 from refjs.conform.hunting import known_bugs
 from refjs.conform.hunting.comparisons import Target
-from refjs.conform.hunting.scheduler import FAST, SLOWER, SLOWEST, Scheduler, Task, confirm
-from refjs.conform.hunting.scripts import Need, need_of
+from refjs.conform.hunting.scheduler import FAST, SLOWER, SLOWEST, Scheduler, Task, confirm_difference
+from refjs.conform.hunting.scripts import Need, trace_requirement
 from refjs.conform.hunting.shrink import shrink
 from refjs.conform.hunting.symptoms import cut
 from refjs.conform.traces.run import Finding
@@ -42,7 +42,7 @@ def check(
     findings: dict[_Key, Finding] = {}
 
     def task(key: _Key) -> Task[None]:
-        finding = yield from confirm(traces[key], _SPEEDS)
+        finding = yield from confirm_difference(traces[key], _SPEEDS)
         if recognises and finding is not None and not finding.inconclusive and known_bugs.match(finding):
             small = yield from shrink(cut(finding))
             finding = finding._replace(inconclusive=True) if small is None else small
@@ -56,7 +56,7 @@ def check(
     return findings
 
 
-def shrink_all(target: Target, findings: Sequence[Finding]) -> list[Finding]:
+def shrink_findings(target: Target, findings: Sequence[Finding]) -> list[Finding]:
     """Reduce the trace of each difference to the smallest trace that still reproduces the difference."""
     results = list(findings)
 
@@ -70,7 +70,7 @@ def shrink_all(target: Target, findings: Sequence[Finding]) -> list[Finding]:
 def _run_tasks(target: Target, tasks: Iterable[tuple[Trace, Task[None]]]) -> None:
     groups: dict[Need, list[Task[None]]] = {}
     for trace, task in tasks:
-        groups.setdefault(need_of(trace), []).append(task)
+        groups.setdefault(trace_requirement(trace), []).append(task)
     for need, group in groups.items():
         with closing(Scheduler(target.comparison(need))) as scheduler:
             scheduler.run(iter(group))

@@ -99,19 +99,21 @@ class ClusterPlayer:
             except TargetError:
                 if self.is_over.is_set() or (log := servers.crash_log()) is None:
                     raise
-                return failures.of_cluster_crash(comparison.trace, log)
+                return failures.from_cluster_crash(comparison.trace, log)
             if found and (log := servers.crash_log()) is not None:
-                return failures.of_cluster_crash(comparison.trace, log)
+                return failures.from_cluster_crash(comparison.trace, log)
         is_known = comparison.is_nats_server and any(
             self._record_if_known_bug(each, harmless=False) for each in found[:1]
         )
-        return failures.of_cluster(found[0]) if found and not is_known else None
+        return failures.from_cluster_difference(found[0]) if found and not is_known else None
 
     def _record_if_known_bug(self, difference: Difference, *, harmless: bool) -> bool:
-        bug = known_bugs.match_in_cluster(difference)
+        bug = known_bugs.find_known_cluster_bug(difference)
         if bug is None or (harmless and not bug.harmless):
             return False
-        self.note_known(replace(failures.of_cluster(difference), id=f"known-{bug.id}", known=bug.describe()))
+        self.note_known(
+            replace(failures.from_cluster_difference(difference), id=f"known-{bug.id}", known=bug.describe())
+        )
         return True
 
 

@@ -10,18 +10,18 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 from rich.console import Console
 
 from refjs.conform.deviation import Deviation
-from refjs.conform.flags import URL_HELP, add_shared_flags, target_of
+from refjs.conform.flags import URL_HELP, add_shared_flags, target_url_from_args
 from refjs.conform.hunting.confirmation import confirmed
 from refjs.conform.hunting.hunt import Hunt
 from refjs.conform.internal_error import InternalError
-from refjs.conform.limits import MAX_HOURS, MAX_SEED, whole_number
+from refjs.conform.limits import MAX_HOURS, MAX_SEED, bounded_int_parser
 from refjs.conform.link import TargetError
 from refjs.conform.redaction import Secrets
 from refjs.conform.report import counted
 from refjs.conform.reports import baseline
 from refjs.conform.reports.judgement import redacted
 from refjs.conform.reports.output import add_report_flags, write_reports
-from refjs.conform.reports.terminal import print_in_brief
+from refjs.conform.reports.terminal import print_finding_line
 from refjs.conform.vector import VectorError
 from refjs.terminal import Progress
 
@@ -73,7 +73,7 @@ def add_parser(subparsers: SubParsers) -> None:
         "--as", dest="release", metavar="RELEASE", help="check against this release's intended behaviour"
     )
     seed = "the seed for random traces (default: %(default)s)"
-    parser.add_argument("--seed", type=whole_number(-MAX_SEED, MAX_SEED), default=1, metavar="S", help=seed)
+    parser.add_argument("--seed", type=bounded_int_parser(-MAX_SEED, MAX_SEED), default=1, metavar="S", help=seed)
     parser.add_argument("--random-only", action="store_true", help="play no vectors and no generated cases")
     add_report_flags(parser)
     add_shared_flags(parser)
@@ -99,7 +99,7 @@ def run(args: argparse.Namespace, console: Console) -> int:
 
     Raises ``TargetError`` if the server is unreachable, or if neither a URL nor a start command was given.
     """
-    args.url = target_of(args)
+    args.url = target_url_from_args(args)
     if args.url is None and args.start is None:
         raise TargetError("Pass the server's URL, such as nats://127.0.0.1:4222, or a command with --start.")
     baseline.read(args.baseline)  # Reject an invalid baseline file before the search starts.
@@ -110,7 +110,7 @@ def run(args: argparse.Namespace, console: Console) -> int:
 
     def report(finding: Deviation) -> None:
         with progress.paused():
-            print_in_brief(console, redacted(finding, secrets))
+            print_finding_line(console, redacted(finding, secrets))
         progress.update(description=f"{activity}, {counted(len(hunt.deviations), 'deviation')} so far")
 
     hunt = Hunt(url=args.url or "", command=args.start or "", release=args.release or "", seed=args.seed, report=report)

@@ -19,16 +19,16 @@ from refjs.conform.hunting.scheduler import FAST, UNTIMED, Comparison
 from refjs.conform.hunting.scripts import Need
 from refjs.conform.link import SocketLink, TargetError
 from refjs.conform.owned import OwnedServer, setups
-from refjs.conform.traces.compare import ANY_TIME, Observations, observe
-from refjs.conform.traces.differences import find_all
+from refjs.conform.traces.compare import ANY_TIME, Observations, normalize_recording
+from refjs.conform.traces.differences import first_mismatch_per_lane
 from refjs.conform.traces.lockstep import Pace, Patience
 from refjs.conform.traces.normalize import said
 from refjs.conform.traces.play import Restarter, play
 from refjs.conform.traces.player import LOST, TIMEOUTS, Player, Recording
 from refjs.conform.traces.replay import find
-from refjs.conform.traces.run import Finding, try_here
+from refjs.conform.traces.run import Finding, try_play_on_refjs
 from refjs.conform.traces.stage import Performer, Stage
-from refjs.conform.traces.stretch import stretched
+from refjs.conform.traces.stretch import stretch_times
 from refjs.conform.traces.trace import Request, Restart, Trace, restarts_of, setups_of
 from refjs.types.profile import DEFAULT, Profile
 from refjs.types.units import MILLISECOND, SECOND, Nanos
@@ -101,14 +101,14 @@ class Target(NamedTuple):
     """Whether differences that no official client acts on count as differences."""
     reset: Callable[[], None] | None = None
     """A function that starts the server with an empty store and its default settings."""
-    expect: Callable[[Trace, Profile], Observations] = try_here
+    expect: Callable[[Trace, Profile], Observations] = try_play_on_refjs
     """A function that returns the replies of refjs to a trace."""
     passed: Collection[str] = ()
     """The fields of a response whose differences count only if nothing else differs. A hunt adds to them."""
 
-    def owning(self, server: OwnedServer) -> Target:
+    def with_owned_server(self, server: OwnedServer) -> Target:
         """Return a copy that can restart and reconfigure ``server``."""
-        return self._replace(restart=restarter(server), reset=server.reset)
+        return self._replace(restart=make_restarter(server), reset=server.reset)
 
     def comparison(self, need: Need) -> Comparison:
         """Return a new ``Comparison`` for traces that need restarts, real time or neither, as ``need`` says."""
@@ -119,7 +119,7 @@ class Target(NamedTuple):
         return InSteps(self, InSteps.at_once, _FEWEST)
 
 
-def restarter(server: OwnedServer) -> Restarter:
+def make_restarter(server: OwnedServer) -> Restarter:
     """Return a function that performs a ``Restart`` step on ``server``.
 
     The function raises ``TargetError`` if the server has crashed, because a restart would hide the crash.
@@ -128,7 +128,7 @@ def restarter(server: OwnedServer) -> Restarter:
     def restart(step: Restart) -> None:
         if server.crash_log() is not None:
             raise TargetError("The server crashed or hung before a planned restart.")
-        setups.perform(server, step)
+        setups.perform_restart(server, step)
 
     return restart
 
@@ -254,7 +254,7 @@ class _Concurrent(Comparison):
         self._stage.link.close_all()
 
 
-def is_outlived(trace: Trace, recording: Recording, lane: str) -> bool:
+def is_reply_too_late(trace: Trace, recording: Recording, lane: str) -> bool:
     """Return whether the reply to the request ``lane`` came so late that a server timer may have fired first."""
     heard = recording.lanes.get(lane, [])
     lasts = min((_min_timer_delay(step) for step in trace.steps if isinstance(step, Request)), default=_ACK_WAIT)
@@ -285,13 +285,13 @@ class InSteps(_Concurrent):
         ours = target.expect(trace, target.profile)
 
         def evaluate(recording: Recording) -> Finding | None:
-            expected, actual = said(ours), said(observe(recording))
-            found = find_all(
+            expected, actual = said(ours), said(normalize_recording(recording))
+            found = first_mismatch_per_lane(
                 trace, target.profile, expected, actual, ANY_TIME, strict=target.strict, passed=target.passed
             )
             if not found:
                 return None
-            is_late = is_outlived(trace, recording, found[0].lane)
+            is_late = is_reply_too_late(trace, recording, found[0].lane)
             return Finding(trace, found[0], expected, actual, is_late, found[1:], recording.nats_release)
 
         return Pace(trace, _new_prefix(), ours, _PATIENCE[speed]), evaluate
@@ -305,7 +305,7 @@ class _OnSchedule(Performer):
         self.player = Player(trace, _new_prefix(), checks=True)
 
     def turn(self, now: Nanos) -> bytes:
-        return self.player.act(now) if now >= self.player.due() else b""
+        return self.player.start_next_step(now) if now >= self.player.due() else b""
 
 
 def _find_timed_difference(
@@ -315,7 +315,7 @@ def _find_timed_difference(
     factor = target.factors[speed]
     jitter = jitter and speed != FAST
     finding = find(
-        stretched(trace, factor),
+        stretch_times(trace, factor),
         recording,
         factor,
         target.profile,
@@ -345,7 +345,7 @@ class InTime(_Concurrent):
             finding = _find_timed_difference(self._target, trace, speed, recording, jitter=not late)
             return finding and finding._replace(inconclusive=late)
 
-        return _OnSchedule(stretched(trace, factor)), evaluate
+        return _OnSchedule(stretch_times(trace, factor)), evaluate
 
 
 def play_on_schedule(
@@ -391,7 +391,7 @@ class Interrupted(Comparison):
         target = self._target
         chosen = {prefix: self._next.pop(prefix) for prefix in self._choose_next_batch()}
         batch = {prefix: (trace, max(speed, FAST)) for prefix, (trace, speed) in chosen.items()}
-        slower = [stretched(trace, target.factors[speed]) for trace, speed in batch.values()]
+        slower = [stretch_times(trace, target.factors[speed]) for trace, speed in batch.values()]
         recordings = play_on_schedule(target, slower, list(batch))
         return {
             each.prefix: _find_timed_difference(target, *batch[each.prefix], each, jitter=True) for each in recordings

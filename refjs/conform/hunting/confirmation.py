@@ -8,18 +8,18 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from refjs.conform.access import at_any_port
-from refjs.conform.concurrency import side_by_side
+from refjs.conform.access import url_with_any_port
+from refjs.conform.concurrency import map_groups_concurrently
 from refjs.conform.deviation import Deviation, Severity
-from refjs.conform.hunting.reproduction import Result, attempt
+from refjs.conform.hunting.reproduction import Result, run_reproduction_once
 from refjs.conform.internal_error import recorded
-from refjs.conform.levels import is_exclusive
+from refjs.conform.levels import needs_global_subjects
 from refjs.conform.link import TargetError
 from refjs.conform.owned import OwnedServer
 from refjs.conform.owned.server_pool import ServerPool
-from refjs.conform.reports.contrast import Kind, contrast_of
+from refjs.conform.reports.contrast import Kind, classify_deviation
 from refjs.conform.reports.results import Results
-from refjs.conform.reports.scripts import test_of
+from refjs.conform.reports.scripts import reproduction_test
 from refjs.conform.reports.severity import ORDER
 from refjs.conform.traces.trace import has_restarts
 
@@ -41,22 +41,24 @@ def confirmed(findings: Sequence[Deviation], results: Results) -> list[Deviation
         url = results.url
         if shared and results.start:
             url = stack.enter_context(ServerPool(results.start, results.url)).url
-        [tried] = side_by_side(
+        [tried] = map_groups_concurrently(
             lambda index: _try_reproduction(done[index], results, url, None), [(shared, results.jobs)]
         )
         for index, finding in zip(shared, tried, strict=True):
             done[index] = finding
     is_apart = results.start is not None and OwnedServer(results.start, results.url).takes_address
-    url = at_any_port(results.url or "") if is_apart else results.url
+    url = url_with_any_port(results.url or "") if is_apart else results.url
     at_a_time = min(_OWN_SERVERS, results.jobs) if is_apart else 1
-    return side_by_side(lambda finding: _retry_reproduction(finding, results, url or None), [(done, at_a_time)])[0]
+    return map_groups_concurrently(
+        lambda finding: _retry_reproduction(finding, results, url or None), [(done, at_a_time)]
+    )[0]
 
 
 def _must_run_alone(finding: Deviation) -> bool:
-    if finding.fatal or finding.operations is not None or contrast_of(finding).kind is Kind.CLOSED:
+    if finding.fatal or finding.operations is not None or classify_deviation(finding).kind is Kind.CLOSED:
         return True
     if finding.test is not None:
-        return finding.test.need is not None or is_exclusive(finding.test)
+        return finding.test.need is not None or needs_global_subjects(finding.test)
     return finding.trace is not None and has_restarts(finding.trace)
 
 
@@ -83,9 +85,9 @@ def _with_main_failure(finding: Deviation, failure: Deviation) -> Deviation:
 
 def _try_reproduction(finding: Deviation, results: Results, url: str | None, start: str | None) -> Deviation:
     with recorded(results.errors, f"reproducing {finding.id}"), suppress(TargetError):
-        test = test_of(finding, results.release)
+        test = reproduction_test(finding, results.release)
         if test is not None:
-            result, _, log = attempt(test, url, start)
+            result, _, log = run_reproduction_once(test, url, start)
             if log is None:
                 return replace(finding, reproduced=result is Result.SHOWN)
             severity = min(finding.severity, Severity.CLIENTS, key=ORDER.__getitem__)

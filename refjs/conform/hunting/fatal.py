@@ -13,12 +13,12 @@ from msgspec.structs import replace
 
 from refjs.conform.hunting.comparisons import UNSTRETCHED, Target, check_alive, play_on_schedule
 from refjs.conform.hunting.scheduler import Batch, Scheduler, Task
-from refjs.conform.hunting.scripts import Need, need_of
+from refjs.conform.hunting.scripts import Need, trace_requirement
 from refjs.conform.hunting.shrink import shrink_while
 from refjs.conform.hunting.symptoms import features
 from refjs.conform.link import TargetError
 from refjs.conform.owned import OwnedServer
-from refjs.conform.traces.trace import Restart, Trace, configures
+from refjs.conform.traces.trace import Restart, Trace, is_server_config_step
 
 _PACE: Final = 3
 _SETTLE: Final = 40
@@ -59,11 +59,13 @@ def find_culprit(server: OwnedServer, suspects: Sequence[Trace], is_over: Callab
         if hurried and crashes(play, hurried) and (found := _bisect_suspects(hurried, partial(crashes, play))):
             return Culprit(found, play, suspects[hurried.index(found)])
     server.reset()
-    found = _bisect_suspects(suspects, partial(crashes, play_together))
-    return found and Culprit(found, play_together, found)
+    found = _bisect_suspects(suspects, partial(crashes, play_concurrently))
+    return found and Culprit(found, play_concurrently, found)
 
 
-def find_fatal(server: OwnedServer, suspects: Sequence[Trace], is_over: Callable[[], bool]) -> Trace | None:
+def find_minimal_fatal_trace(
+    server: OwnedServer, suspects: Sequence[Trace], is_over: Callable[[], bool]
+) -> Trace | None:
     """Return the smallest trace that crashes or hangs ``server``, or None if no such trace is found."""
     culprit = find_culprit(server, suspects, is_over)
     return None if culprit is None else culprit.shrink(server, is_over)
@@ -85,7 +87,7 @@ class CulpritShrinker:
         """Shrink ``culprit``. A later call of ``report_finished`` passes the result to ``report``."""
         self._jobs.append((self._pool.submit(self._shrink_culprit, culprit), report))
 
-    def learn(self, fatal: Trace) -> None:
+    def skip_similar_culprits(self, fatal: Trace) -> None:
         """Do not shrink or report the culprits that have all features of the shrunk trace ``fatal``."""
         self._known.append(features(fatal.steps))
 
@@ -94,7 +96,7 @@ class CulpritShrinker:
             return None
         with suppress(TargetError), self._start() as server:
             small = culprit.shrink(server, lambda: self._is_closed or self._is_over())
-            self.learn(small)
+            self.skip_similar_culprits(small)
             return small
         return culprit.trace
 
@@ -113,7 +115,7 @@ class CulpritShrinker:
 
 
 def _speed_up_trace(trace: Trace) -> Trace:
-    kept = [step for step in trace.steps if configures(step) or not isinstance(step, Restart)]
+    kept = [step for step in trace.steps if is_server_config_step(step) or not isinstance(step, Restart)]
     steps = [replace(step, at=_PACE * position) for position, step in enumerate(kept)]
     return Trace(steps=steps, end=_PACE * len(steps) + _SETTLE)
 
@@ -126,21 +128,21 @@ def _bisect_suspects(suspects: Sequence[Trace], crashes: Callable[[Sequence[Trac
     return suspects[0] if suspects and crashes(suspects) else None
 
 
-def play_together(target: Target, traces: Sequence[Trace]) -> None:
+def play_concurrently(target: Target, traces: Sequence[Trace]) -> None:
     """Play ``traces`` concurrently and ignore any differences. Raise ``TargetError`` if the server fails meanwhile."""
 
     def play_once() -> Task[None]:
         yield Batch(traces)
 
     target = target._replace(factors=UNSTRETCHED, at_first=len(traces))
-    with closing(Scheduler(target.comparison(max(map(need_of, traces), key=list(Need).index)))) as scheduler:
+    with closing(Scheduler(target.comparison(max(map(trace_requirement, traces), key=list(Need).index)))) as scheduler:
         scheduler.run(iter([play_once()]))
 
 
 def _crashes_server(server: OwnedServer, play: _Play, traces: Sequence[Trace]) -> bool:
     """Play ``traces`` and return whether the server crashed or hung. A failed server starts again empty."""
     try:
-        play(Target(server.target).owning(server), traces)
+        play(Target(server.target).with_owned_server(server), traces)
         check_alive(server.target)
     except TargetError:
         server.reset()

@@ -23,8 +23,8 @@ from typing import Final, final
 from msgspec.structs import replace
 
 from refjs.conform import corpus
-from refjs.conform.access import at_any_port
-from refjs.conform.check_server import IN_PROCESS, survey_server
+from refjs.conform.access import url_with_any_port
+from refjs.conform.check_server import IN_PROCESS, detect_server_levels
 from refjs.conform.corpus import Entry
 from refjs.conform.deviation import Deviation
 from refjs.conform.hunting import known_bugs
@@ -38,15 +38,15 @@ from refjs.conform.hunting.cluster_search import (
 from refjs.conform.hunting.scripts import Need, Part
 from refjs.conform.hunting.search import Caught, Done, Fatal, Message, Search, Stopped, Untried, search
 from refjs.conform.hunting.triage import Dropped
-from refjs.conform.hunting.verdicts import Operated, check_vectors, portions
+from refjs.conform.hunting.verdicts import Operated, check_vectors, split_into_batches
 from refjs.conform.internal_error import InternalError, recorded
 from refjs.conform.levels import Level
 from refjs.conform.link import TargetError
 from refjs.conform.owned import OwnedServer
-from refjs.conform.redaction import public_target
+from refjs.conform.redaction import redacted_target_name
 from refjs.conform.report import counted
 from refjs.conform.reports import failures
-from refjs.conform.reports.grouping import findings_of
+from refjs.conform.reports.grouping import group_into_findings
 from refjs.conform.reports.passes import Passes
 from refjs.conform.reports.results import Results
 from refjs.conform.run import Outcome, Report
@@ -138,12 +138,12 @@ class Hunt:
         if self.random_only:
             entries = []
         else:
-            sample, others = portions(entries, owned=bool(self.command))
+            sample, others = split_into_batches(entries, owned=bool(self.command))
             self._check_vectors(sample, whole=False)
             self._check_vectors(others, whole=True)
         end = max(self._began + seconds, time.monotonic() + _LEAST)
         operated = Operated(self.url, self.command, self.release, entries if self.command else ())
-        self._location = at_any_port(self.url) if self.command and operated.apart else self.url
+        self._location = url_with_any_port(self.url) if self.command and operated.apart else self.url
         searches: dict[Connection, BaseProcess] = {}
         try:
             if operated.apart:
@@ -178,10 +178,12 @@ class Hunt:
 
     def _survey_server(self) -> list[Entry]:
         """Detect the server's levels, and return the vectors that remain to be run."""
-        survey = survey_server(self.url or None, self.command or None, self.release or None, self.levels)
+        survey = detect_server_levels(self.url or None, self.command or None, self.release or None, self.levels)
         entries, decided = survey.split(corpus.read())
         self._selection, self.release = survey.selection, survey.profile.checked_as
-        self.results.verdicts = survey.completed(Report(public_target(self.url, self.command), survey.profile, []), ())
+        self.results.verdicts = survey.completed(
+            Report(redacted_target_name(self.url, self.command), survey.profile, []), ()
+        )
         self._record_outcomes(decided, whole=False)
         return entries
 
@@ -228,7 +230,7 @@ class Hunt:
     def _check_restart_vectors(self, operated: Operated) -> None:
         """Run the next batch of the vectors that restart or reconfigure a server."""
         try:
-            report = operated.check_some()
+            report = operated.check_next_batch()
         except TargetError as error:
             self.results.untried.append(f"Some vectors that restart the server did not run. {error}")
             self._record_outcomes(operated.close())
@@ -255,7 +257,7 @@ class Hunt:
         relevant = [each for each in self.results.failures if self.strict or each.imitation is None]
         findings: list[Deviation] = []
         with recorded(self.results.errors, "grouping the failures"):
-            self.deviations = findings = findings_of(relevant, self._passes)
+            self.deviations = findings = group_into_findings(relevant, self._passes)
         for finding in findings:
             if known.isdisjoint(each.id for each in finding.failures):
                 self.report(finding)
@@ -345,10 +347,10 @@ class Hunt:
                 self._caught.setdefault(connection, []).append(finding.trace)
                 with recorded(self.results.errors, "describing a difference"):
                     self._record_difference(
-                        finding, failures.of_trace(finding, case, needs=need.value, minimal=minimal)
+                        finding, failures.from_trace_finding(finding, case, needs=need.value, minimal=minimal)
                     )
             case Fatal(need, reason, trace, log, suspects):
-                self._of_traces.append(failures.of_crash(trace, reason, log, needs=need.value, suspects=suspects))
+                self._of_traces.append(failures.from_crash(trace, reason, log, needs=need.value, suspects=suspects))
                 self._regroup_findings()
             case Done():
                 del self._running[connection]

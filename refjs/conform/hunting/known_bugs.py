@@ -16,9 +16,9 @@ from typing import Final, final
 import msgspec
 
 from refjs.conform import releases
-from refjs.conform.clusters.actions import phrases_of
+from refjs.conform.clusters.actions import describe_trace_actions
 from refjs.conform.clusters.comparison import Difference
-from refjs.conform.hunting.symptoms import name_of, symptom_of
+from refjs.conform.hunting.symptoms import short_step_name, symptom_of
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Step, Trace
 
@@ -54,7 +54,7 @@ class KnownBug(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def explains(self, trace: Trace, symptom: str) -> bool:
         """Return whether the bug can cause ``symptom`` in ``trace``."""
-        return self.matches(map(line_of, trace.steps), symptom)
+        return self.matches(map(step_search_text, trace.steps), symptom)
 
     def matches(self, steps: Iterable[str], symptom: str) -> bool:
         """Return whether the bug can cause ``symptom`` after the steps that are described by ``steps``."""
@@ -71,9 +71,11 @@ def read(path: Path = FILE) -> list[KnownBug]:
 
 
 @cache
-def fixed_after(release: str) -> list[KnownBug]:
+def bugs_fixed_after(release: str) -> list[KnownBug]:
     """Return the bugs that ``release`` has and that a later release has fixed."""
-    return [bug for bug in read(FIXED_FILE) if any(releases.last_failing(each, release) for each in bug.vectors)]
+    return [
+        bug for bug in read(FIXED_FILE) if any(releases.last_failing_releases(each, release) for each in bug.vectors)
+    ]
 
 
 def match(finding: Finding, *, is_shrunk: bool = False) -> KnownBug | None:
@@ -85,20 +87,20 @@ def match(finding: Finding, *, is_shrunk: bool = False) -> KnownBug | None:
     """
     if not finding.nats_release:
         return None
-    bugs, symptom = [*fixed_after(finding.nats_release) * is_shrunk, *read()], " ".join(symptom_of(finding))
+    bugs, symptom = [*bugs_fixed_after(finding.nats_release) * is_shrunk, *read()], " ".join(symptom_of(finding))
     symptoms = (symptom, *_CONTENTS) if is_shrunk and _OF_CONTENTS.search(symptom) else (symptom,)
     return next((bug for each in symptoms for bug in bugs if bug.explains(finding.trace, each)), None)
 
 
-def match_in_cluster(difference: Difference) -> KnownBug | None:
+def find_known_cluster_bug(difference: Difference) -> KnownBug | None:
     """Return the first known bug of a nats-server cluster that explains a difference."""
-    steps = [each.replace('"', "") for each in phrases_of(difference.trace)]
+    steps = [each.replace('"', "") for each in describe_trace_actions(difference.trace)]
     return next((bug for bug in read(CLUSTER_FILE) if bug.matches(steps, difference.symptom)), None)
 
 
-def line_of(step: Step) -> str:
+def step_search_text(step: Step) -> str:
     """Return a step's name followed by its JSON without quotation marks, which is what the patterns search."""
-    return f"{name_of(step)} " + msgspec.json.encode(step).decode().replace('"', "")
+    return f"{short_step_name(step)} " + msgspec.json.encode(step).decode().replace('"', "")
 
 
 def _occur_in_order(patterns: list[str], lines: list[str]) -> bool:

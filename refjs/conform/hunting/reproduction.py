@@ -17,14 +17,14 @@ from enum import IntEnum, unique
 from typing import Any, Final, NamedTuple
 
 from refjs.conform import vector
-from refjs.conform.check_server import link_factory, reached
+from refjs.conform.check_server import link_factory, open_target_server
 from refjs.conform.clusters import actions
 from refjs.conform.corpus import OTHER_RELEASE, Entry, reason_to_skip
 from refjs.conform.deviation import Deviation
 from refjs.conform.hunting.cluster_search import ClusterPlayer
 from refjs.conform.hunting.comparisons import RESTARTING, Target, is_alive
-from refjs.conform.hunting.fatal import play_together
-from refjs.conform.hunting.scheduler import SLOWER, SLOWEST, Scheduler, Task, confirm
+from refjs.conform.hunting.fatal import play_concurrently
+from refjs.conform.hunting.scheduler import SLOWER, SLOWEST, Scheduler, Task, confirm_difference
 from refjs.conform.hunting.scripts import Need
 from refjs.conform.interpreter import VectorRun
 from refjs.conform.link import TargetError
@@ -33,12 +33,12 @@ from refjs.conform.redaction import Secrets
 from refjs.conform.reports import failures
 from refjs.conform.reports.identity import symptom_of
 from refjs.conform.reports.summary import sentence
-from refjs.conform.run import Outcome, Verdict, probe, token_of
+from refjs.conform.run import Outcome, Verdict, name_prefix_for, probe
 from refjs.conform.traces import trace
 from refjs.conform.traces.builder import Case
-from refjs.conform.traces.differences import passable_field
+from refjs.conform.traces.differences import skippable_field
 from refjs.conform.traces.run import Finding
-from refjs.terminal import printable
+from refjs.terminal import escape_control_chars
 from refjs.types.profile import profile
 
 UNREACHABLE: Final = 3
@@ -79,16 +79,16 @@ def reproduce(test: Mapping[str, Any], arguments: Sequence[str] | None = None) -
     parser.add_argument("--start", metavar="COMMAND", help="start the server with COMMAND, as in refjs conform run")
     args = parser.parse_args(arguments)
     try:
-        result, text, log = attempt(test, args.url or (None if args.start else _DEFAULT_URL), args.start)
+        result, text, log = run_reproduction_once(test, args.url or (None if args.start else _DEFAULT_URL), args.start)
         code = int(result)
     except TargetError as error:
         code, text, log = UNREACHABLE, str(error), None
     lines = Secrets.of(args.url, args.start).redact(f"{text}\n{log or ''}").splitlines()
-    sys.stdout.write("".join(f"{printable(line)}\n" for line in lines))
+    sys.stdout.write("".join(f"{escape_control_chars(line)}\n" for line in lines))
     return code
 
 
-def attempt(test: Mapping[str, Any], url: str | None, start: str | None) -> Attempt:
+def run_reproduction_once(test: Mapping[str, Any], url: str | None, start: str | None) -> Attempt:
     """Run a reproduction once. Raise ``TargetError`` if the server is unreachable at the start."""
     if "cluster" in test:
         return _reproduce_in_cluster(test, url, start)
@@ -107,12 +107,12 @@ def _judge_attempt(test: Mapping[str, Any], found: Sequence[Deviation], *, is_co
 
 def _reproduce_vector(test: Mapping[str, Any], url: str | None, start: str | None) -> Attempt:
     script = vector.build(dict(test["vector"]))
-    with reached(url, start) as (connect, pool):
+    with open_target_server(url, start) as (connect, pool):
         if reason := reason_to_skip(script, probe(connect, test.get("release"))):
             result = Result.CORRECT if reason.startswith(OTHER_RELEASE) else Result.UNDECIDED
             return Attempt(result, f"The test was skipped: {reason}.")
         link = connect() if pool is None or script.need is None else pool.connect(script)
-        played = VectorRun(link, {"u": token_of(secrets.token_hex(8))})
+        played = VectorRun(link, {"u": name_prefix_for(secrets.token_hex(8))})
         try:
             if reason := link.admit(script):
                 return Attempt(Result.UNDECIDED, _NEEDS_START if pool is None else f"The test was {reason}.")
@@ -125,7 +125,7 @@ def _reproduce_vector(test: Mapping[str, Any], url: str | None, start: str | Non
             with suppress(TargetError):
                 link.close_all()
     outcome = Outcome(Entry("", "", script), Verdict.FAILED, failures=played.failures, names=played.scope)
-    found = failures.of_outcome(outcome, is_served=lambda _: test["symptom"][1] != "missing")
+    found = failures.from_vector_outcome(outcome, is_served=lambda _: test["symptom"][1] != "missing")
     last = played.failures[-1] if played.failures else None
     judged = _judge_attempt(test, found, is_complete=last is None or last.lets_go_on)
     return judged if log is None else Attempt(Result.SHOWN, "The server crashed.", log)
@@ -137,7 +137,7 @@ def _reproduce_in_cluster(test: Mapping[str, Any], url: str | None, start: str |
     with OwnedServer(start, url) as server:
         release = probe(link_factory(server.target), test.get("release")).checked_as
     player = ClusterPlayer(start, profile(release), strict=bool(test.get("strict")))
-    found = player.replay(actions.from_json(test["cluster"]))
+    found = player.replay(actions.cluster_trace_from_json(test["cluster"]))
     if found is not None and found.fatal:
         return Attempt(Result.SHOWN, sentence(found), found.log)
     return _judge_attempt(test, [] if found is None else [found], is_complete=False)
@@ -154,16 +154,16 @@ def _reproduce_trace(test: Mapping[str, Any], url: str | None, start: str | None
         release = probe(link_factory(address), test.get("release")).checked_as
         target = Target(address, profile(release), strict=bool(test.get("strict")))
         if server is not None:
-            target = target.owning(server)
+            target = target.with_owned_server(server)
             for setup in dict.fromkeys(each.shared() for one in traces for each in trace.setups_of(one)):
-                if reason := setups.obstacle(server, setup):
+                if reason := setups.try_setup(server, setup):
                     return Attempt(Result.UNDECIDED, f"This reproduction configures the server. {reason}")
         if need is Need.RESTARTS:
             target = target._replace(factors=RESTARTING)
         error, finding = "", None
         try:
             if test["symptom"][1] == "crash":
-                play_together(target, traces)
+                play_concurrently(target, traces)
             else:
                 finding = _play_past_differences(target, played, need, test)
         except TargetError as failed:
@@ -177,14 +177,14 @@ def _reproduce_trace(test: Mapping[str, Any], url: str | None, start: str | None
         return _CORRECT
     if finding.inconclusive:
         return Attempt(Result.UNDECIDED, "The two runs disagreed, or the machine was too busy. Try again.")
-    return _judge_attempt(test, failures.of_trace(finding, Case("", "", (), played)), is_complete=False)
+    return _judge_attempt(test, failures.from_trace_finding(finding, Case("", "", (), played)), is_complete=False)
 
 
 def _play_past_differences(target: Target, played: trace.Trace, need: Need, test: Mapping[str, Any]) -> Finding | None:
     """Play a trace, and play it again without each field that differs before the reproduction's own difference."""
     while (finding := next(_play_at_two_speeds(target, played, need), None)) is not None:
-        field = passable_field(finding.mismatch)
-        found = failures.of_trace(finding, Case("", "", (), played))
+        field = skippable_field(finding.mismatch)
+        found = failures.from_trace_finding(finding, Case("", "", (), played))
         if not field or field in target.passed or _judge_attempt(test, found, is_complete=False).result is Result.SHOWN:
             break
         target = target._replace(passed=(*target.passed, field))
@@ -196,7 +196,7 @@ def _play_at_two_speeds(target: Target, played: trace.Trace, need: Need) -> Iter
     results: list[Finding | None] = []
 
     def task() -> Task[None]:
-        results.append((yield from confirm(played, (SLOWER, SLOWEST))))
+        results.append((yield from confirm_difference(played, (SLOWER, SLOWEST))))
 
     need = Need.TIME if need is Need.RESTARTS and not trace.has_restarts(played) else need
     with closing(Scheduler(target.comparison(need))) as scheduler:

@@ -57,7 +57,7 @@ class Comparison(Protocol):
         """Abort the running traces and delete their streams."""
 
 
-def confirm(trace: Trace, speeds: Sequence[int]) -> Task[Finding | None]:
+def confirm_difference(trace: Trace, speeds: Sequence[int]) -> Task[Finding | None]:
     """Play ``trace`` once at each of the given speeds to confirm that the server differs from refjs.
 
     Returns None as soon as one run shows no difference. If every run differs from refjs, the difference from the last

@@ -11,12 +11,12 @@ from random import Random
 from typing import Final, final
 
 from refjs.conform.families import FAMILIES, hunted
-from refjs.conform.families.needs import applies_to
+from refjs.conform.families.needs import is_trace_applicable
 from refjs.conform.generator.draft import Option
-from refjs.conform.generator.generate import ANY_SERVER, WITH_RESTARTS, Generated, generate
-from refjs.conform.traces.builder import Case, depends_on_time, needs_time
-from refjs.conform.traces.compare import Observations, observe
-from refjs.conform.traces.run import try_here
+from refjs.conform.generator.generate import ANY_SERVER, WITH_RESTARTS, Generated, generate_trace
+from refjs.conform.traces.builder import Case, depends_on_time, has_pause
+from refjs.conform.traces.compare import Observations, normalize_recording
+from refjs.conform.traces.run import try_play_on_refjs
 from refjs.conform.traces.trace import Restart, Trace, has_restarts, restarts_of, setups_of
 from refjs.types.profile import DEFAULT, Profile
 
@@ -58,11 +58,11 @@ class Part(Enum):
         return self is (Part.KILLS if restarts_of(trace)[0].kill else Part.STOPS)
 
 
-def need_of(trace: Trace) -> Need:
+def trace_requirement(trace: Trace) -> Need:
     """Return whether ``trace`` needs server restarts, real time or only requests."""
     if has_restarts(trace):
         return Need.RESTARTS
-    return Need.TIME if needs_time(trace) or depends_on_time(trace) else Need.NOTHING
+    return Need.TIME if has_pause(trace) or depends_on_time(trace) else Need.NOTHING
 
 
 def generated(need: Need, profile: Profile, seed: int, part: Part = Part.ALL) -> Iterator[Case]:
@@ -75,8 +75,8 @@ def generated(need: Need, profile: Profile, seed: int, part: Part = Part.ALL) ->
     unusual = hunted.CONFIGURING if part is Part.SETUPS else [each for each in hunted.FAMILIES if each not in ordinary]
     orders: list[list[Case]] = []
     for families in (unusual, ordinary):
-        needed = (case for family in families for case in family() if need_of(case.trace) is need)
-        cases = [case for case in needed if part.includes(case.trace) and applies_to(case.trace, profile)]
+        needed = (case for family in families for case in family() if trace_requirement(case.trace) is need)
+        cases = [case for case in needed if part.includes(case.trace) and is_trace_applicable(case.trace, profile)]
         Random(seed).shuffle(cases)  # noqa: S311 - not a secret
         orders.append(
             _interleave_by_kind(_interleave_by_kind(cases, lambda case: case.title), lambda case: case.rules[0])
@@ -122,7 +122,7 @@ class RandomCases:
         for number in count():
             # Each search has its own numbers, so that no two of them begin their traces in the same way.
             own = number * len(Need) * len(Part) + [*Need].index(self._need) * len(Part) + [*Part].index(self._part)
-            self._latest = generate(
+            self._latest = generate_trace(
                 self._seed, own, {**self._batch_options(number // BATCH), **self._lacking}, self._profile
             )
             if has_restarts(self._latest.trace) == (self._need is Need.RESTARTS):
@@ -142,4 +142,8 @@ class RandomCases:
     def expect(self, trace: Trace, profile: Profile) -> Observations:
         """Return the replies of refjs to ``trace``. Those to the latest random trace are already known."""
         latest = self._latest
-        return observe(latest.recording) if latest is not None and latest.trace is trace else try_here(trace, profile)
+        return (
+            normalize_recording(latest.recording)
+            if latest is not None and latest.trace is trace
+            else try_play_on_refjs(trace, profile)
+        )

@@ -192,11 +192,11 @@ class Searcher:
         task = self._task
         target = Target(server.target if server else task.url, profile(task.release), strict=task.strict)
         if server is not None and task.need is Need.RESTARTS:
-            target = target.owning(server)._replace(factors=RESTARTING)
+            target = target.with_owned_server(server)._replace(factors=RESTARTING)
         if not task.random_only:
             chosen = generated(task.need, target.profile, task.seed, task.part)
-            self._generated += self._supported_cases(server, task.selection.of_generated(chosen))
-        drawn = RandomCases(task.need, task.seed, target.profile, task.part, task.selection.lacking_options())
+            self._generated += self._supported_cases(server, task.selection.select_generated_cases(chosen))
+        drawn = RandomCases(task.need, task.seed, target.profile, task.part, task.selection.fixed_trace_options())
         target = target._replace(expect=drawn.expect, at_first=_TIMED_AT_FIRST, passed=self._causes.passed)
         scheduler = Scheduler(target.comparison(task.need))
         triage = Triage(scheduler, self._causes, self._send_cause)
@@ -208,9 +208,9 @@ class Searcher:
             for each in self._receive():
                 if isinstance(each, Trace):
                     scheduler.avoid(each)
-                    self._shrinker.learn(each)
+                    self._shrinker.skip_similar_culprits(each)
                 else:
-                    triage.learn(each)
+                    triage.record_external_finding(each)
             self._shrinker.report_finished()
             return self._is_over()
 
@@ -233,7 +233,7 @@ class Searcher:
 
     def _supported_cases(self, server: OwnedServer | None, cases: Iterator[Case]) -> Iterator[Case]:
         """Yield the cases whose set-ups the server supports, and report the others as not tried."""
-        obstacle = cache(partial(setups.obstacle, server)) if server else lambda _: "They need --start."
+        obstacle = cache(partial(setups.try_setup, server)) if server else lambda _: "They need --start."
         left_out = Counter[tuple[str, str]]()
         reasons: dict[str, str] = {}
         for case in cases:
@@ -281,8 +281,8 @@ class Searcher:
     def _cases(self, server: OwnedServer | None, drawn: RandomCases) -> Iterator[Case]:
         """Yield random traces and generated cases in turns. Traces with restarts take turns by the batch."""
         task, credit = self._task, 0
-        can_draw = task.part is not Part.SETUPS or (server is not None and not setups.obstacle(server, _WITH_ACCOUNTS))
-        randoms = task.selection.of_random(drawn) if can_draw else iter(())
+        can_draw = task.part is not Part.SETUPS or (server is not None and not setups.try_setup(server, _WITH_ACCOUNTS))
+        randoms = task.selection.restrict_random_cases(drawn) if can_draw else iter(())
         turn = BATCH if task.need is Need.RESTARTS else 1
         while can_draw or self._generated:
             for case in islice(randoms, turn):

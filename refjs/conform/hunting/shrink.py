@@ -12,13 +12,23 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from refjs.conform.hunting.scheduler import SLOWER, SLOWEST, UNTIMED, URGENT, Batch, Task, confirm
-from refjs.conform.hunting.scripts import Need, need_of
-from refjs.conform.hunting.symptoms import Symptom, has_no_effect, shows, symptom_of
+from refjs.conform.hunting.scheduler import SLOWER, SLOWEST, UNTIMED, URGENT, Batch, Task, confirm_difference
+from refjs.conform.hunting.scripts import Need, trace_requirement
+from refjs.conform.hunting.symptoms import Symptom, has_no_effect, has_symptom, symptom_of
 from refjs.conform.matching import Json
 from refjs.conform.traces.compare import Mismatch
 from refjs.conform.traces.run import Finding
-from refjs.conform.traces.trace import REST, Connect, Disconnect, Request, Restart, Send, Step, Trace, configures
+from refjs.conform.traces.trace import (
+    REST,
+    Connect,
+    Disconnect,
+    Request,
+    Restart,
+    Send,
+    Step,
+    Trace,
+    is_server_config_step,
+)
 
 _PACE: Final = 15
 _SETTLE: Final = 300
@@ -57,17 +67,17 @@ def shrink(finding: Finding) -> Task[Finding | None]:
     """
     trace, symptom = finding.trace, symptom_of(finding)
     steps = [step for step in trace.steps if not isinstance(step, Restart) and not step.account]
-    if steps and need_of(trace) is not Need.NOTHING:
+    if steps and trace_requirement(trace) is not Need.NOTHING:
         (plain,) = yield Batch([Trace(steps=steps, end=trace.end)], UNTIMED)
-        if shows(plain, symptom) and (small := (yield from _shrink_at_speed(plain, UNTIMED))):
+        if has_symptom(plain, symptom) and (small := (yield from _shrink_at_speed(plain, UNTIMED))):
             return small
     small = yield from _shrink_at_speed(finding, URGENT)
     return small or (yield from _confirm_symptom(trace, symptom))
 
 
 def _confirm_symptom(trace: Trace, symptom: Symptom) -> Task[Finding | None]:
-    found = yield from confirm(trace, (SLOWER, SLOWEST))
-    return found if shows(found, symptom) else None
+    found = yield from confirm_difference(trace, (SLOWER, SLOWEST))
+    return found if has_symptom(found, symptom) else None
 
 
 def _shrink_at_speed(finding: Finding, speed: int) -> Task[Finding | None]:
@@ -80,7 +90,7 @@ def _shrink_at_speed(finding: Finding, speed: int) -> Task[Finding | None]:
     ]
     if len(idle) > 1:  # One attempt usually removes a third of a random trace.
         (found,) = yield Batch([_apply_edits(finding.trace, idle)], speed)
-        small = found if shows(found, symptom) else small
+        small = found if has_symptom(found, symptom) else small
     for choose in (_step_removal_edits, _simplifying_edits):
         size = None
         while size != _trace_size(small.trace):
@@ -124,11 +134,11 @@ def _try_edits(finding: Finding, symptom: Symptom, edits: Sequence[_Edit], speed
     while edits:
         portions = [edits[start : start + size] for start in range(0, len(edits), size)]
         findings = yield Batch([_apply_edits(trace, [*done, *portion]) for portion in portions], speed)
-        helpful = [(each, found) for each, found in zip(portions, findings, strict=True) if shows(found, symptom)]
+        helpful = [(each, found) for each, found in zip(portions, findings, strict=True) if has_symptom(found, symptom)]
         if len(helpful) > 1:
             together = [edit for portion, _ in helpful for edit in portion]
             (found,) = yield Batch([_apply_edits(trace, [*done, *together])], speed)
-            helpful = [(together, found)] if shows(found, symptom) else helpful[:1]
+            helpful = [(together, found)] if has_symptom(found, symptom) else helpful[:1]
         for portion, found in helpful:
             done += portion
             finding = found
@@ -146,9 +156,11 @@ def _trace_size(trace: Trace) -> tuple[int, int, int]:
 def _step_removal_edits(trace: Trace) -> Iterator[_Edit]:
     """Yield the removal of each step. Set-ups are removed only all together, because each depends on the last."""
     yield from (
-        _Edit(index, _STEP) for index in reversed(range(len(trace.steps))) if not configures(trace.steps[index])
+        _Edit(index, _STEP)
+        for index in reversed(range(len(trace.steps)))
+        if not is_server_config_step(trace.steps[index])
     )
-    if any(map(configures, trace.steps)) and not any(step.account for step in trace.steps):
+    if any(map(is_server_config_step, trace.steps)) and not any(step.account for step in trace.steps):
         yield _Edit(-1, _SETUPS)
 
 

@@ -9,8 +9,8 @@ from typing import Final, NamedTuple, TypeGuard
 
 from refjs.conform.endpoint import PUBLISH, endpoint_of
 from refjs.conform.matching import Json
-from refjs.conform.traces.compare import body_of
-from refjs.conform.traces.player import is_prompt
+from refjs.conform.traces.compare import json_body_of
+from refjs.conform.traces.player import is_answered_immediately
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import REST, Ack, Connect, Request, Restart, Step, Subscribe, Trace
 
@@ -37,8 +37,8 @@ class Symptom(NamedTuple):
 def symptom_of(finding: Finding) -> Symptom:
     """Return the signature of a difference, which does not depend on specific names or numbers."""
     mismatch = finding.mismatch
-    step = step_of(finding.trace, mismatch.lane)
-    request = "-ERR" if step is None else name_of(step)
+    step = find_step_by_lane(finding.trace, mismatch.lane)
+    request = "-ERR" if step is None else short_step_name(step)
     location = _NUMBER.sub("", mismatch.place)
     # Ignore the exact endpoint, because many different responses include the same configuration object.
     if ".config" in location:
@@ -46,15 +46,17 @@ def symptom_of(finding: Finding) -> Symptom:
     return Symptom(request, location, _describe_difference(mismatch.ours, mismatch.theirs))
 
 
-def shows(finding: Finding | None, symptom: Symptom) -> TypeGuard[Finding]:
+def has_symptom(finding: Finding | None, symptom: Symptom) -> TypeGuard[Finding]:
     """Return whether ``finding`` is a conclusive difference with the signature ``symptom``."""
     return finding is not None and not finding.inconclusive and symptom_of(finding) == symptom
 
 
 def cut(finding: Finding) -> Finding:
     """Truncate a finding's trace after the request that differed, if that request gets an immediate response."""
-    steps, step = finding.trace.steps, step_of(finding.trace, finding.mismatch.lane)
-    if not isinstance(step, Request) or not (is_prompt(step.subject) or name_of(step) in {PUBLISH, _DIRECT_GET}):
+    steps, step = finding.trace.steps, find_step_by_lane(finding.trace, finding.mismatch.lane)
+    if not isinstance(step, Request) or not (
+        is_answered_immediately(step.subject) or short_step_name(step) in {PUBLISH, _DIRECT_GET}
+    ):
         return finding
     if step.lane.endswith("$FI"):  # The replies to a fast batch can go to an earlier message of the batch.
         return finding
@@ -70,7 +72,7 @@ def separate(finding: Finding) -> Iterator[Finding]:
     yield finding
     steps, symptoms = list(finding.trace.steps), {symptom_of(finding)}
     for earlier, mismatch in pairwise((finding.mismatch, *finding.later)):
-        step = step_of(finding.trace, earlier.lane)
+        step = find_step_by_lane(finding.trace, earlier.lane)
         # If a step that waits for the server to settle differs, the two servers are no longer in the same state.
         is_of_state = _STATE.search(earlier.place) or earlier.lane.startswith(REST)
         if step is None or not has_no_effect(step, finding) or is_of_state:
@@ -87,10 +89,10 @@ def has_no_effect(step: Step, finding: Finding) -> bool:
     if not isinstance(step, Request):
         return False
     replies = (lanes.get(step.lane) or [None] for lanes in (finding.ours, finding.theirs))
-    return name_of(step).endswith(_READS) or all("error" in body_of(each[0]) for each in replies)
+    return short_step_name(step).endswith(_READS) or all("error" in json_body_of(each[0]) for each in replies)
 
 
-def step_of(trace: Trace, lane: str) -> Step | None:
+def find_step_by_lane(trace: Trace, lane: str) -> Step | None:
     """Return the step whose ``lane`` attribute has the given name, or None if there is no such step.
 
     Protocol errors are recorded under a name that belongs to no step.
@@ -98,7 +100,7 @@ def step_of(trace: Trace, lane: str) -> Step | None:
     return next((step for step in trace.steps if getattr(step, "lane", None) == lane), None)
 
 
-def name_of(step: Step) -> str:
+def short_step_name(step: Step) -> str:
     """Return a short name for a step, such as its API endpoint."""
     match step:
         case Request():
@@ -117,7 +119,7 @@ def features(steps: Sequence[Step]) -> frozenset[str]:
 
 
 def _step_features(step: Step) -> Iterator[str]:
-    name = name_of(step)
+    name = short_step_name(step)
     yield name
     if step.client:
         yield "client"

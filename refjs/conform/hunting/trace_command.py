@@ -19,9 +19,9 @@ from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import ANY_SERVER, CONSUMERS, STREAMS, WITH_RESTARTS, random_trace
 from refjs.conform.hunting import known_bugs
 from refjs.conform.hunting.campaign import Campaign, Source
-from refjs.conform.hunting.check import shrink_all
+from refjs.conform.hunting.check import shrink_findings
 from refjs.conform.hunting.comparisons import UNSTRETCHED, Target
-from refjs.conform.limits import MAX_SEED, whole_number
+from refjs.conform.limits import MAX_SEED, bounded_int_parser
 from refjs.conform.owned import OwnedServer
 from refjs.conform.redaction import Secrets
 from refjs.conform.traces import trace
@@ -77,7 +77,11 @@ def add_parser(subparsers: SubParsers) -> None:
         epilog=_EXAMPLES,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    count, jobs, seed = whole_number(0, _MAX_TRACES), whole_number(1, _MAX_JOBS), whole_number(-MAX_SEED, MAX_SEED)
+    count, jobs, seed = (
+        bounded_int_parser(0, _MAX_TRACES),
+        bounded_int_parser(1, _MAX_JOBS),
+        bounded_int_parser(-MAX_SEED, MAX_SEED),
+    )
     what = parser.add_mutually_exclusive_group(required=True)
     what.add_argument("file", nargs="?", type=Path, metavar="FILE", help="replay a trace that an earlier run printed")
     what.add_argument("--random", type=count, metavar="N", help="play N random traces that mix streams and consumers")
@@ -107,12 +111,12 @@ def run(args: argparse.Namespace, console: Console) -> int:
         with ExitStack() as stack, Progress("Playing traces", count) as progress:
             if args.restarts is not None:
                 server = stack.enter_context(OwnedServer(args.restarts, args.against))
-                target = target.owning(server)
+                target = target.with_owned_server(server)
             campaign.run(target, count, progress, jobs=1 if args.restarts or args.file else args.jobs)
             found = _distinct_findings(campaign.findings)
             if found and not args.no_shrink and args.file is None:
                 progress.update(description="Shrinking the differences")
-                found[:_SHRUNK] = shrink_all(target, found[:_SHRUNK])
+                found[:_SHRUNK] = shrink_findings(target, found[:_SHRUNK])
     except KeyboardInterrupt:
         interrupted = True
     _report_findings(args, console, campaign, found or _distinct_findings(campaign.findings), time.monotonic() - began)

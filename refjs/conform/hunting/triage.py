@@ -12,10 +12,10 @@ from dataclasses import field
 from enum import Enum, unique
 from typing import Final, NamedTuple, final
 
-from refjs.conform.hunting.causes import Cause, Causes, beyond
-from refjs.conform.hunting.scheduler import SLOWER, SLOWEST, Batch, Scheduler, Task, confirm
+from refjs.conform.hunting.causes import Cause, Causes, trace_avoiding_cause
+from refjs.conform.hunting.scheduler import SLOWER, SLOWEST, Batch, Scheduler, Task, confirm_difference
 from refjs.conform.hunting.shrink import shrink
-from refjs.conform.hunting.symptoms import Symptom, cut, features, separate, shows, symptom_of
+from refjs.conform.hunting.symptoms import Symptom, cut, features, has_symptom, separate, symptom_of
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace
@@ -117,7 +117,7 @@ class Triage:
             self._confirm_next(group)
 
     def _replay_without_cause(self, difference: _Difference, cause: Cause) -> None:
-        trace = beyond(difference.finding, cause) if difference.turns else None
+        trace = trace_avoiding_cause(difference.finding, cause) if difference.turns else None
         if trace is not None:
             self._scheduler.resume(self._play_trace(difference.case, trace, difference.turns))
 
@@ -130,9 +130,9 @@ class Triage:
     def _confirm_difference(self, group: _Group, difference: _Difference) -> Task[None]:
         group.confirming = True
         trace = difference.finding.trace if difference.turns else cut(difference.finding).trace
-        finding = yield from confirm(trace, (SLOWER, SLOWEST))
+        finding = yield from confirm_difference(trace, (SLOWER, SLOWEST))
         group.confirming = False
-        if not shows(finding, group.symptom):
+        if not has_symptom(finding, group.symptom):
             self.dropped[Dropped.GONE if finding is None else Dropped.CHANGED] += 1
         else:
             cause = self._causes.explain(cut(finding))
@@ -170,9 +170,9 @@ class Triage:
             self._report(cause, case)
         return cause
 
-    def learn(self, finding: Finding) -> None:
+    def record_external_finding(self, finding: Finding) -> None:
         """Spend no more time on the repetitions of a difference that another search has reported."""
-        self._apply(self._causes.learn(finding))
+        self._apply(self._causes.record_external_finding(finding))
         self._shrink_next()
 
     def _apply(self, cause: Cause) -> None:

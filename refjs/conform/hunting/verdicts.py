@@ -11,11 +11,11 @@ from dataclasses import replace
 from itertools import groupby
 from typing import Final, final
 
-from refjs.conform.access import at_any_port
+from refjs.conform.access import url_with_any_port
 from refjs.conform.check_server import check_server, link_factory
 from refjs.conform.corpus import Entry
 from refjs.conform.interpreter import CLOSED
-from refjs.conform.levels import is_exclusive
+from refjs.conform.levels import needs_global_subjects
 from refjs.conform.link import CANNOT_CONNECT
 from refjs.conform.owned import OwnedServer
 from refjs.conform.owned.server_pool import ServerPool
@@ -35,7 +35,7 @@ Between batches, the main process reads the results of the search processes.
 """
 
 
-def portions(entries: Sequence[Entry], *, owned: bool) -> Sequence[Sequence[Entry]]:
+def split_into_batches(entries: Sequence[Entry], *, owned: bool) -> Sequence[Sequence[Entry]]:
     """Split the vectors into two batches, a small sample from all areas and then the remaining vectors.
 
     If refjs starts the server (``owned``), both batches omit the vectors that restart or reconfigure it, which run
@@ -43,7 +43,7 @@ def portions(entries: Sequence[Entry], *, owned: bool) -> Sequence[Sequence[Entr
     """
     plain = [entry for entry in entries if entry.vector.need is None or not owned]
     areas = (list(group) for _, group in groupby(plain, lambda entry: entry.area))
-    sample = {id(entry) for area in areas for entry in area[::_SAMPLE] if not is_exclusive(entry.vector)}
+    sample = {id(entry) for area in areas for entry in area[::_SAMPLE] if not needs_global_subjects(entry.vector)}
     return [entry for entry in plain if id(entry) in sample], [entry for entry in plain if id(entry) not in sample]
 
 
@@ -72,7 +72,7 @@ class Operated:
         """Return the number of vectors that have not run yet."""
         return len(self._left)
 
-    def check_some(self) -> Report:
+    def check_next_batch(self) -> Report:
         """Run the next batch of vectors, and retry each failure once in case a server was slow to start.
 
         Raises ``TargetError`` if the server cannot be started.
@@ -82,7 +82,7 @@ class Operated:
         count = _AT_ONCE if self.apart else len(self._left)
         chosen, self._left = self._left[:count], self._left[count:]
         if self._bench is None:
-            pool = ServerPool(self._command, at_any_port(self._url) if self.apart else self._url)
+            pool = ServerPool(self._command, url_with_any_port(self._url) if self.apart else self._url)
             self._bench = pool.__enter__()
         report = self._run_vectors(chosen, self._bench)
         failed = [each.entry for each in report.outcomes if each.verdict is Verdict.FAILED]

@@ -15,7 +15,7 @@ from typing import Final
 
 from refjs.conform.link import TargetError
 from refjs.conform.matching import Json
-from refjs.conform.redaction import public_command
+from refjs.conform.redaction import redact_command
 
 UNSUPPORTED: Final = 77
 """The exit code with which an adapter reports that its server has no equivalent of a setting."""
@@ -45,14 +45,14 @@ def complete(
     return ours | {key: value for key, value in settings.items() if key != "jetstream"}
 
 
-def written(settings: Mapping[str, Json], adapter: str = "", action: str = "start") -> bytes:
+def render_config_file(settings: Mapping[str, Json], adapter: str = "", action: str = "start") -> bytes:
     """Return the configuration file for ``settings``. ``action`` is ``start`` or ``reload``.
 
     Raises ``UnsupportedError`` if the adapter declines the settings, and ``TargetError`` if the adapter fails.
     """
     if not adapter:
         return "".join(f"{key}: {json.dumps(value)}\n" for key, value in settings.items()).encode()
-    name = f"The adapter `{public_command(adapter)}`"
+    name = f"The adapter `{redact_command(adapter)}`"
     try:
         ran = subprocess.run(  # noqa: S603 (the user's own command)
             [*shlex.split(adapter), action],

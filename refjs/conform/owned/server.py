@@ -18,9 +18,9 @@ from refjs.conform.access import ANY_PORT, LOOPBACK, access_of
 from refjs.conform.link import TargetError, parse_url
 from refjs.conform.matching import Json
 from refjs.conform.owned import configuration
-from refjs.conform.redaction import Secrets, public_command
+from refjs.conform.redaction import Secrets, redact_command
 from refjs.processes import supervisor
-from refjs.processes.ports import free_port
+from refjs.processes.ports import find_free_port
 from refjs.processes.supervisor import poll_for
 
 HOST: Final = LOOPBACK
@@ -74,7 +74,7 @@ class OwnedServer:
         self.is_earlier = False
         """Whether the next start runs the earlier program."""
         self._words = _words(_EARLIER.sub("", _ADAPTED.sub(_CONFIG, command)))
-        self._command = public_command(command)
+        self._command = redact_command(command)
         self._secrets = Secrets.of(url, command)
         self._url = url or f"nats://{HOST}:{_PORT}"
         if _PORT in self._url and not self._has_placeholder(_PORT) and not self.configurable:
@@ -232,7 +232,7 @@ class OwnedServer:
     def await_exit(self, seconds: float) -> None:
         """Wait up to ``seconds`` for the running server to exit by itself. Call ``stop`` afterwards."""
         assert self._process is not None, "the server is not running"
-        supervisor.await_group(self._process, seconds)
+        supervisor.wait_for_group_exit(self._process, seconds)
 
     def forget(self) -> None:
         """Kill the server, delete its store and discard its custom settings."""
@@ -265,7 +265,7 @@ class OwnedServer:
         return self._home / f"server{self._suffix}"
 
     def _new_address(self) -> tuple[str, int]:
-        return parse_url(self._url.replace(_PORT, str(free_port())))
+        return parse_url(self._url.replace(_PORT, str(find_free_port())))
 
     def _has_placeholder(self, placeholder: str) -> bool:
         return any(placeholder in word for word in self._words)
@@ -289,7 +289,7 @@ class OwnedServer:
     def _render_config(self, settings: Mapping[str, Json], action: str) -> bytes:
         ours = configuration.complete(self.name, self._address, self._store, self._cluster, settings)
         try:
-            return configuration.written(ours, self._adapter, action)
+            return configuration.render_config_file(ours, self._adapter, action)
         except TargetError as error:
             raise type(error)(self._secrets.redact(str(error))) from None
 
@@ -299,7 +299,7 @@ class OwnedServer:
         if process is None:
             return True
         supervisor.signal_group(process, number)
-        ended = supervisor.await_group(process, _STOP_SECONDS if seconds is None else seconds)
+        ended = supervisor.wait_for_group_exit(process, _STOP_SECONDS if seconds is None else seconds)
         supervisor.kill_group(process)
         self._reap.detach()
         return ended
@@ -317,7 +317,7 @@ def _words(command: str) -> list[str]:
     try:
         words = shlex.split(command)
     except ValueError as error:
-        raise TargetError(f"Cannot parse the command `{public_command(command)}`: {error}.") from error
+        raise TargetError(f"Cannot parse the command `{redact_command(command)}`: {error}.") from error
     if not words:
         raise TargetError("The command that starts the server is empty.")
     return words

@@ -7,13 +7,13 @@ from collections.abc import Mapping, Sequence
 from types import TracebackType
 from typing import Final, Self, final
 
-from refjs.conform.access import at_any_port
+from refjs.conform.access import url_with_any_port
 from refjs.conform.link import Arrival, Link, SocketLink, TargetError, parse_url
 from refjs.conform.matching import Json
 from refjs.conform.owned.configuration import UnsupportedError
 from refjs.conform.owned.server import HOST, OwnedServer
 from refjs.conform.vector import Need, Operation, Reload, Restart, Start, Stop, Vector
-from refjs.processes.ports import free_port
+from refjs.processes.ports import find_free_port
 from refjs.types.units import Nanos
 
 NO_SETTING: Final = "not run: the adapter cannot express the vector's settings"
@@ -33,7 +33,7 @@ class ServerGroup:
         """Whether the servers must be reset before the next vector uses them."""
 
     @property
-    def configurable(self) -> bool:
+    def is_configurable(self) -> bool:
         """Whether the servers accept a configuration file."""
         return self._servers[self._first].configurable
 
@@ -48,7 +48,7 @@ class ServerGroup:
         """Return the output of the first server that has crashed, or None if none has."""
         return next(filter(None, (server.crash_log() for server in self._servers.values())), None)
 
-    def prepare(self, settings: Mapping[str, Json] | None = None) -> None:
+    def start_stopped_servers(self, settings: Mapping[str, Json] | None = None) -> None:
         """Start all stopped servers in the group.
 
         If ``tainted`` is set or ``settings`` is given, the servers are first killed and their stores are deleted.
@@ -85,7 +85,7 @@ class ServerPool:
     def __init__(self, command: str, url: str | None = None) -> None:
         self._command = command
         self._server = OwnedServer(command, url)
-        self._other_url = at_any_port(url or "")
+        self._other_url = url_with_any_port(url or "")
         self.apart = self._server.takes_address
         """Whether the vectors that need to control a server get dedicated servers."""
         self._racks = [ServerGroup({"": self._server})]
@@ -113,7 +113,7 @@ class ServerPool:
         return self._server.target
 
     @property
-    def at_a_time(self) -> int:
+    def max_concurrent_vectors(self) -> int:
         """The number of vectors that can restart a server at the same time."""
         return _AT_A_TIME if self.apart else 1
 
@@ -131,7 +131,7 @@ class ServerPool:
     def restore(self) -> None:
         """Start the shared server again if a vector that had to borrow it has left it stopped."""
         if not self.apart:
-            self._racks[0].prepare()
+            self._racks[0].start_stopped_servers()
 
     def close(self) -> None:
         """Stop all servers and delete their stores."""
@@ -151,7 +151,7 @@ class ServerPool:
 
 def _configure_routes(servers: Mapping[str, OwnedServer]) -> None:
     """Configure routes so that the servers form a cluster when they start."""
-    ports = {name: free_port() for name in servers}
+    ports = {name: find_free_port() for name in servers}
     for name, server in servers.items():
         routes = [f"nats://{HOST}:{port}" for other, port in ports.items() if other != name]
         block: dict[str, Json] = {"name": "oracle", "host": HOST, "port": ports[name], "routes": routes}
@@ -173,7 +173,7 @@ class OwnedLink(Link):
         self._prepared = False
 
     def grants(self, need: Need) -> bool:
-        return need is Need.RESTART or self._rack.configurable
+        return need is Need.RESTART or self._rack.is_configurable
 
     def credentials(self, conn: str, /) -> Mapping[str, str]:
         return self._sockets.credentials(conn)
@@ -229,5 +229,5 @@ class OwnedLink(Link):
 
     def _prepare_servers(self, settings: Mapping[str, Json] | None = None) -> None:
         if not self._prepared:
-            self._rack.prepare(settings)
+            self._rack.start_stopped_servers(settings)
             self._prepared = True

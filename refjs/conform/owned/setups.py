@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from refjs.account.claims.nkey import Role, encode_public
+from refjs.account.claims.nkey import Role, encode_public_key
 from refjs.conform.link import SocketLink, TargetError
 from refjs.conform.matching import Json
 from refjs.conform.owned.configuration import UnsupportedError
@@ -38,13 +38,13 @@ _OPERATOR: Final = "operator"
 SYSTEM: Final = "system"
 
 
-def perform(server: OwnedServer, step: Restart) -> None:
+def perform_restart(server: OwnedServer, step: Restart) -> None:
     """Restart ``server`` as a step of a trace says. Raise ``UnsupportedError`` if it cannot have the step's set-up."""
     setup = step.setup
     if setup is None:
         server.restart(kill=step.kill)
         return
-    settings = settings_of(setup)
+    settings = settings_for_setup(setup)
     if settings and not server.configurable:
         raise UnsupportedError("The start command has no {config}.")
     if setup.earlier and not server.has_earlier:
@@ -54,14 +54,14 @@ def perform(server: OwnedServer, step: Restart) -> None:
     server.start(settings)
 
 
-def obstacle(server: OwnedServer, setup: Setup) -> str:
+def try_setup(server: OwnedServer, setup: Setup) -> str:
     """Try a set-up on an empty store. Return why ``server`` cannot have it, or an empty string if it can."""
     link = SocketLink(server.target)
     try:
         if setup.accounts and link.login:
             return "The server has its own login."
         trace = Trace(steps=[Restart(at=0, kill=True, setup=setup)], end=0)
-        (recording,) = play(link, [trace], ["probe"], restart=lambda step: perform(server, step), login=login)
+        (recording,) = play(link, [trace], ["probe"], restart=lambda step: perform_restart(server, step), login=login)
         if recording.errors:
             return "The server refused the login of an account."
         if setup.accounts and not recording.needs_login:
@@ -74,7 +74,7 @@ def obstacle(server: OwnedServer, setup: Setup) -> str:
     return ""
 
 
-def settings_of(setup: Setup) -> dict[str, Json]:
+def settings_for_setup(setup: Setup) -> dict[str, Json]:
     """Return the settings of a set-up, with nats-server's names."""
     limits = {"max_ack_pending": setup.max_ack_pending, "max_request_batch": setup.max_request_batch}
     storage = {name: getattr(setup, name) for name in ("key", "prev_key", "cipher", "sync_interval")}
@@ -130,7 +130,7 @@ def _user_settings(account: Account, user: User) -> Json:
         "subscribe": _drop_empty_fields({"allow": [*user.allow_subscribe], "deny": [*user.deny_subscribe]}),
     }
     return _drop_empty_fields(
-        {"user": account.name_of(user), "password": PASSWORD, "permissions": _drop_empty_fields(permissions)}
+        {"user": account.login_name_of(user), "password": PASSWORD, "permissions": _drop_empty_fields(permissions)}
     )
 
 
@@ -163,7 +163,7 @@ def _encode_base64url(data: bytes) -> str:
 
 
 def _public_key(role: Role, name: str) -> str:
-    return encode_public(role, bytes(_derive_signing_key(role, name).verify_key))
+    return encode_public_key(role, bytes(_derive_signing_key(role, name).verify_key))
 
 
 @lru_cache(1024)

@@ -16,7 +16,7 @@ from refjs.conform.deviation import Deviation
 from refjs.conform.matching import Json, is_matcher
 from refjs.conform.reports.as_vector import NoVectorError
 from refjs.conform.reports.as_wire import SAMPLE
-from refjs.conform.reports.contrast import Kind, contrast_of
+from refjs.conform.reports.contrast import Kind, classify_deviation
 
 Object: TypeAlias = Mapping[str, Json]
 
@@ -102,12 +102,12 @@ sys.exit(1 if DIFFERENCES else 0)
 """
 
 
-def client_program_of(script: Object, finding: Deviation) -> str:
+def render_client_program(script: Object, finding: Deviation) -> str:
     """Return a nats-py program that performs a vector's steps.
 
     Raises ``NoVectorError`` if nats-py cannot perform a step, or if the program could not show ``finding``.
     """
-    contrast = contrast_of(finding)
+    contrast = classify_deviation(finding)
     is_hidden = contrast.kind in {Kind.FURTHER, Kind.TIMING, Kind.ORDER, Kind.CLOSED} or finding.imitation is not None
     if is_hidden or finding.fatal or any(field in _UNCHECKED for field in contrast.members):
         raise NoVectorError("The program cannot show this difference.")

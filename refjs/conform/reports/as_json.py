@@ -6,11 +6,11 @@ import json
 
 from refjs.conform.clusters import actions
 from refjs.conform.deviation import Deviation
-from refjs.conform.levels import level_of
+from refjs.conform.levels import level_of_deviation
 from refjs.conform.matching import Json
 from refjs.conform.reports import rules
 from refjs.conform.reports.scripts import Scripts
-from refjs.conform.reports.steps import settings_in_words, steps_in_words
+from refjs.conform.reports.steps import describe_shared_settings, describe_steps
 from refjs.conform.reports.summary import sentence
 from refjs.conform.traces import trace
 
@@ -21,13 +21,13 @@ def finding_json(finding: Deviation, scripts: Scripts | None) -> dict[str, Json]
         "id": finding.id,
         "sentence": sentence(finding),
         "title": finding.title,
-        "level": level_of(finding).value,
+        "level": level_of_deviation(finding).value,
         "severity": finding.severity.value,
-        "rules": [{"id": rule, "text": rules.text_of(rule)} for rule in finding.rules],
+        "rules": [{"id": rule, "text": rules.rule_text(rule)} for rule in finding.rules],
         "rules_guessed": finding.guessed,
         "vector": finding.vector,
-        "steps": steps_in_words(finding),
-        "settings": settings_in_words(finding),
+        "steps": describe_steps(finding),
+        "settings": describe_shared_settings(finding),
         "lane": finding.lane,
         "place": finding.place,
         "also": finding.also,
@@ -48,7 +48,7 @@ def finding_json(finding: Deviation, scripts: Scripts | None) -> dict[str, Json]
         "reproduced": finding.reproduced,
         "scripts": None if scripts is None else scripts._asdict(),
         "trace": None if finding.trace is None else json.loads(trace.encode(finding.trace)),
-        "cluster_trace": None if finding.operations is None else actions.as_json(finding.operations),
+        "cluster_trace": None if finding.operations is None else actions.cluster_trace_to_json(finding.operations),
     }
 
 

@@ -16,14 +16,14 @@ from hashlib import sha256
 from itertools import pairwise
 from typing import Final, NamedTuple, TypeAlias, final
 
-from refjs.conform.differences import members_of
-from refjs.conform.frames import bytes_of, text_of
+from refjs.conform.differences import required_fields
+from refjs.conform.frames import decode_text, encode_text
 from refjs.conform.matching import Json
 from refjs.conform.reports.patterns import PREFIX, Patterns
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.compare import MEMBER, UNORDERED
 from refjs.conform.traces.player import Heard, Recording
-from refjs.conform.traces.run import record_here
+from refjs.conform.traces.run import record_on_refjs
 from refjs.conform.traces.trace import (
     ARCHIVE,
     MARK,
@@ -91,7 +91,9 @@ class _Due(NamedTuple):
     heard: Heard
 
 
-def as_vector(described: Trace | Case, profile: Profile = DEFAULT, *, checked: Collection[str] | None = None) -> Object:
+def convert_to_vector(
+    described: Trace | Case, profile: Profile = DEFAULT, *, checked: Collection[str] | None = None
+) -> Object:
     """Convert a trace or a test case to a JSON vector. Raise ``NoVectorError`` if the conversion is impossible.
 
     ``profile`` selects the nats-server release whose responses are expected. If ``checked`` is given, it names the
@@ -107,12 +109,12 @@ def as_vector(described: Trace | Case, profile: Profile = DEFAULT, *, checked: C
         raise NoVectorError("The trace has steps that only a trace can express.")
     if setups_of(trace):
         raise NoVectorError("The trace configures the server.")
-    recording = record_here(trace, PREFIX, profile)
+    recording = record_on_refjs(trace, PREFIX, profile)
     if recording.errors:
         raise NoVectorError(f"The server sends an error that closes the connection: {recording.errors[0]}.")
     steps = _Writer(trace, recording, checked).write()
     return {
-        "id": id_of(described),
+        "id": stable_vector_id(described),
         "title": described.title if isinstance(described, Case) else "Every response matches the reference",
         "requirements": [*dict.fromkeys(described.rules)] if isinstance(described, Case) else [UNKNOWN_RULE],
         "features": ["headers", "jetstream"],
@@ -121,7 +123,7 @@ def as_vector(described: Trace | Case, profile: Profile = DEFAULT, *, checked: C
     }
 
 
-def id_of(described: Trace | Case) -> str:
+def stable_vector_id(described: Trace | Case) -> str:
     """Return a stable vector ID, which consists of the main rule's ID and a hash of the case name or the trace."""
     name = described.name if isinstance(described, Case) else json.dumps([str(step) for step in described.steps])
     number = int.from_bytes(sha256(name.encode("utf-8", "surrogatepass")).digest()[:8]) % _NUMBERS + _NUMBERS
@@ -262,7 +264,7 @@ class _Writer:
         if not step.text:
             return {}
         if _VARIABLE.search(step.text) or not _is_unicode(step.text):
-            return {"base64": b64encode(bytes_of(_fill_prefix(step.text, PREFIX))).decode()}
+            return {"base64": b64encode(encode_text(_fill_prefix(step.text, PREFIX))).decode()}
         return {"text": self._fill_text(step.text)}
 
     # -- placeholders in a trace ----------------------------------------------------------------------------------
@@ -277,7 +279,7 @@ class _Writer:
     def _fill_text(self, text: str) -> str:
         if _VARIABLE.search(text):
             raise NoVectorError(f"A vector would read part of this text as a variable: {text}.")
-        text = self._patterns.fill(text)
+        text = self._patterns.substitute_variables(text)
         return _fill_prefix(_MOMENT.sub(self._replace_timestamp, text), "{{u}}")
 
     def _name_timestamps(self) -> Mapping[int, str]:
@@ -349,7 +351,7 @@ class _Writer:
         consumer = _fill_prefix(step.consumer, PREFIX)
         for lane, name in self._recording.names.items():
             consumer = consumer.replace(f"{{{lane}}}", name)
-        beginning = bytes_of(f"$JS.ACK.{consumer}.")
+        beginning = encode_text(f"$JS.ACK.{consumer}.")
         replies = dict.fromkeys(due.heard.message.reply for due in self._messages_before(number))
         return sorted((each for each in replies if each.startswith(beginning)), key=_consumer_seq)
 
@@ -359,7 +361,7 @@ class _Writer:
 
     def _fill_sequences(self, number: int, lane: str, value: str) -> str:
         replies = [due.heard.message.reply for due in self._messages_before(number) if due.lane == lane]
-        newest = [text_of(reply).split(".") for reply in replies if reply.startswith(b"$JS.ACK.")][-1:]
+        newest = [decode_text(reply).split(".") for reply in replies if reply.startswith(b"$JS.ACK.")][-1:]
         stream, consumer = (newest[0][_CONSUMER_SEQ - 1], newest[0][_CONSUMER_SEQ]) if newest else ("0", "0")
         return value.replace("{consumer}", consumer).replace("{stream}", stream)
 
@@ -400,10 +402,10 @@ class _Writer:
             assert isinstance(reply, dict | str)
             kept = reply if isinstance(reply, dict) else {}
             pattern["reply"] = {**kept, "$as": self._replies[heard.message.reply]}
-        return pattern if self._checked is None or lane in self._checked else in_brief(pattern)
+        return pattern if self._checked is None or lane in self._checked else minimal_response_pattern(pattern)
 
 
-def in_brief(pattern: Object) -> Object:
+def minimal_response_pattern(pattern: Object) -> Object:
     """Reduce a response pattern to the parts that later steps depend on: the error check and the saved variables."""
     kept: Object = {name: pattern[name] for name in ("status", "reply") if name in pattern}
     kept |= {
@@ -411,9 +413,9 @@ def in_brief(pattern: Object) -> Object:
     }
     if not isinstance(pattern.get("json"), dict):
         return kept
-    error = members_of(members_of(pattern["json"]).get("error"))
+    error = required_fields(required_fields(pattern["json"]).get("error"))
     check = {"err_code": error["err_code"]} if "err_code" in error else {"$any": True} if error else {"$absent": True}
-    return {**kept, "json": {**members_of(kept.get("json")), "error": check}}
+    return {**kept, "json": {**required_fields(kept.get("json")), "error": check}}
 
 
 def _keep_saving_parts(pattern: Json) -> Json:

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Final, final
 
 from refjs.conform import vector
-from refjs.conform.frames import text_of
+from refjs.conform.frames import decode_text
 from refjs.conform.inprocess import in_process
 from refjs.conform.interpreter import VectorRun
 from refjs.conform.link import Arrival, Link
@@ -26,7 +26,7 @@ _SENT: Final = "-> "
 _ACTUAL: Final = "<- "
 
 
-def wire_of(script: dict[str, Json], profile: Profile = DEFAULT) -> str:
+def render_wire_transcript(script: dict[str, Json], profile: Profile = DEFAULT) -> str:
     """Return a vector's protocol transcript, in which ``->`` marks the client and ``<-`` marks the server.
 
     Non-printable characters are shown as Python escape sequences, and the middle of a long transcript is left out.
@@ -90,7 +90,7 @@ class _RecordingLink(Link):
 
 
 def _split_lines(data: bytes) -> Sequence[str]:
-    return [_escape_unprintable(text_of(line)) for line in data.removesuffix(b"\r\n").split(b"\r\n")]
+    return [_escape_unprintable(decode_text(line)) for line in data.removesuffix(b"\r\n").split(b"\r\n")]
 
 
 def _escape_unprintable(line: str) -> str:

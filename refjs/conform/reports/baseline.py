@@ -22,7 +22,7 @@ from refjs.conform import json_file
 from refjs.conform.deviation import Deviation
 from refjs.conform.json_file import JsonFileError
 from refjs.conform.reports import old_baselines
-from refjs.conform.reports.grouping import findings_of
+from refjs.conform.reports.grouping import group_into_findings
 from refjs.conform.reports.passes import Passes
 from refjs.conform.reports.severity import ORDER
 from refjs.conform.reports.summary import sentence
@@ -43,7 +43,7 @@ def read(path: Path | None) -> Mapping[str, str]:
     if path is None:
         return {}
     try:
-        excused = json_file.decode(json_file.read_bytes(path), unique_keys=False)  # A repeated ID is harmless.
+        excused = json_file.decode(json_file.read_file_as_utf8(path), unique_keys=False)  # A repeated ID is harmless.
     except JsonFileError as error:
         raise BaselineError(f"{path}: {error}.") from error
     if not isinstance(excused, dict):
@@ -51,12 +51,15 @@ def read(path: Path | None) -> Mapping[str, str]:
     return {str(name): str(reason) for name, reason in excused.items()}
 
 
-def findings_under(
+def findings_with_baseline(
     baseline: Mapping[str, str], failures: Sequence[Deviation], report: Report | None
 ) -> list[Deviation]:
     """Group ``failures`` into findings, and mark the failures and findings that ``baseline`` excuses."""
-    old, by_vector = old_baselines.excuses(baseline, failures), _excuse_listed_vectors(baseline, failures)
-    by_vector |= old_baselines.of_missing_levels(baseline, failures, report)
+    old, by_vector = (
+        old_baselines.excused_by_old_entries(baseline, failures),
+        _excuse_listed_vectors(baseline, failures),
+    )
+    by_vector |= old_baselines.excused_by_missing_levels(baseline, failures, report)
     marked = [
         replace(each, excused=baseline.get(_baseline_name(each), old.get(index, by_vector.get(index))))
         for index, each in enumerate(failures)
@@ -64,10 +67,10 @@ def findings_under(
     passes = Passes(report)
     if baseline:
         # An entry may have been written for a finding that joined bugs with different fixes. It still excuses them all.
-        joined = (_excuse_whole_finding(each, baseline) for each in findings_of(marked, passes, by_fix=False))
+        joined = (_excuse_whole_finding(each, baseline) for each in group_into_findings(marked, passes, by_fix=False))
         reasons = {_key_of(each): each.excused for finding in joined for each in finding.failures}
         marked = [replace(each, excused=reasons[_key_of(each)]) for each in marked]
-    return [_excuse_whole_finding(finding, baseline) for finding in findings_of(marked, passes)]
+    return [_excuse_whole_finding(finding, baseline) for finding in group_into_findings(marked, passes)]
 
 
 def _key_of(failure: Deviation) -> Hashable:
@@ -115,9 +118,9 @@ def _excuse_whole_finding(finding: Deviation, baseline: Mapping[str, str]) -> De
     return replace(finding, excused=reason, failures=failures)
 
 
-def count_old(baseline: Mapping[str, str]) -> int:
+def count_old_entries(baseline: Mapping[str, str]) -> int:
     """Return the number of entries that have a deviation ID of release 0.2.0."""
-    return sum(map(old_baselines.is_old, baseline))
+    return sum(map(old_baselines.is_old_deviation_id, baseline))
 
 
 def write(path: Path, findings: Iterable[Deviation]) -> None:

@@ -49,7 +49,7 @@ class Contrast(NamedTuple):
     actual: Json
 
 
-def contrast_of(deviation: Deviation) -> Contrast:
+def classify_deviation(deviation: Deviation) -> Contrast:
     """Classify a deviation."""
     expected, actual = deviation.expected, deviation.came
     if deviation.lane == "-ERR" or actual in ENDINGS:
@@ -86,7 +86,7 @@ def error_of(answer: Json) -> str:
     return error_of(answer.get("json")) or error_of(answer.get("headers"))
 
 
-def endpoint(step: Step | None) -> str:
+def operation_of(step: Step | None) -> str:
     """Return a step's operation, such as ``STREAM.MSG.GET``, ``publish`` or ``ack``, or an empty string for None."""
     if isinstance(step, Ack):
         return "ack"
@@ -95,12 +95,12 @@ def endpoint(step: Step | None) -> str:
     return endpoint_of(step.subject)
 
 
-def is_read(step: Step | None) -> bool:
+def is_read_only(step: Step | None) -> bool:
     """Return whether a step is an API request that does not change the server's state."""
-    return f".{endpoint(step)}".endswith(_READS)
+    return f".{operation_of(step)}".endswith(_READS)
 
 
-def step_of(deviation: Deviation) -> Step | None:
+def failing_step(deviation: Deviation) -> Step | None:
     """Return the step whose response differs."""
     if deviation.step is not None or deviation.test is not None:
         return deviation.step
@@ -108,7 +108,7 @@ def step_of(deviation: Deviation) -> Step | None:
     return next((step for step in steps if getattr(step, "lane", None) == deviation.lane), None)
 
 
-def code_of(error: str) -> str:
+def error_code_of(error: str) -> str:
     """Return the numeric code at the start of an error message."""
     return error.partition(" ")[0]
 
@@ -120,7 +120,7 @@ def _classify_refusal(refusals: tuple[str, str], expected: Json, actual: Json) -
     if not did:
         kind = Kind.NO_ANSWER if actual is None or actual == [] else Kind.ACCEPTED
         return Contrast(kind, (), should, actual)
-    if code_of(did) == str(_NOBODY):
+    if error_code_of(did) == str(_NOBODY):
         return Contrast(Kind.NO_ANSWER, (), should or expected, did)
     return Contrast(Kind.OTHER_ERROR if should else Kind.REFUSED, (), should or expected, did)
 

@@ -11,19 +11,19 @@ from msgspec.structs import replace
 from refjs.conform.clusters.actions import ClusterTrace
 from refjs.conform.clusters.comparison import Difference
 from refjs.conform.deviation import Deviation
-from refjs.conform.differences import FieldDifference, exactly, expected_summary, of_message
+from refjs.conform.differences import FieldDifference, diff_message, exact_pattern, expected_summary
 from refjs.conform.endpoint import PUBLISH
-from refjs.conform.frames import bytes_of, headers_of, status_of
+from refjs.conform.frames import encode_text, parse_headers, parse_status
 from refjs.conform.imitation import Imitation, is_api_response
 from refjs.conform.interpreter import CLOSED, NOTHING_RECEIVED, Failure, step_index
 from refjs.conform.matching import Json
 from refjs.conform.releases import known
 from refjs.conform.reports import rules
-from refjs.conform.reports.contrast import MOMENT, Kind, contrast_of, endpoint
-from refjs.conform.reports.features import feature_in, is_unanswered, name_of_feature
+from refjs.conform.reports.contrast import MOMENT, Kind, classify_deviation, operation_of
+from refjs.conform.reports.features import feature_used_by, is_unanswered, name_of_feature
 from refjs.conform.reports.identity import id_of_failure
 from refjs.conform.reports.severity import severity_of
-from refjs.conform.reports.vector_steps import steps_of, steps_until
+from refjs.conform.reports.vector_steps import as_trace_steps, steps_until
 from refjs.conform.run import Outcome, Report
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.run import Finding
@@ -43,7 +43,7 @@ def _deduplicate_failures(failures: Iterable[Deviation]) -> list[Deviation]:
     """Complete the failures of one test, and keep only the first failure with each ID in each kind of request."""
     found: dict[tuple[str, str], Deviation] = {}
     for failure in map(_add_id_and_severity, failures):
-        found.setdefault((failure.id, endpoint(failure.step)), failure)
+        found.setdefault((failure.id, operation_of(failure.step)), failure)
     return list(found.values())
 
 
@@ -58,11 +58,13 @@ def of_vectors(report: Report, cases: Mapping[str, Case]) -> list[Deviation]:
     return [
         failure
         for outcome in failed
-        for failure in of_outcome(outcome, cases.get(outcome.entry.vector.id), is_served=served.__contains__)
+        for failure in from_vector_outcome(outcome, cases.get(outcome.entry.vector.id), is_served=served.__contains__)
     ]
 
 
-def of_outcome(outcome: Outcome, case: Case | None = None, *, is_served: Callable[[str], bool]) -> list[Deviation]:
+def from_vector_outcome(
+    outcome: Outcome, case: Case | None = None, *, is_served: Callable[[str], bool]
+) -> list[Deviation]:
     """Return the failures of one vector. ``is_served`` returns whether the server ever responded to a feature."""
     return _deduplicate_failures(_failures_of_vector(outcome, case, is_served))
 
@@ -71,17 +73,19 @@ def _find_served_features(outcome: Outcome) -> Iterator[str]:
     """Yield the features for which a vector got a response."""
     if not outcome.failures and outcome.reason:  # The vector was skipped.
         return
-    steps = steps_of(outcome.entry.vector)
+    steps = as_trace_steps(outcome.entry.vector)
     if not outcome.failures or outcome.failures[-1].lets_go_on:
-        yield from map(feature_in, steps)
+        yield from map(feature_used_by, steps)
         return
     before = steps_until(steps, (step_index(outcome.failures[-1].location) or 0) - 1)
-    yield from (feature_in(step) for step in before if endpoint(step) != PUBLISH)  # A publish may not ask for a reply.
+    yield from (
+        feature_used_by(step) for step in before if operation_of(step) != PUBLISH
+    )  # A publish may not ask for a reply.
 
 
 def _failures_of_vector(outcome: Outcome, case: Case | None, is_served: Callable[[str], bool]) -> Iterator[Deviation]:
     vector = outcome.entry.vector
-    steps, token = steps_of(vector), str(outcome.names.get("u", ""))
+    steps, token = as_trace_steps(vector), str(outcome.names.get("u", ""))
     for failure in outcome.failures:
         step = _find_checked_step(failure, steps)
         common = Deviation(
@@ -96,7 +100,7 @@ def _failures_of_vector(outcome: Outcome, case: Case | None, is_served: Callable
             releases=known(vector.id),
             needs=_NEEDS[vector.need],
         )
-        feature = feature_in(step) if is_unanswered(failure) else ""
+        feature = feature_used_by(step) if is_unanswered(failure) else ""
         if feature and not is_served(feature):
             yield replace(common, title=name_of_feature(feature), missing=True)
             return
@@ -152,7 +156,7 @@ def _neutral(value: Json, token: str) -> Json:
 # -------------------------------------------------------------------------------------------------------- traces
 
 
-def of_trace(finding: Finding, case: Case, *, needs: str = "", minimal: bool = True) -> list[Deviation]:
+def from_trace_finding(finding: Finding, case: Case, *, needs: str = "", minimal: bool = True) -> list[Deviation]:
     """Return the differences in the first message of a trace that differs from the reference."""
     trace, mismatch = finding.trace, finding.mismatch
     common = Deviation(
@@ -172,7 +176,7 @@ def of_trace(finding: Finding, case: Case, *, needs: str = "", minimal: bool = T
     )
     found = list(_failures_in_message(common))
     if not found:
-        is_layout = contrast_of(common).kind is Kind.ORDER and is_api_response(
+        is_layout = classify_deviation(common).kind is Kind.ORDER and is_api_response(
             _comparable_parts(_find_message_pair(common)[0]).get("json")
         )
         found = [replace(common, imitation=Imitation.JSON_LAYOUT if is_layout else None)]
@@ -189,12 +193,12 @@ def _find_message_pair(failure: Deviation) -> tuple[Json, Json, int]:
 
 def _failures_in_message(common: Deviation) -> Iterator[Deviation]:
     expected, actual, index = _find_message_pair(common)
-    if not isinstance(expected, dict) or not isinstance(actual, dict) or contrast_of(common).kind is Kind.TIMING:
+    if not isinstance(expected, dict) or not isinstance(actual, dict) or classify_deviation(common).kind is Kind.TIMING:
         return
     wanted, parts = _comparable_parts(expected), _comparable_parts(actual)
     if ("json" in wanted) != ("json" in parts):
         parts.setdefault("json", parts.get("text"))
-    found = of_message({name: exactly(value) for name, value in wanted.items()}, parts, {})
+    found = diff_message({name: exact_pattern(value) for name, value in wanted.items()}, parts, {})
     harmful = [each for each in found if each.imitation is None]
     if common.trace is not None and has_restarts(common.trace):
         # After a restart the comparison accepts some lost state, so only the value that it rejected is certain.
@@ -204,12 +208,12 @@ def _failures_in_message(common: Deviation) -> Iterator[Deviation]:
 
 
 def _comparable_parts(message: Json) -> dict[str, Json]:
-    """Convert a recorded message to the parts that ``of_message`` compares, with all times removed."""
+    """Convert a recorded message to the parts that ``diff_message`` compares, with all times removed."""
     timeless = _mask_timestamps(message)
     recorded = timeless if isinstance(timeless, dict) else {}
-    block = bytes_of(str(recorded.get("headers", "")))
-    code, description = status_of(block) or (None, "")
-    headers = {name: ", ".join(values) for name, values in headers_of(block).items()} if block else {}
+    block = encode_text(str(recorded.get("headers", "")))
+    code, description = parse_status(block) or (None, "")
+    headers = {name: ", ".join(values) for name, values in parse_headers(block).items()} if block else {}
     parts = {"status": code, "description": description, "headers": headers}
     parts |= {name: recorded.get(name, "") for name in ("subject", "reply")}
     return parts | {name: recorded[name] for name in ("text", "json") if name in recorded}
@@ -225,12 +229,12 @@ def _mask_timestamps(value: Json) -> Json:
 
 def _guess_rules(failure: Deviation) -> Deviation:
     """Guess the rules for a random trace, and for a case that shrinking has stripped of what its rules are about."""
-    if any(rules.is_related(rule, failure) for rule in failure.rules):
+    if any(rules.is_rule_related(rule, failure) for rule in failure.rules):
         return failure
     return replace(failure, rules=rules.closest_rules(failure) or failure.rules, guessed=True, title="")
 
 
-def of_crash(
+def from_crash(
     trace: Trace | None, reason: str, log: str, *, needs: str = "", suspects: Sequence[Trace] = ()
 ) -> Deviation:
     """Return the failure for a crash or hang.
@@ -245,12 +249,12 @@ def of_crash(
 # ------------------------------------------------------------------------------------------------------ clusters
 
 
-def of_cluster(difference: Difference) -> Deviation:
+def from_cluster_difference(difference: Difference) -> Deviation:
     """Return the failure for a difference between a cluster and refjs."""
     trace, probe = difference.trace, difference.probe
     common = Deviation(
         rules=(),
-        title="" if probe is None else probe.about,
+        title="" if probe is None else probe.target_name,
         operations=trace,
         lane="" if probe is None else probe.name,
         reference=[difference.expected],
@@ -260,7 +264,7 @@ def of_cluster(difference: Difference) -> Deviation:
     return _add_id_and_severity(_with_difference(common, difference.field))
 
 
-def of_cluster_crash(trace: ClusterTrace, log: str) -> Deviation:
+def from_cluster_crash(trace: ClusterTrace, log: str) -> Deviation:
     """Return the failure for a server of a cluster that has crashed or hangs."""
     return _add_id_and_severity(
         Deviation(rules=(), title="", operations=trace, fatal=True, log=log, needs=_NEEDS[Need.CLUSTER])

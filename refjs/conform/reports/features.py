@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from refjs.conform.interpreter import NOTHING_RECEIVED, Failure
-from refjs.conform.reports.contrast import endpoint
+from refjs.conform.reports.contrast import operation_of
 from refjs.conform.traces.trace import Request, Step
 
 _ENDPOINTS: Final = {
@@ -31,14 +31,14 @@ def is_unanswered(failure: Failure) -> bool:
     return failure.received_message.headers.startswith(_NO_RESPONDERS)
 
 
-def feature_in(step: Step | None) -> str:
+def feature_used_by(step: Step | None) -> str:
     """Return the API endpoint or the header that selects the feature that a step uses, or else an empty string."""
     if not isinstance(step, Request):
         return ""
-    asked = endpoint(step)
+    asked = operation_of(step)
     return next((name for name in _HEADERS if name in step.headers), "") if asked == "publish" else asked
 
 
 def name_of_feature(feature: str) -> str:
-    """Return the name by which a report refers to a result of ``feature_in``."""
+    """Return the name by which a report refers to a result of ``feature_used_by``."""
     return _ENDPOINTS.get(feature) or _HEADERS.get(feature, feature)

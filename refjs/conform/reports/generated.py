@@ -19,7 +19,7 @@ from typing import Final
 from refjs.conform import corpus, families, vector
 from refjs.conform.corpus import Entry
 from refjs.conform.matching import Json, PatternError
-from refjs.conform.reports.as_vector import NoVectorError, as_vector, id_of
+from refjs.conform.reports.as_vector import NoVectorError, convert_to_vector, stable_vector_id
 from refjs.conform.traces.builder import Case
 from refjs.terminal import Progress
 from refjs.types.profile import DEFAULT, Profile, profile
@@ -43,7 +43,10 @@ def choose(globs: Sequence[str], requirements: Sequence[str], wanted: Profile = 
         case
         for case in families.cases(wanted)
         if (not requirements or not set(requirements).isdisjoint(case.rules))
-        and (not globs or any(fnmatchcase(case.name, glob) or fnmatchcase(id_of(case), glob) for glob in globs))
+        and (
+            not globs
+            or any(fnmatchcase(case.name, glob) or fnmatchcase(stable_vector_id(case), glob) for glob in globs)
+        )
     ]
 
 
@@ -122,6 +125,6 @@ def _convert_chunk(cases: Sequence[Case], release: str) -> list[dict[str, Json] 
 
 def _convert_case(case: Case, wanted: Profile) -> dict[str, Json] | None:
     try:
-        return as_vector(case, wanted)
+        return convert_to_vector(case, wanted)
     except NoVectorError:
         return None

@@ -18,9 +18,9 @@ from msgspec.structs import replace
 from refjs.conform import levels
 from refjs.conform.deviation import Deviation, Severity
 from refjs.conform.interpreter import step_index
-from refjs.conform.releases import defects_of, last_failing
+from refjs.conform.releases import known_failure_baseline, last_failing_releases
 from refjs.conform.reports import rules
-from refjs.conform.reports.contrast import Kind, contrast_of, endpoint, is_read, step_of
+from refjs.conform.reports.contrast import Kind, classify_deviation, failing_step, is_read_only, operation_of
 from refjs.conform.reports.failures import of_vectors
 from refjs.conform.reports.identity import GENERIC_CODES, Symptom, symptom_of
 from refjs.conform.reports.passes import Passes
@@ -63,7 +63,7 @@ class _Node:
         main_rules = failure.test.requirements if failure.test else () if failure.guessed else failure.rules
         self.rule = main_rules[0] if main_rules else ""
         self.evidence = ""
-        self.fix = last_failing(failure.vector, release)
+        self.fix = last_failing_releases(failure.vector, release)
         """Identifies the nats-server releases that fixed the failure. A root holds the value for its whole group."""
         self._parent = self
 
@@ -85,7 +85,7 @@ class _Node:
         return self.symptom._replace(actual="") if self.symptom.field else self.symptom
 
     @property
-    def simplicity(self) -> tuple[int, int, int]:
+    def simplest_first_key(self) -> tuple[int, int, int]:
         """A sort key that puts the simplest test first, and the earliest failure within a test."""
         return len(self.kinds), len(self.failure.earlier), self.position
 
@@ -107,12 +107,14 @@ class _Node:
         return True
 
 
-def deviations_of(report: Report, cases: Mapping[str, Case]) -> list[Deviation]:
+def findings_of_vector_run(report: Report, cases: Mapping[str, Case]) -> list[Deviation]:
     """Return the findings of a run of vectors. ``cases`` holds the generated cases by vector ID."""
-    return findings_of(of_vectors(report, cases), Passes(report))
+    return group_into_findings(of_vectors(report, cases), Passes(report))
 
 
-def findings_of(failures: Sequence[Deviation], passes: Passes | None = None, *, by_fix: bool = True) -> list[Deviation]:
+def group_into_findings(
+    failures: Sequence[Deviation], passes: Passes | None = None, *, by_fix: bool = True
+) -> list[Deviation]:
     """Group ``failures`` into findings, and return the finding to fix first at the front.
 
     The failures of one test must be in the order in which they occurred. With ``by_fix``, the known bugs of a
@@ -125,7 +127,7 @@ def findings_of(failures: Sequence[Deviation], passes: Passes | None = None, *, 
     _link_tests(harmful, passes or Passes(None))
     consequences = _attach_consequences(harmful)
     groups = _group_nodes(nodes, lambda node: id(node.root))
-    return by_urgency(_with_unique_ids([_build_finding(group, consequences) for group in groups]))
+    return sorted_by_urgency(_with_unique_ids([_build_finding(group, consequences) for group in groups]))
 
 
 def _with_unique_ids(findings: Sequence[Deviation]) -> Iterator[Deviation]:
@@ -149,12 +151,19 @@ def with_crashes_merged(findings: Iterable[Deviation]) -> list[Deviation]:
     return list(merged.values())
 
 
-def by_urgency(findings: Iterable[Deviation]) -> list[Deviation]:
+def sorted_by_urgency(findings: Iterable[Deviation]) -> list[Deviation]:
     """Put security findings first. Then sort by level, crashes first, by severity and by the number of failed tests."""
 
     def urgency(each: Deviation) -> tuple[object, ...]:
         is_security = each.severity is Severity.SECURITY
-        return not is_security, levels.rank(each), not each.fatal, ORDER[each.severity], -each.explains, each.id
+        return (
+            not is_security,
+            levels.deviation_sort_key(each),
+            not each.fatal,
+            ORDER[each.severity],
+            -each.explains,
+            each.id,
+        )
 
     return sorted(findings, key=urgency)
 
@@ -192,7 +201,7 @@ def _link_tests(nodes: Sequence[_Node], passes: Passes) -> None:
     firsts = [first for first, *_ in _group_nodes(nodes, lambda node: node.test)]
     _link_to_minimal(firsts)
     if passes.version in RELEASES:
-        known = defects_of(passes.version)
+        known = known_failure_baseline(passes.version)
         failing = [node for node in firsts if node.failure.vector in known]
         _join_equal(failing, lambda node: (node.rule, tuple(node.failure.releases)), SAME_RELEASES)
 
@@ -203,7 +212,7 @@ def _wrong_error_key(node: _Node) -> Hashable:
     if symptom.kind == Kind.OTHER_ERROR and not {symptom.expected, symptom.actual} & GENERIC_CODES:
         return symptom
     if symptom.kind == Kind.REFUSED and symptom.actual not in _NOT_FOUND:
-        description = str(contrast_of(node.failure).actual) if symptom.actual in GENERIC_CODES else ""
+        description = str(classify_deviation(node.failure).actual) if symptom.actual in GENERIC_CODES else ""
         return symptom, _NUMBER.sub("", description)
     return None
 
@@ -218,10 +227,10 @@ def _initial_ack_floor_key(node: _Node) -> Hashable:
 
     Many settings move the start position. If that position is right, none of them explains a wrong ack floor.
     """
-    step = step_of(node.failure)
+    step = failing_step(node.failure)
     if step is None or not node.symptom.field.startswith("ack_floor."):
         return None
-    changes = [endpoint(each) for each in node.failure.earlier if each.at <= step.at and not is_read(each)]
+    changes = [operation_of(each) for each in node.failure.earlier if each.at <= step.at and not is_read_only(each)]
     is_new = changes and changes[-1] in _CREATES_CONSUMER and {"ack", "CONSUMER.MSG.NEXT"}.isdisjoint(changes)
     return node.symptom if is_new else None
 
@@ -248,7 +257,7 @@ def _link_to_simpler(alike: Sequence[_Node], passes: Passes) -> None:
     The values of the settings must be equal too if a passed vector shows that other values work.
     """
     simpler: list[tuple[_Node, bool]] = []
-    for node in sorted((each for each in alike if each.failure.earlier), key=lambda each: each.simplicity):
+    for node in sorted((each for each in alike if each.failure.earlier), key=lambda each: each.simplest_first_key):
         for other, any_value in reversed(simpler):
             contains = other.kinds <= node.kinds if any_value else other.settings and other.settings <= node.settings
             if contains and node.join(other, CONTAINS):
@@ -262,7 +271,9 @@ def _link_to_minimal(firsts: Sequence[_Node]) -> None:
 
     The two must also break the same rule, or have the same values and show the difference in the same object.
     """
-    minimal = sorted((node for node in firsts if node.failure.minimal and node.kinds), key=lambda node: node.simplicity)
+    minimal = sorted(
+        (node for node in firsts if node.failure.minimal and node.kinds), key=lambda node: node.simplest_first_key
+    )
     for node in firsts:
         for other in reversed(minimal):
             same_rule = bool(node.rule) and node.rule == other.rule and other.kinds <= node.kinds
@@ -298,7 +309,7 @@ def _attach_consequences(nodes: Sequence[_Node]) -> set[int]:
     """Attach each group that is a consequence of another group, and return the positions of the attached failures."""
     groups = {id(group[0].root): group for group in _group_nodes(nodes, lambda node: id(node.root))}
     firsts = {key: {node.test: node for node in reversed(group)} for key, group in groups.items()}
-    simplest = {key: min(group, key=lambda node: node.simplicity).test for key, group in groups.items()}
+    simplest = {key: min(group, key=lambda node: node.simplest_first_key).test for key, group in groups.items()}
     in_test = {each[0].test: [(id(node.root), node) for node in each] for each in _group_nodes(nodes, lambda n: n.test)}
     rules_of = {key: {node.rule for node in tests.values()} for key, tests in firsts.items()}
     attached: set[int] = set()
@@ -330,7 +341,7 @@ def _can_result_from(node: _Node, cause: _Node, spread: int) -> bool:
     if (step_index(cause.failure.lane) or 0) > (step_index(node.failure.lane) or 0):
         return False
     # A wrong response to a request that changes the state shows that the state is wrong from then on.
-    shows_change = not is_read(step_of(cause.failure)) and cause.symptom.request not in {"STREAM", "CONSUMER"}
+    shows_change = not is_read_only(failing_step(cause.failure)) and cause.symptom.request not in {"STREAM", "CONSUMER"}
     return spread <= 1 or shows_change
 
 
@@ -357,7 +368,8 @@ def _build_finding(group: Sequence[_Node], consequences: set[int]) -> Deviation:
         key=_clarity_key,
     )
     named = min(
-        _select_most_reliable(causes), key=lambda node: (node.simplicity[:2], node.failure.vector, node.position)
+        _select_most_reliable(causes),
+        key=lambda node: (node.simplest_first_key[:2], node.failure.vector, node.position),
     )
     tests = {node.test: node.failure.explains for node in group}
     others = (replace(node.failure, evidence=node.evidence) for node in group if node is not shown)
@@ -384,13 +396,13 @@ def _select_most_reliable(nodes: Sequence[_Node]) -> Iterator[_Node]:
 def _clarity_key(node: _Node) -> tuple[object, ...]:
     """Return a sort key that puts first the failure from which a reader learns the most."""
     failure = node.failure
-    rank = levels.rank(failure) if failure.trace is None else ()
-    about_rule = bool(node.rule) and rules.names_symptom(node.rule, failure)
+    rank = levels.deviation_sort_key(failure) if failure.trace is None else ()
+    about_rule = bool(node.rule) and rules.mentions_symptom(node.rule, failure)
     return (
         failure.severity is not Severity.SECURITY,
         rank,
         not about_rule,
-        node.simplicity[:2],
+        node.simplest_first_key[:2],
         ORDER[failure.severity],
         node.position,
     )

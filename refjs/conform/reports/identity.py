@@ -13,8 +13,8 @@ from typing import Final, NamedTuple
 
 from refjs.conform.deviation import Deviation
 from refjs.conform.imitation import Imitation
-from refjs.conform.reports.contrast import Contrast, Kind, code_of, contrast_of, endpoint, step_of
-from refjs.conform.reports.features import feature_in
+from refjs.conform.reports.contrast import Contrast, Kind, classify_deviation, error_code_of, failing_step, operation_of
+from refjs.conform.reports.features import feature_used_by
 from refjs.conform.reports.settings import settings_of
 
 GENERIC_CODES: Final = frozenset({"400", "10003", "10012", "10025", "10052", "some"})
@@ -43,12 +43,12 @@ class Symptom(NamedTuple):
 
 def symptom_of(failure: Deviation) -> Symptom:
     """Return the symptom of a failure."""
-    step = step_of(failure)
+    step = failing_step(failure)
     if failure.missing:
-        return Symptom(feature_in(step), "missing")
+        return Symptom(feature_used_by(step), "missing")
     if failure.fatal and failure.test is None:
-        return Symptom(endpoint(failure.earlier[-1]) if failure.earlier else "", "crash")
-    contrast = contrast_of(failure)
+        return Symptom(operation_of(failure.earlier[-1]) if failure.earlier else "", "crash")
+    contrast = classify_deviation(failure)
     field = _MAP_KEY.sub(r"\1", contrast.members[0]) if contrast.members else ""
     if failure.imitation is not None:
         return Symptom("", failure.imitation.value, field.rpartition(".")[2] if failure.imitation in _BY_FIELD else "")
@@ -56,7 +56,7 @@ def symptom_of(failure: Deviation) -> Symptom:
         return _symptom_of_contrast(
             failure, contrast, failure.lane.removeprefix("the ") or _last_action(failure), field
         )
-    return _symptom_of_contrast(failure, contrast, endpoint(step), field)
+    return _symptom_of_contrast(failure, contrast, operation_of(step), field)
 
 
 def _last_action(failure: Deviation) -> str:
@@ -66,8 +66,8 @@ def _last_action(failure: Deviation) -> str:
 def _symptom_of_contrast(failure: Deviation, contrast: Contrast, request: str, field: str) -> Symptom:
     kind, expected, actual = contrast.kind, contrast.expected, contrast.actual
     if kind in {Kind.REFUSED, Kind.ACCEPTED, Kind.OTHER_ERROR}:
-        wanted = "" if kind is Kind.REFUSED else code_of(str(expected))
-        got = "" if kind is Kind.ACCEPTED else code_of(str(actual))
+        wanted = "" if kind is Kind.REFUSED else error_code_of(str(expected))
+        got = "" if kind is Kind.ACCEPTED else error_code_of(str(actual))
         return Symptom(_CONFIGURES.sub(r"\1.CONFIG", request), kind.value, "", wanted, got)
     if kind is Kind.TOO_MANY and (status := _STATUS.search(str(actual[:1] if isinstance(actual, list) else ""))):
         return Symptom(request, kind.value, "", "", status[1])

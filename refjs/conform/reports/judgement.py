@@ -14,10 +14,10 @@ from refjs.conform.deviation import Deviation, Severity
 from refjs.conform.internal_error import INTERNAL_ERROR, InternalError, recorded
 from refjs.conform.levels import Level
 from refjs.conform.owned.server import HUNG
-from refjs.conform.redaction import Secrets, public_target
+from refjs.conform.redaction import Secrets, redacted_target_name
 from refjs.conform.reports import baseline
 from refjs.conform.reports.contrast import ENDINGS
-from refjs.conform.reports.grouping import by_urgency, with_crashes_merged
+from refjs.conform.reports.grouping import sorted_by_urgency, with_crashes_merged
 from refjs.conform.reports.results import Results
 from refjs.conform.run import IMITATION, Outcome, Report, Verdict
 from refjs.conform.scorecard import Scorecard, scorecard_of
@@ -67,19 +67,19 @@ def judge(
     failures = [redacted(each, secrets) for each in results.failures]
     findings = [structs.replace(each, failures=[each]) for each in failures]
     with recorded(results.errors, "grouping the failures"):
-        findings = baseline.findings_under(accepted, failures, results.verdicts)
+        findings = baseline.findings_with_baseline(accepted, failures, results.verdicts)
     excused = [each for each in findings if each.excused is not None]
     new = [each for each in findings if each.excused is None]
     if results.can_reproduce:
         # Ctrl-C skips the reproductions, but the reports are still written.
         with suppress(KeyboardInterrupt), recorded(results.errors, "running the reproductions"):
-            new = by_urgency(with_crashes_merged(confirm(new, results)))
+            new = sorted_by_urgency(with_crashes_merged(confirm(new, results)))
     tolerated = [] if strict else [each for each in new if each.severity is Severity.IMITATION]
     failing = [each for each in new if strict or each.severity is not Severity.IMITATION]
     verdicts = results.verdicts and _final_verdicts(results.verdicts, findings, strict=strict)
     new = [each for each in failing if not _is_unconfirmed(each)]
     return Judgement(
-        target=public_target(results.url, results.start),
+        target=redacted_target_name(results.url, results.start),
         new=new,
         unconfirmed=[each for each in failing if _is_unconfirmed(each)],
         tolerated=tolerated,
@@ -88,7 +88,7 @@ def judge(
         verdicts=verdicts,
         card=None if verdicts is None else scorecard_of(verdicts, new, wanted),
         untried=[secrets.redact(each) for each in results.untried],
-        errors=errors_of(results),
+        errors=internal_errors_of(results),
         random_traces=results.random_traces,
     )
 
@@ -99,13 +99,15 @@ def _is_unconfirmed(finding: Deviation) -> bool:
     return finding.reproduced is False and not has_exited
 
 
-def errors_of(results: Results) -> list[dict[str, str]]:
+def internal_errors_of(results: Results) -> list[dict[str, str]]:
     """Return the internal errors so far as JSON objects. An error that occurred several times is listed once."""
     secrets = Secrets.of(results.url, results.start)
     errors = [*(results.verdicts.errors if results.verdicts else ()), *results.errors]
     alike: dict[str, list[InternalError]] = {}
     for error in errors:
-        alike.setdefault(error.stack, []).append(error._replace(error=report.shorten(secrets.redact(error.error))))
+        alike.setdefault(error.stack, []).append(
+            error._replace(error=report.truncate_rule_text(secrets.redact(error.error)))
+        )
     return [
         {"sentence": f"{first}{f' It occurred {len(more) + 1:,} times.' if more else ''}", "stack": stack}
         for stack, (first, *more) in alike.items()

@@ -15,11 +15,11 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from refjs.conform.deviation import Deviation
-from refjs.conform.levels import level_of
-from refjs.conform.reports.contrast import Kind, code_of, contrast_of, endpoint, step_of
+from refjs.conform.levels import level_of_deviation
+from refjs.conform.reports.contrast import Kind, classify_deviation, error_code_of, failing_step, operation_of
 from refjs.conform.reports.identity import symptom_of
-from refjs.conform.reports.old_rule_search import keywords_of, ranked
-from refjs.conform.reports.vector_steps import steps_of
+from refjs.conform.reports.old_rule_search import keywords_of, rank_rules
+from refjs.conform.reports.vector_steps import as_trace_steps
 from refjs.conform.run import NO_LEVEL, Report
 
 _KINDS: Final = "|".join(kind.value for kind in Kind)
@@ -40,12 +40,12 @@ class _Symptom(NamedTuple):
     detail: str
 
 
-def is_old(name: str) -> bool:
+def is_old_deviation_id(name: str) -> bool:
     """Return whether ``name`` is a deviation ID in the format of release 0.2.0."""
     return _ENTRY.fullmatch(name) is not None
 
 
-def excuses(baseline: Mapping[str, str], failures: Sequence[Deviation]) -> dict[int, str]:
+def excused_by_old_entries(baseline: Mapping[str, str], failures: Sequence[Deviation]) -> dict[int, str]:
     """Return the reason for each failure that an old entry excuses, keyed by the failure's index in ``failures``."""
     entries = [(found, reason) for name, reason in baseline.items() if (found := _ENTRY.fullmatch(name))]
     if not entries:
@@ -63,7 +63,7 @@ def excuses(baseline: Mapping[str, str], failures: Sequence[Deviation]) -> dict[
     return _excuse_co_occurring(reasons, alike, failures)
 
 
-def of_missing_levels(
+def excused_by_missing_levels(
     baseline: Mapping[str, str], failures: Sequence[Deviation], report: Report | None
 ) -> dict[int, str]:
     """Return the reasons for the failed basic vectors of levels that the server lacks, keyed by index.
@@ -78,7 +78,7 @@ def of_missing_levels(
         if outcome.reason.startswith(NO_LEVEL):
             for name in named.keys() & {vector.id, *vector.requirements}:
                 reasons.setdefault(outcome.reason.removeprefix(NO_LEVEL), named[name])
-    levels = {index: level_of(each) for index, each in enumerate(failures) if reasons and each.vector}
+    levels = {index: level_of_deviation(each) for index, each in enumerate(failures) if reasons and each.vector}
     return {index: reasons[level] for index, level in levels.items() if level in reasons}
 
 
@@ -92,16 +92,16 @@ def _to_legacy_failure(failure: Deviation) -> Deviation:
 def _symptom_of(failure: Deviation) -> _Symptom:
     if failure.missing:
         return _Symptom(failure.title, "", "")
-    contrast = contrast_of(_to_legacy_failure(failure))
+    contrast = classify_deviation(_to_legacy_failure(failure))
     detail = ",".join(contrast.members[:_LISTED])
     if contrast.kind in {Kind.REFUSED, Kind.OTHER_ERROR}:
-        detail = code_of(str(contrast.actual))
+        detail = error_code_of(str(contrast.actual))
     kind = Kind.VALUE if contrast.kind is Kind.TIMING else contrast.kind
     if failure.test is not None and failure.place == "[0]." and str(failure.expected).startswith("NATS/1.0"):
         kind, detail = Kind.VALUE, "status"
     # Release 0.2.0 did not find the request of a step in the second or a later repetition.
     is_repeated = re.search(r" #(?!1\[)", failure.lane) is not None
-    return _Symptom(f"{endpoint(step_of(failure))}{'?' if is_repeated else ''}", kind, detail)
+    return _Symptom(f"{operation_of(failing_step(failure))}{'?' if is_repeated else ''}", kind, detail)
 
 
 def _is_covered(entry: _Symptom, symptom: _Symptom) -> bool:
@@ -143,11 +143,11 @@ def _find_excused_failures(rule: str, entry: _Symptom, covered: Mapping[int, Dev
 def _candidate_rules(failure: Deviation) -> Sequence[str]:
     """Return the rules that the text search of release 0.2.0 ranks highest for a failure."""
     old = _to_legacy_failure(failure)
-    steps = old.earlier if old.test is None else steps_of(old.test)
+    steps = old.earlier if old.test is None else as_trace_steps(old.test)
     if old.fatal:
-        return ranked(keywords_of(steps, "", "", None, None))[:_CANDIDATES]
+        return rank_rules(keywords_of(steps, "", "", None, None))[:_CANDIDATES]
     lane = str(getattr(old.step, "lane", old.lane))
-    return ranked(keywords_of(steps, lane, old.place, old.expected, old.came))[:_CANDIDATES]
+    return rank_rules(keywords_of(steps, lane, old.place, old.expected, old.came))[:_CANDIDATES]
 
 
 def _excuse_co_occurring(

@@ -20,7 +20,7 @@ from typing import Final, NamedTuple, TypeAlias, final
 import msgspec
 
 from refjs.conform.matching import Json
-from refjs.conform.reports.contrast import endpoint, error_of
+from refjs.conform.reports.contrast import error_of, operation_of
 from refjs.conform.traces.trace import Ack, Request, Restart, Step, Subscribe
 
 Keywords: TypeAlias = Mapping[str, float]
@@ -63,7 +63,7 @@ ORIGINAL_PHRASES: Final = {
 """Maps the start of each reworded failure message to its wording in release 0.2.0."""
 
 
-def ranked(keywords: Keywords) -> Sequence[str]:
+def rank_rules(keywords: Keywords) -> Sequence[str]:
     """Return the rules that match ``keywords``, with the best match first."""
     scores: defaultdict[str, float] = defaultdict(float)
     indexes = _load_indexes()
@@ -119,7 +119,7 @@ def _find_differing_text(expected: Json, actual: Json) -> Iterator[str]:
 def _words_of_step(step: Step) -> Iterator[str]:
     match step:
         case Request():
-            asked = endpoint(step)
+            asked = operation_of(step)
             yield from _split_identifiers(asked)
             yield from _split_identifiers(asked.replace(".", " "))
             yield from (word for name, value in step.headers.items() for word in _split_identifiers(f"{name} {value}"))

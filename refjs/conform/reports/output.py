@@ -18,13 +18,13 @@ from refjs.conform.internal_error import recorded
 from refjs.conform.matching import Json
 from refjs.conform.reports import baseline
 from refjs.conform.reports.as_json import finding_json
-from refjs.conform.reports.judgement import Confirm, Judgement, errors_of, judge
-from refjs.conform.reports.page import as_page
+from refjs.conform.reports.judgement import Confirm, Judgement, internal_errors_of, judge
+from refjs.conform.reports.page import render_html_report
 from refjs.conform.reports.results import Results
-from refjs.conform.reports.scripts import Scripts, other_forms, reproduction_of
+from refjs.conform.reports.scripts import Scripts, other_forms, reproduction_script
 from refjs.conform.reports.summary import sentence
 from refjs.conform.reports.terminal import print_findings
-from refjs.terminal import Progress, printable
+from refjs.terminal import Progress, escape_control_chars
 from refjs.types.profile import DEFAULT, profile
 
 _STRICT_HELP: Final = "also fail for differences that no official client acts on, such as the wording of an error"
@@ -59,15 +59,17 @@ def write_reports(args: argparse.Namespace, results: Results, console: Console, 
             console.print("Add --html FILE or --json FILE to get a script that reproduces each deviation.", style="dim")
     with Progress("Writing reports"):
         _write_files(args, judged, results)
-    if (old := baseline.count_old(accepted)) and args.write_baseline is None:
+    if (old := baseline.count_old_entries(accepted)) and args.write_baseline is None:
         console.print(
             f"The baseline has {report.counted(old, 'ID')} of release 0.2, which also excuse new failures with the same"
             " symptom. Add --write-baseline to convert it.",
             soft_wrap=True,
         )
-    judged = judged._replace(errors=errors_of(results))
+    judged = judged._replace(errors=internal_errors_of(results))
     for error in judged.errors:
-        console.print(printable(f"{error['sentence']} The results are incomplete."), style="bold red", soft_wrap=True)
+        console.print(
+            escape_control_chars(f"{error['sentence']} The results are incomplete."), style="bold red", soft_wrap=True
+        )
     return judged.exit_code
 
 
@@ -80,7 +82,7 @@ def _write_files(args: argparse.Namespace, judged: Judgement, results: Results) 
             return
         text = None
         with recorded(results.errors, f"writing the {name} report"):
-            text = _FORMATS[name](judged._replace(errors=errors_of(results)), scripts)
+            text = _FORMATS[name](judged._replace(errors=internal_errors_of(results)), scripts)
         if text is not None:
             path.write_text(text, encoding="utf-8")
 
@@ -104,13 +106,13 @@ def _scripts(finding: Deviation, results: Results) -> Scripts:
         release = DEFAULT if results.verdicts is None else profile(results.verdicts.profile.checked_as)
         scripts = other_forms(finding, release)
     with recorded(results.errors, during):
-        program = reproduction_of(finding, results.release)
+        program = reproduction_script(finding, results.release)
     return scripts._replace(reproduction=program)
 
 
 def _as_json(judged: Judgement, scripts: Mapping[str, Scripts]) -> str:
     described: dict[str, Json] = (
-        {"target": judged.target} if judged.verdicts is None else report.as_json(judged.verdicts)
+        {"target": judged.target} if judged.verdicts is None else report.report_to_json(judged.verdicts)
     )
     if judged.card is not None:
         described["scorecard"] = judged.card.as_json()
@@ -136,9 +138,9 @@ def _as_junit(judged: Judgement, _scripts: Mapping[str, Scripts]) -> str:
         counts[name] = sum(each[0] == kind for each in cases)
     suite = ET.Element("testsuite", {"name": "deviations", **{name: str(count) for name, count in counts.items()}})
     for kind, name, message in cases:
-        case = ET.SubElement(suite, "testcase", {"classname": "deviations", "name": report.xml_text(name)})
-        ET.SubElement(case, kind, {"message": report.xml_text(message)})
-    return report.as_junit(judged.target, judged.verdicts, suite)
+        case = ET.SubElement(suite, "testcase", {"classname": "deviations", "name": report.escape_non_printable(name)})
+        ET.SubElement(case, kind, {"message": report.escape_non_printable(message)})
+    return report.report_to_junit(judged.target, judged.verdicts, suite)
 
 
-_FORMATS: Final = {"JUnit": _as_junit, "HTML": as_page, "JSON": _as_json}
+_FORMATS: Final = {"JUnit": _as_junit, "HTML": render_html_report, "JSON": _as_json}

@@ -14,15 +14,15 @@ from pathlib import Path
 from typing import Final
 
 from refjs.conform.deviation import Deviation, Severity
-from refjs.conform.levels import level_of
+from refjs.conform.levels import level_of_deviation
 from refjs.conform.matching import Json
 from refjs.conform.report import counted, skipped_by_reason
 from refjs.conform.reports import rules
-from refjs.conform.reports.contrast import Kind, contrast_of
+from refjs.conform.reports.contrast import Kind, classify_deviation
 from refjs.conform.reports.judgement import Judgement
 from refjs.conform.reports.scripts import Scripts
 from refjs.conform.reports.severity import MEANINGS, ORDER
-from refjs.conform.reports.steps import capitalised, plain, settings_in_words, steps_in_words
+from refjs.conform.reports.steps import capitalised, describe_shared_settings, describe_steps, plain
 from refjs.conform.reports.summary import sentence, title_of
 from refjs.conform.run import Verdict
 from refjs.conform.scorecard import Scorecard
@@ -49,11 +49,11 @@ _CAUSES: Final = {
 def _cause_of(finding: Deviation) -> str:
     if finding.fatal or finding.missing:
         return "crash" if finding.fatal else "missing feature"
-    return _CAUSES[contrast_of(finding).kind]
+    return _CAUSES[classify_deviation(finding).kind]
 
 
 def _level_of(finding: Deviation) -> str:
-    return level_of(finding).value.replace("-", " ")
+    return level_of_deviation(finding).value.replace("-", " ")
 
 
 def _section_of(finding: Deviation) -> str:
@@ -67,7 +67,7 @@ _FILTERS: Final[Mapping[str, Callable[[Deviation], str]]] = {
 }
 
 
-def as_page(judged: Judgement, scripts: Mapping[str, Scripts]) -> str:
+def render_html_report(judged: Judgement, scripts: Mapping[str, Scripts]) -> str:
     """Return the HTML page for a run. ``scripts`` holds the reproductions by finding ID."""
     others = {
         "Not seen again when run alone": judged.unconfirmed,
@@ -141,7 +141,9 @@ def _render_finding(finding: Deviation, scripts: Scripts | None, *, is_open: boo
     parts += ["<dl>", *(f"<dt>{name}<dd>{value}" for name, value in _render_details(finding)), "</dl>"]
     for rule in finding.rules[:1]:
         guess = " <small>(found by keyword search)</small>" if finding.guessed else ""
-        parts.append(f"<p class=rule><b>{_escape_html(rule)}</b>{guess} {_render_inline_code(rules.text_of(rule))}</p>")
+        parts.append(
+            f"<p class=rule><b>{_escape_html(rule)}</b>{guess} {_render_inline_code(rules.rule_text(rule))}</p>"
+        )
     parts += _render_failures(finding) if len(finding.failures) > 1 else ()
     parts += () if scripts is None else _render_scripts(scripts, finding)
     return "\n".join([*parts, f"<p><small>{_escape_html(_render_facts(finding))}</small></p></details>"])
@@ -152,9 +154,9 @@ def _render_details(finding: Deviation) -> Iterator[tuple[str, str]]:
         yield "known", _escape_html(finding.known)
     if finding.excused is not None:
         yield "baseline", _escape_html(finding.excused)
-    if steps := steps_in_words(finding):
+    if steps := describe_steps(finding):
         yield "steps", f"<ol>{''.join(f'<li>{_render_inline_code(step)}' for step in steps)}</ol>"
-    if settings := settings_in_words(finding):
+    if settings := describe_shared_settings(finding):
         yield "settings", _escape_html(settings)
     if finding.fatal:
         yield (

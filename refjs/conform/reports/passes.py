@@ -8,7 +8,7 @@ from typing import final
 
 from refjs.conform.matching import Json, show
 from refjs.conform.reports.settings import Setting, settings_of
-from refjs.conform.reports.vector_steps import steps_of
+from refjs.conform.reports.vector_steps import as_trace_steps
 from refjs.conform.run import IMITATION, Report, Verdict
 from refjs.conform.vector import Expect, Recv, Request, Vector
 
@@ -37,7 +37,7 @@ class Passes:
     def _settings_by_token(self) -> dict[str, set[frozenset[Setting]]]:
         index: dict[str, set[frozenset[Setting]]] = {}
         for vector in self._vectors:
-            kinds = frozenset(each.kind for each in settings_of(steps_of(vector)))
+            kinds = frozenset(each.kind for each in settings_of(as_trace_steps(vector)))
             for token in {"", *_tokens_of_vector(vector)}:
                 index.setdefault(token, set()).add(kinds)
         return index

@@ -12,7 +12,7 @@ import re
 from collections.abc import Mapping
 from typing import Final, TypeAlias, final
 
-from refjs.conform.frames import headers_of, status_of, text_of
+from refjs.conform.frames import decode_text, parse_headers, parse_status
 from refjs.conform.inprocess import EPOCH
 from refjs.conform.matching import Json
 from refjs.conform.traces.compare import NOISE
@@ -76,7 +76,7 @@ class Patterns:
         known = f"(?!{random})({re.escape(self._prefix)})|({chance or '(?!)'})"
         self._open = re.compile(f"{known}|({_TIME})|({random})")
 
-    def fill(self, text: str) -> str:
+    def substitute_variables(self, text: str) -> str:
         """Replace each placeholder for a server-assigned name with the vector variable that holds the name."""
         for lane, name in self._lanes.items():
             if name in self._saved:
@@ -85,12 +85,12 @@ class Patterns:
 
     def message(self, message: MsgReceived) -> Object:
         """Return the pattern for a complete message."""
-        subject = text_of(message.subject)
+        subject = decode_text(message.subject)
         pattern: Object = {}
         if not subject.startswith("_INBOX."):
             pattern["subject"] = self.text(subject)
         if message.reply:
-            pattern["reply"] = self._reply_pattern(text_of(message.reply))
+            pattern["reply"] = self._reply_pattern(decode_text(message.reply))
         if message.headers:
             pattern |= self._headers_pattern(message.headers)
         return {**pattern, **self._payload_pattern(message, subject)}
@@ -150,10 +150,10 @@ class Patterns:
 
     def _headers_pattern(self, block: bytes) -> Object:
         pattern: Object = {}
-        status = status_of(block)
+        status = parse_status(block)
         if status is not None:
             pattern = {"status": status[0], "description": self._value_pattern(status[1])}
-        values = headers_of(block)
+        values = parse_headers(block)
         if not values:
             return pattern
         if any(len(each) > 1 for each in values.values()):
@@ -171,7 +171,7 @@ class Patterns:
         return self.text(value)
 
     def _payload_pattern(self, message: MsgReceived, subject: str) -> Object:
-        text = text_of(message.payload)
+        text = decode_text(message.payload)
         described = subject.startswith(("_INBOX.", *_API_EVENT)) and text.startswith("{")
         value = _parse_json_object(text) if described else None
         if value is not None:
@@ -230,7 +230,7 @@ class Patterns:
         data = base64.b64decode(value)
         if not _is_utf8(data):
             return value
-        text = text_of(data)
+        text = decode_text(data)
         if _SOURCE.search(text):
             return {"$base64": {"$regex": _SOURCE.sub(lambda found: found[1] + r"\S+", self._build_regex(text))}}
         return {"$base64": self.text(text)}

@@ -7,7 +7,7 @@ from typing import final
 
 from refjs.conform.deviation import Deviation
 from refjs.conform.internal_error import InternalError
-from refjs.conform.releases import meant_by
+from refjs.conform.releases import reference_release_for
 from refjs.conform.run import Report
 from refjs.lazy_dataclass import dataclass
 
@@ -44,6 +44,9 @@ class Results:
     @property
     def release(self) -> str | None:
         """The release that the user chose instead of the one that the server reports, or else None."""
-        if self.verdicts is None or meant_by(self.verdicts.profile.version) == self.verdicts.profile.checked_as:
+        if (
+            self.verdicts is None
+            or reference_release_for(self.verdicts.profile.version) == self.verdicts.profile.checked_as
+        ):
             return None
         return self.verdicts.profile.checked_as

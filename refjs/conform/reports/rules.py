@@ -33,13 +33,13 @@ def all_rules() -> Mapping[str, Requirement]:
         return {}
 
 
-def text_of(rule: str) -> str:
+def rule_text(rule: str) -> str:
     """Return the text of a rule, or a pointer to ``docs/spec`` if the rule is unknown."""
     known = all_rules().get(rule)
     return "(see docs/spec)" if known is None else known.text
 
 
-def names_symptom(rule: str, failure: Deviation) -> bool:
+def mentions_symptom(rule: str, failure: Deviation) -> bool:
     """Return whether a rule mentions the field, error code or protocol line that is wrong in ``failure``."""
     return not _words_by_rule().get(rule, frozenset()).isdisjoint(_symptom_words(failure))
 
@@ -54,10 +54,10 @@ def with_cited_rules(failure: Deviation) -> Deviation:
     if failure.guessed or not failure.rules:
         return failure
     is_strict = failure.test is None and bool(_symptom_words(failure)) and not _names_request(failure.rules[0], failure)
-    if not is_strict and is_related(failure.rules[0], failure):
+    if not is_strict and is_rule_related(failure.rules[0], failure):
         return failure
-    ranked = sorted(failure.rules, key=lambda rule: not names_symptom(rule, failure))
-    if not is_strict or names_symptom(ranked[0], failure):
+    ranked = sorted(failure.rules, key=lambda rule: not mentions_symptom(rule, failure))
+    if not is_strict or mentions_symptom(ranked[0], failure):
         return replace(failure, rules=ranked)
     return replace(failure, rules=list(dict.fromkeys([*closest_rules(failure), *ranked])), guessed=True, title="")
 
@@ -68,7 +68,7 @@ def _names_request(rule: str, failure: Deviation) -> bool:
     return bool(dot) and operation.lower() in _words_by_rule().get(rule, frozenset())
 
 
-def is_related(rule: str, failure: Deviation) -> bool:
+def is_rule_related(rule: str, failure: Deviation) -> bool:
     """Return whether a rule mentions the symptom or any setting of ``failure``."""
     return not _words_by_rule().get(rule, frozenset()).isdisjoint(_failure_keywords(failure))
 

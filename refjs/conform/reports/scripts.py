@@ -14,14 +14,14 @@ from refjs.conform.clusters import actions
 from refjs.conform.deviation import Deviation
 from refjs.conform.interpreter import step_index
 from refjs.conform.matching import Absent, Json
-from refjs.conform.reports.as_client_program import client_program_of
-from refjs.conform.reports.as_vector import NoVectorError, Object, as_vector
-from refjs.conform.reports.as_wire import wire_of
+from refjs.conform.reports.as_client_program import render_client_program
+from refjs.conform.reports.as_vector import NoVectorError, Object, convert_to_vector
+from refjs.conform.reports.as_wire import render_wire_transcript
 from refjs.conform.reports.identity import symptom_of
-from refjs.conform.reports.steps import steps_in_words
+from refjs.conform.reports.steps import describe_steps
 from refjs.conform.reports.summary import sentence
 from refjs.conform.traces import trace
-from refjs.terminal import printable
+from refjs.terminal import escape_control_chars
 from refjs.types.profile import Profile
 
 _WIDTH: Final = 116
@@ -56,7 +56,7 @@ class Scripts(NamedTuple):
     """A program that needs refjs. This is the form that runs before the finding is reported."""
 
 
-def test_of(finding: Deviation, release: str | None) -> Object | None:
+def reproduction_test(finding: Deviation, release: str | None) -> Object | None:
     """Return the argument for ``reproduce``, or None if the finding has no steps.
 
     ``release`` is the release to check against, or None for the release that the server reports.
@@ -67,7 +67,11 @@ def test_of(finding: Deviation, release: str | None) -> Object | None:
     if finding.test is not None:
         return {**test, "vector": _truncate_at_failure(finding.test, finding.lane)}
     if finding.operations is not None:
-        return {**test, "strict": finding.imitation is not None, "cluster": actions.as_json(finding.operations)}
+        return {
+            **test,
+            "strict": finding.imitation is not None,
+            "cluster": actions.cluster_trace_to_json(finding.operations),
+        }
     if finding.suspects:
         return {**test, "traces": [json.loads(trace.encode(each)) for each in finding.suspects]}
     if finding.trace is None:
@@ -77,13 +81,13 @@ def test_of(finding: Deviation, release: str | None) -> Object | None:
     return {**test, "needs": finding.needs, "trace": json.loads(trace.encode(finding.trace))}
 
 
-def reproduction_of(finding: Deviation, release: str | None) -> str:
+def reproduction_script(finding: Deviation, release: str | None) -> str:
     """Return the source of the program that exits with 1 if a server shows ``finding``."""
-    test = test_of(finding, release)
+    test = reproduction_test(finding, release)
     if test is None:
         return ""
-    steps = (f"{number}. {step}" for number, step in enumerate(steps_in_words(finding), 1))
-    lines = [line for text in (sentence(finding), *steps) for line in wrap(printable(text), _WIDTH)]
+    steps = (f"{number}. {step}" for number, step in enumerate(describe_steps(finding), 1))
+    lines = [line for text in (sentence(finding), *steps) for line in wrap(escape_control_chars(text), _WIDTH)]
     traces = finding.suspects if finding.trace is None else [finding.trace]
     restarts = finding.test.need is not None if finding.test else any(map(trace.has_restarts, traces))
     return _PROGRAM.format(
@@ -100,18 +104,20 @@ def other_forms(finding: Deviation, profile: Profile) -> Scripts:
         script = _truncate_at_failure(finding.test, finding.lane)
     elif finding.trace is not None:
         try:
-            script = as_vector(finding.trace, profile, checked={finding.lane})
+            script = convert_to_vector(finding.trace, profile, checked={finding.lane})
         except NoVectorError:
             return Scripts()
     else:
         return Scripts()
-    wire = _render_or_empty(lambda: wire_of(script, profile))
+    wire = _render_or_empty(lambda: render_wire_transcript(script, profile))
     return Scripts(
-        vector=written(script), wire=wire, program=_render_or_empty(lambda: client_program_of(script, finding))
+        vector=format_vector(script),
+        wire=wire,
+        program=_render_or_empty(lambda: render_client_program(script, finding)),
     )
 
 
-def written(script: Object) -> str:
+def format_vector(script: Object) -> str:
     """Format a vector as JSON with one step per line."""
     lines: list[str] = []
     for name, value in script.items():

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
 from refjs.conform.matching import Json
-from refjs.conform.reports.contrast import endpoint
+from refjs.conform.reports.contrast import operation_of
 from refjs.conform.traces.trace import MARK, Ack, Request, Restart, Step, Subscribe
 
 _OWNERS: Final = {
@@ -65,13 +65,13 @@ def _settings_of_step(step: Step) -> Iterator[Setting]:
 
 
 def _settings_of_request(step: Request) -> Iterator[Setting]:
-    asked = endpoint(step)
+    asked = operation_of(step)
     owner = _OWNERS.get(asked, asked)
     if asked not in _PLAIN_REQUESTS:
         yield Setting(asked)
     yield from (Setting("header", name, _format_value(value)) for name, value in step.headers.items())
     if asked != "publish":
-        yield from (Setting(owner, name, _format_value(value)) for name, value in fields_of(step.json))
+        yield from (Setting(owner, name, _format_value(value)) for name, value in request_fields(step.json))
         if step.text:
             yield Setting(owner, "body", _format_value(step.text))
     elif not _PLAIN_SUBJECT.fullmatch(step.subject):
@@ -80,13 +80,13 @@ def _settings_of_request(step: Request) -> Iterator[Setting]:
         yield Setting("large payload")
 
 
-def fields_of(body: Json, path: str = "") -> Iterator[tuple[str, Json]]:
+def request_fields(body: Json, path: str = "") -> Iterator[tuple[str, Json]]:
     """Yield the path and value of each field in a request, except for names and common defaults."""
     if not isinstance(body, dict):
         return
     for name, value in body.items():
         if isinstance(value, dict) and (value or name == "config"):
-            yield from fields_of(value, path if name == "config" else f"{path}{name}.")
+            yield from request_fields(value, path if name == "config" else f"{path}{name}.")
         elif (
             not (name in _PLAIN_FIELDS and not path)
             and (name, value) not in _DEFAULTS

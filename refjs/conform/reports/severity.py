@@ -10,8 +10,8 @@ from typing import Final
 
 from refjs.conform.deviation import Deviation, Severity
 from refjs.conform.interpreter import NOTHING_RECEIVED
-from refjs.conform.levels import Level, needed_by_vector
-from refjs.conform.reports.contrast import Contrast, Kind, code_of, contrast_of, endpoint, step_of
+from refjs.conform.levels import Level, levels_needed_by_vector
+from refjs.conform.reports.contrast import Contrast, Kind, classify_deviation, error_code_of, failing_step, operation_of
 from refjs.conform.traces.trace import Restart
 from refjs.conform.vector import Expect, Pub, Vector
 
@@ -55,7 +55,7 @@ def severity_of(failure: Deviation) -> Severity:
         return Severity.IMITATION
     if failure.missing or failure.fatal:
         return Severity.CLIENTS
-    contrast, request = contrast_of(failure), endpoint(step_of(failure))
+    contrast, request = classify_deviation(failure), operation_of(failing_step(failure))
     if _grants_too_much(failure, contrast):
         return Severity.SECURITY
     if _loses_data(failure, contrast, request):
@@ -66,7 +66,7 @@ def severity_of(failure: Deviation) -> Severity:
 def _grants_too_much(failure: Deviation, contrast: Contrast) -> bool:
     """Return whether a vector about logins, permissions or accounts saw no refusal, or saw a forbidden message."""
     vector, actual = failure.test, str(failure.came)
-    if vector is None or Level.AUTHENTICATION not in needed_by_vector(vector):
+    if vector is None or Level.AUTHENTICATION not in levels_needed_by_vector(vector):
         return False
     if contrast.kind is Kind.CLOSED or "-ERR" in actual:
         return False
@@ -92,7 +92,7 @@ def _undeliverable_payloads(vector: Vector) -> set[str]:
 def _loses_data(failure: Deviation, contrast: Contrast, request: str) -> bool:
     expected, actual = contrast.expected, contrast.actual
     if contrast.kind is Kind.REFUSED:
-        code, restarted = code_of(str(actual)), any(isinstance(step, Restart) for step in failure.earlier)
+        code, restarted = error_code_of(str(actual)), any(isinstance(step, Restart) for step in failure.earlier)
         return (code in _MESSAGE_NOT_FOUND and request in _GETS) or (code in _NOT_FOUND and restarted)
     field = contrast.members[0] if contrast.members else ""
     if type(expected) is int and type(actual) is int and field != "size":
@@ -106,9 +106,9 @@ def _breaks_clients(failure: Deviation, contrast: Contrast) -> bool:
         case Kind.CLOSED | Kind.NO_ANSWER | Kind.REFUSED | Kind.TOO_FEW:
             return not _is_optional(failure)
         case Kind.ACCEPTED:
-            return code_of(str(contrast.expected)) in _READ_CODES
+            return error_code_of(str(contrast.expected)) in _READ_CODES
         case Kind.OTHER_ERROR:
-            codes = {code_of(str(contrast.expected)), code_of(str(contrast.actual))}
+            codes = {error_code_of(str(contrast.expected)), error_code_of(str(contrast.actual))}
             return any(code in _READ_CODES or len(code) == _STATUS_DIGITS for code in codes)
         case Kind.TOO_MANY | Kind.TIMING | Kind.ORDER:
             return False

@@ -15,7 +15,7 @@ _SHOWN: Final = 120
 _OPERATIONS: Final = {vector.Reload: "a reload", vector.Restart: "a restart", vector.Stop: "a shutdown"}
 
 
-def last_input(failure: Deviation) -> str:
+def describe_last_action(failure: Deviation) -> str:
     """Return a noun phrase for the last action before a failure, or an empty string if there is none."""
     steps = _steps_until(failure)
     return next((phrase for step in reversed(steps) if (phrase := _describe_input(step))), "")

@@ -8,14 +8,14 @@ from itertools import groupby
 from typing import Final, assert_never
 
 from refjs.conform import vector
-from refjs.conform.clusters.actions import phrases_of
+from refjs.conform.clusters.actions import describe_trace_actions
 from refjs.conform.deviation import Deviation
-from refjs.conform.differences import example
+from refjs.conform.differences import example_for_pattern
 from refjs.conform.interpreter import step_index
 from refjs.conform.matching import Json
 from refjs.conform.report import counted
-from refjs.conform.reports.contrast import endpoint, short
-from refjs.conform.reports.settings import Setting, fields_of, settings_of
+from refjs.conform.reports.contrast import operation_of, short
+from refjs.conform.reports.settings import Setting, request_fields, settings_of
 from refjs.conform.reports.vector_steps import as_trace_step
 from refjs.conform.traces.moments import MOMENT
 from refjs.conform.traces.trace import (
@@ -100,7 +100,9 @@ def name_of_step(step: Step | None) -> str:
     """Return a noun phrase for a step, such as ``STREAM.PURGE with keep 1``."""
     match step:
         case Request():
-            name = {"publish": "a publish", "CONSUMER.MSG.NEXT": "a pull request"}.get(endpoint(step), endpoint(step))
+            name = {"publish": "a publish", "CONSUMER.MSG.NEXT": "a pull request"}.get(
+                operation_of(step), operation_of(step)
+            )
             return f"{name or 'an API request'}{_describe_details(step, _FEW)}"
         case Ack():
             return f"the ack {shown(step.text or '+ACK')}"
@@ -114,7 +116,7 @@ def name_of_step(step: Step | None) -> str:
             return "a subscriber"
 
 
-def settings_in_words(finding: Deviation) -> str:
+def describe_shared_settings(finding: Deviation) -> str:
     """List the settings that all failed tests of a finding share, which are the ones that can matter."""
     shared = [each for each in settings_of(finding.earlier) if each.name]
     for failure in finding.failures:
@@ -130,8 +132,8 @@ def _describe_setting(setting: Setting) -> str:
 
 def _describe_details(step: Request, most: int) -> str:
     parts = [f"{name}: {short(value, _SHOWN)}" for name, value in step.headers.items()]
-    if endpoint(step) != "publish":
-        parts += [f"{name} {_format_value(name, value)}" for name, value in fields_of(step.json)]
+    if operation_of(step) != "publish":
+        parts += [f"{name} {_format_value(name, value)}" for name, value in request_fields(step.json)]
         parts += [f"the body {shown(step.text)}"] if step.text else []
     return f" with {', '.join(parts[:most])}{', ...' if len(parts) > most else ''}" if parts else ""
 
@@ -145,10 +147,10 @@ def _format_value(name: str, value: Json) -> str:
     return short(value, _SHOWN) if value != "" else '""'
 
 
-def steps_in_words(failure: Deviation) -> list[str]:
+def describe_steps(failure: Deviation) -> list[str]:
     """Return one sentence for each step that leads to a failure."""
     if failure.operations is not None:
-        phrases = phrases_of(failure.operations)
+        phrases = describe_trace_actions(failure.operations)
     elif failure.test is not None:
         last = step_index(failure.lane)
         phrases = list(_describe_vector(failure.test.steps[: None if last is None else last + 1]))
@@ -177,7 +179,7 @@ def _describe_step(step: Step) -> str:
         case Unsubscribe():
             return f"unsubscribe after {counted(step.max, 'message')}" if step.max else "unsubscribe"
         case Connect() | Disconnect() | Send() | Upload():
-            return transfer_in_words(step)
+            return describe_connection_step(step)
         case Ack():
             which = f"delivery {step.nth + 1}" if step.consumer and step.nth >= 0 else "a delivery"
             return f"reply {shown(step.text or '+ACK')} to {which}"
@@ -185,12 +187,16 @@ def _describe_step(step: Step) -> str:
             return "reply to the flow control request"
         case Restart():
             action = "kill the server and start it again" if step.kill else "restart the server"
-            return f"{action} with {', '.join(step.setup.phrases()) or 'its own settings'}" if step.setup else action
+            return (
+                f"{action} with {', '.join(step.setup.describe_settings()) or 'its own settings'}"
+                if step.setup
+                else action
+            )
         case _:
             assert_never(step)
 
 
-def transfer_in_words(step: Connect | Disconnect | Send | Upload) -> str:
+def describe_connection_step(step: Connect | Disconnect | Send | Upload) -> str:
     """Describe a step that opens or closes a connection, or sends raw data."""
     match step:
         case Connect():
@@ -202,7 +208,7 @@ def transfer_in_words(step: Connect | Disconnect | Send | Upload) -> str:
 
 
 def _describe_request(step: Request) -> str:
-    asked = endpoint(step)
+    asked = operation_of(step)
     if asked == "publish":
         payload = step.text if step.json is None else step.json
         what = "a large message" if len(step.text) > _SHOWN else shown(payload) if payload else "an empty message"
@@ -266,7 +272,10 @@ def _describe_connection(step: vector.Step) -> str:
 def _describe_expectation(step: vector.Step) -> str:
     match step:
         case vector.Recv():
-            return f"expect {shown(step.text or step.base64 or example(step.line))}{_connection_suffix(step.on)}"
+            return (
+                "expect "
+                f"{shown(step.text or step.base64 or example_for_pattern(step.line))}{_connection_suffix(step.on)}"
+            )
         case vector.Closed():
             return f"expect the server to close the connection{_connection_suffix(step.on)}"
         case vector.Expect():

@@ -7,18 +7,27 @@ import re
 from contextlib import suppress
 from typing import Final
 
-from refjs.conform.clusters.actions import ClusterTrace, phrase_of
+from refjs.conform.clusters.actions import ClusterTrace, describe_action
 from refjs.conform.deviation import Deviation, Severity
-from refjs.conform.differences import example, from_base64
+from refjs.conform.differences import example_for_pattern, try_decode_base64
 from refjs.conform.imitation import Imitation
 from refjs.conform.interpreter import NOTHING_RECEIVED
 from refjs.conform.matching import Json
 from refjs.conform.owned.server import HUNG
 from refjs.conform.report import counted
-from refjs.conform.reports.contrast import MOMENT, Contrast, Kind, contrast_of, endpoint, error_of, is_read, step_of
-from refjs.conform.reports.situation import last_input, relies_on_default_echo
+from refjs.conform.reports.contrast import (
+    MOMENT,
+    Contrast,
+    Kind,
+    classify_deviation,
+    error_of,
+    failing_step,
+    is_read_only,
+    operation_of,
+)
+from refjs.conform.reports.situation import describe_last_action, relies_on_default_echo
 from refjs.conform.reports.steps import capitalised, name_of_step, plain, shown
-from refjs.conform.traces.compare import body_of
+from refjs.conform.traces.compare import json_body_of
 from refjs.conform.traces.trace import Ack, Request, Restart, Step, Subscribe
 
 _CREATES: Final = ("STREAM.CREATE", "CONSUMER.CREATE", "CONSUMER.DURABLE.CREATE")
@@ -56,12 +65,14 @@ def sentence(failure: Deviation) -> str:
         return _describe_crash(failure)
     if failure.imitation in _LAYOUTS:
         return f"{_LAYOUTS[failure.imitation]}, such as {shown(failure.came)} instead of {shown(failure.expected)}."
-    step, contrast = step_of(failure), contrast_of(failure)
+    step, contrast = failing_step(failure), classify_deviation(failure)
     if failure.imitation is Imitation.JSON_LAYOUT or contrast.kind is Kind.ORDER:
         return f"The response to {name_of_step(step)} has other JSON spacing or field order than in nats-server."
     text = _describe_field(failure, step, contrast) if contrast.members else _describe_outcome(failure, step, contrast)
     change = (
-        last_input(failure) if failure.place.startswith("(") and step is None else _describe_last_change(failure, step)
+        describe_last_action(failure)
+        if failure.place.startswith("(") and step is None
+        else _describe_last_change(failure, step)
     )
     text = capitalised(f"after {change}, {text}" if change else text)
     if contrast.kind is Kind.NO_ANSWER and relies_on_default_echo(failure):
@@ -77,11 +88,13 @@ def title_of(failure: Deviation) -> str:
 
 
 def _describe_cluster_failure(failure: Deviation, trace: ClusterTrace) -> str:
-    when = f'After the step "{phrase_of(trace.actions[-1])}"' if trace.actions else "After the cluster had started"
+    when = (
+        f'After the step "{describe_action(trace.actions[-1])}"' if trace.actions else "After the cluster had started"
+    )
     if failure.fatal:
         return f"{when}, a server {'hung' if failure.log.startswith(HUNG) else 'crashed'}."
     view = f"{failure.lane} of {failure.title}" if failure.title else failure.lane or "the response"
-    contrast = contrast_of(failure)
+    contrast = classify_deviation(failure)
     expected, actual = (_only(each) for each in (contrast.expected, contrast.actual))
     if contrast.members:
         return f"{when}, `{contrast.members[0]}` was {shown(actual)} in {view}. It should have been {shown(expected)}."
@@ -108,17 +121,17 @@ def _describe_crash(failure: Deviation) -> str:
 
 def _describe_last_change(failure: Deviation, step: Step | None) -> str:
     """Describe the last request or restart that changed the state before a step that reads it."""
-    if step is None or not (is_read(step) or endpoint(step) == _PULL):
+    if step is None or not (is_read_only(step) or operation_of(step) == _PULL):
         return ""
     # A pull request waits, so the steps that follow it matter too.
-    before = [each for each in failure.earlier if each.at < step.at or (each is not step and not is_read(step))]
-    before = [each for each in before if isinstance(each, Request | Ack | Restart) and endpoint(each) != _PULL]
-    changes = [each for each in before if not is_read(each) and not _is_plain_publish(each)]
-    return name_of_step(changes[-1]) if changes and endpoint(changes[-1]) not in _CREATES else ""
+    before = [each for each in failure.earlier if each.at < step.at or (each is not step and not is_read_only(step))]
+    before = [each for each in before if isinstance(each, Request | Ack | Restart) and operation_of(each) != _PULL]
+    changes = [each for each in before if not is_read_only(each) and not _is_plain_publish(each)]
+    return name_of_step(changes[-1]) if changes and operation_of(changes[-1]) not in _CREATES else ""
 
 
 def _is_plain_publish(step: Step) -> bool:
-    return isinstance(step, Request) and endpoint(step) == "publish" and not step.headers
+    return isinstance(step, Request) and operation_of(step) == "publish" and not step.headers
 
 
 def _describe_outcome(failure: Deviation, step: Step | None, contrast: Contrast) -> str:
@@ -183,7 +196,7 @@ def _describe_protocol_step(failure: Deviation) -> str:
         return f"the server {did}. It should have closed the connection."
     if failure.place == "(recv)":
         did = "sent nothing" if actual == NOTHING_RECEIVED else f"sent {_show_json(actual)}"
-        did = "closed the connection" if contrast_of(failure).kind is Kind.CLOSED else did
+        did = "closed the connection" if classify_deviation(failure).kind is Kind.CLOSED else did
         return f"the server {did}. It should have sent {_show_json(failure.expected)}."
     step = failure.place.strip("()[]0.") or "a request"
     return (
@@ -213,7 +226,7 @@ def _describe_stored_field(failure: Deviation, field: str, contrast: Contrast) -
     has, lacks = _STORED[field]
     expected, actual = _only(contrast.expected), _only(contrast.actual)
     if failure.test is not None and contrast.kind is Kind.FURTHER:
-        actual = from_base64(actual)
+        actual = try_decode_base64(actual)
     if isinstance(expected, str) and contrast.kind is Kind.MISSING:
         expected = expected.removeprefix("base64 of ")
     did, should = (lacks if each is None else f"{has} {shown(str(each).strip())}" for each in (actual, expected))
@@ -225,7 +238,7 @@ def _describe_timing(failure: Deviation, step: Step | None, field: str) -> str:
     delay = max((int(actual) - int(expected) for expected, actual in pairs), key=abs)
     amount = f"{abs(delay)} ms" if abs(delay) < _SECOND else f"{round(abs(delay) / _SECOND, 1):g} s"
     direction = "late" if delay > 0 else "early"
-    is_advisory = any(".advisory." in str(body_of(each).get("type")) for each in failure.reference)
+    is_advisory = any(".advisory." in str(json_body_of(each).get("type")) for each in failure.reference)
     what = "the advisory" if is_advisory else _describe_location(step)
     if field == "at":
         return f"{what} arrived {amount} too {direction}."
@@ -249,7 +262,7 @@ def _describe_step(step: Step | None) -> str:
 
 def _receives_messages(step: Step | None) -> bool:
     """Return whether a step gets messages instead of a response."""
-    return step is None or isinstance(step, Subscribe) or endpoint(step) == _PULL
+    return step is None or isinstance(step, Subscribe) or operation_of(step) == _PULL
 
 
 def _describe_first_message(value: Json) -> str:
@@ -273,7 +286,7 @@ def _show_json(text: Json) -> str:
     """Format text that a vector's failure holds as a JSON string."""
     if isinstance(text, str) and text.startswith('{"$'):  # The text is a pattern, unless it was cut short.
         with suppress(ValueError):
-            text = example(json.loads(text))
+            text = example_for_pattern(json.loads(text))
     if isinstance(text, str) and text.startswith('"'):
         return shown(text.strip('"').removesuffix("\\r\\n").replace('\\"', '"'))
     return text if isinstance(text, str) and not text.startswith("text matching ") else shown(text)

@@ -10,15 +10,15 @@ from rich.console import Console
 from rich.text import Text
 
 from refjs.conform.deviation import Deviation
-from refjs.conform.levels import level_of
+from refjs.conform.levels import level_of_deviation
 from refjs.conform.matching import Json
-from refjs.conform.report import counted, shorten
+from refjs.conform.report import counted, truncate_rule_text
 from refjs.conform.reports import rules
 from refjs.conform.reports.judgement import Judgement
 from refjs.conform.reports.severity import MEANINGS
-from refjs.conform.reports.steps import plain, settings_in_words, steps_in_words
+from refjs.conform.reports.steps import describe_shared_settings, describe_steps, plain
 from refjs.conform.reports.summary import sentence, title_of
-from refjs.terminal import printable
+from refjs.terminal import escape_control_chars
 
 _LINES_IN_FULL: Final = 36
 """Without ``--verbose``, findings are printed in full until they have taken this many lines."""
@@ -29,9 +29,12 @@ _LOG_LINES: Final = 12
 _LONGEST: Final = 300
 
 
-def print_in_brief(console: Console, finding: Deviation) -> None:
+def print_finding_line(console: Console, finding: Deviation) -> None:
     """Print a finding in one line."""
-    console.print(Text.assemble(printable(sentence(finding)), " ", (printable(finding.id), "dim")), soft_wrap=True)
+    console.print(
+        Text.assemble(escape_control_chars(sentence(finding)), " ", (escape_control_chars(finding.id), "dim")),
+        soft_wrap=True,
+    )
 
 
 def print_findings(console: Console, judged: Judgement, *, verbose: bool) -> None:
@@ -51,7 +54,7 @@ def print_findings(console: Console, judged: Judgement, *, verbose: bool) -> Non
         hint = ":" if verbose else " (--verbose lists them, --strict makes them fail)."
         _print_line(console, f"The server differs from nats-server in {ways} that no official client acts on{hint}")
         for finding in judged.tolerated if verbose else ():
-            print_in_brief(console, finding)
+            print_finding_line(console, finding)
     if judged.known:
         hint = ":" if verbose else " (--verbose lists them)."
         _print_line(console, f"The traces showed {counted(len(judged.known), 'known bug')} of nats-server{hint}")
@@ -66,12 +69,12 @@ def print_findings(console: Console, judged: Judgement, *, verbose: bool) -> Non
 
 
 def _print_line(console: Console, text: str, style: str = "") -> None:
-    console.print(printable(text), style=style, soft_wrap=True)
+    console.print(escape_control_chars(text), style=style, soft_wrap=True)
 
 
 def _print_list(console: Console, findings: Sequence[Deviation], most: int) -> None:
     for finding in findings[:most]:
-        print_in_brief(console, finding)
+        print_finding_line(console, finding)
     if len(findings) > most:
         _print_line(
             console, f"... and {len(findings) - most:,} more (--verbose, --html and --json list them all).", "dim"
@@ -80,8 +83,8 @@ def _print_list(console: Console, findings: Sequence[Deviation], most: int) -> N
 
 def _print_in_full(console: Console, finding: Deviation, *, verbose: bool) -> int:
     """Print a finding with its details, and return the number of lines."""
-    labels = f" ({level_of(finding).value}; {MEANINGS[finding.severity]})"
-    heading = Text.assemble(("DEVIATION ", "bold red"), (printable(finding.id), "bold"), labels)
+    labels = f" ({level_of_deviation(finding).value}; {MEANINGS[finding.severity]})"
+    heading = Text.assemble(("DEVIATION ", "bold red"), (escape_control_chars(finding.id), "bold"), labels)
     console.print(heading, soft_wrap=True)
     _print_line(console, sentence(finding), "bold")
     lines = [
@@ -89,20 +92,20 @@ def _print_in_full(console: Console, finding: Deviation, *, verbose: bool) -> in
         for label, values in _format_details(finding, verbose=verbose)
         for number, line in enumerate(values)
     ]
-    console.print("\n".join(map(printable, lines)), soft_wrap=True)
+    console.print("\n".join(map(escape_control_chars, lines)), soft_wrap=True)
     return len(lines) + 2
 
 
 def _format_details(finding: Deviation, *, verbose: bool) -> Iterator[tuple[str, Sequence[str]]]:
     for rule in finding.rules[:1]:
         guess = " (found by keyword search)" if finding.guessed else ""
-        yield "rule", [f"{rule}{guess}: {shorten(rules.text_of(rule))}"]
+        yield "rule", [f"{rule}{guess}: {truncate_rule_text(rules.rule_text(rule))}"]
     if finding.vector:
         yield "vector", [f"{finding.vector} {'' if finding.missing else title_of(finding)}".rstrip()]
-    steps = [f"{number}. {step}" for number, step in enumerate(steps_in_words(finding), 1)]
+    steps = [f"{number}. {step}" for number, step in enumerate(describe_steps(finding), 1)]
     yield "steps", steps if verbose or len(steps) <= _STEPS else [*steps[:2], "...", *steps[3 - _STEPS :]]
-    if settings := settings_in_words(finding):
-        yield "settings", [shorten(settings)]
+    if settings := describe_shared_settings(finding):
+        yield "settings", [truncate_rule_text(settings)]
     if finding.fatal:
         yield "log", finding.log.expandtabs(4).splitlines()[: None if verbose else _LOG_LINES] or [str(finding.came)]
     elif not finding.missing:
@@ -110,7 +113,7 @@ def _format_details(finding: Deviation, *, verbose: bool) -> Iterator[tuple[str,
         yield "expected", [_format_value(finding.expected)]
         yield "got", [_format_value(finding.came)]
     if finding.also:
-        yield "also", [shorten(", ".join(finding.also))]
+        yield "also", [truncate_rule_text(", ".join(finding.also))]
     if finding.explains > 1:
         known = len({each.vector for each in finding.failures if each.excused is not None})
         excused = f", of which the baseline excuses {known:,}" if known else ""

@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from refjs.conform.frames import bytes_of, headers_of
+from refjs.conform.frames import encode_text, parse_headers
 from refjs.conform.matching import ABSENT
 from refjs.conform.traces.trace import MARK, Ack, Request, Restart, Step, Subscribe
 from refjs.conform.vector import Pub, Repeat, Stop, Sub, Vector
@@ -21,7 +21,7 @@ _REPEATS: Final = 2000
 _ACKS: Final = ("+", "-")
 
 
-def steps_of(vector: Vector) -> Sequence[Step]:
+def as_trace_steps(vector: Vector) -> Sequence[Step]:
     """Convert a vector's steps to trace steps, each named after its location in the vector.
 
     The converted steps are sufficient for describing the vector in a report, but they cannot be played as a trace.
@@ -67,7 +67,7 @@ def as_trace_step(step: Pub | VectorRequest | Sub, lane: str = "", at: int = 0) 
     if step.subject.startswith("{{") and not step.subject.startswith("{{u}}") and text.startswith(_ACKS):
         return Ack(at=at, lane=lane, consumer="", nth=0, text=text)
     headers = {name: str(value) for name, value in step.headers.items()}
-    headers |= {name: values[0] for name, values in headers_of(bytes_of(step.header_block or "")).items()}
+    headers |= {name: values[0] for name, values in parse_headers(encode_text(step.header_block or "")).items()}
     body = None if step.json is ABSENT else step.json
     return Request(at=at, lane=lane, subject=_to_trace_prefix(step.subject), headers=headers, json=body, text=text)
 

@@ -13,7 +13,7 @@ from collections.abc import Container, Iterator, Sequence
 from typing import Final
 
 from refjs.conform.matching import Json
-from refjs.conform.traces.compare import Observations, body_of
+from refjs.conform.traces.compare import Observations, json_body_of
 
 _ACK: Final = "$JS.ACK."
 _FILTERS: Final = ("filter_subject", "filter_subjects")
@@ -22,13 +22,13 @@ _SEQ_AT: Final = 5
 """The index of the stream sequence token in an ack subject (CON-DLV-001)."""
 
 
-def without_gaps(observations: Observations) -> Observations:
+def round_down_ack_floors(observations: Observations) -> Observations:
     """Round each ack floor and ``reset_seq`` in the recorded responses down to the nearest delivered message."""
     delivered: dict[str, list[int]] = {}
     for consumer, seq in _find_deliveries(observations):
         delivered.setdefault(consumer, []).append(seq)
     known = {consumer: sorted(seqs) for consumer, seqs in delivered.items()}
-    bodies = (body_of(each) for heard in observations.values() for each in heard)
+    bodies = (json_body_of(each) for heard in observations.values() for each in heard)
     reset = {_consumer_key(body) for body in bodies if _RESET in body}
     return {lane: [_round_down_ack_floor(each, known, reset) for each in heard] for lane, heard in observations.items()}
 
@@ -47,7 +47,7 @@ def _find_deliveries(observations: Observations) -> Iterator[tuple[str, int]]:
 
 
 def _round_down_ack_floor(described: Json, delivered: dict[str, list[int]], reset: Container[str]) -> Json:
-    value = body_of(described)
+    value = json_body_of(described)
     config, floor = value.get("config"), value.get("ack_floor")
     if not isinstance(described, dict) or not isinstance(floor, dict) or not isinstance(config, dict):
         return described

@@ -106,7 +106,7 @@ class TraceBuilder:
         """Update a stream to the given configuration, using the same defaults as ``create``."""
         return self.ask(f"STREAM.UPDATE.{name}", stream_config(name, config))
 
-    def look(self, name: str = STREAM, kind: str = "ask") -> str:
+    def request_stream_info(self, name: str = STREAM, kind: str = "ask") -> str:
         """Request the full stream info."""
         return self.ask(f"STREAM.INFO.{name}", dict(FULL_INFO), kind)
 
@@ -117,7 +117,7 @@ class TraceBuilder:
         is played on a real server, the request is repeated until the response matches the response of refjs.
         """
         self.wait(ms)
-        self.look(name, REST)
+        self.request_stream_info(name, REST)
 
     def publish_fast(self, subject: str, text: str, location: str, *, headers: Mapping[str, str] | None = None) -> str:
         """Publish one message of a fast batch publish.
@@ -144,7 +144,7 @@ class TraceBuilder:
         """Subscribe to all consumer advisories and metrics of ``stream``, which may arrive in any order."""
         return self.subscribe(f"$JS.EVENT.*.CONSUMER.*.{stream}.*", lane=f"{UNORDERED} {self.lane('event')}")
 
-    def confirm(self, lane: str, headers: Mapping[str, str] | None = None) -> None:
+    def answer_flow_control(self, lane: str, headers: Mapping[str, str] | None = None) -> None:
         """Reply to the last flow-control request that the subscription named ``lane`` received.
 
         The docstring of ``Confirm`` lists the placeholders that ``headers`` may contain.
@@ -182,7 +182,7 @@ def stream_config(name: str, config: Mapping[str, Json]) -> Object:
     return {key: value for key, value in whole.items() if value is not None}
 
 
-def needs_time(trace: Trace) -> bool:
+def has_pause(trace: Trace) -> bool:
     """Return whether ``trace`` contains a pause, which means that its steps must be sent at their scheduled times."""
     before = 0
     for step in trace.steps:

@@ -19,7 +19,7 @@ from time import strptime
 from typing import Final, NamedTuple
 
 from refjs.conform import imitation
-from refjs.conform.frames import text_of
+from refjs.conform.frames import decode_text
 from refjs.conform.matching import Json
 from refjs.conform.traces.player import Heard, Recording
 from refjs.conform.traces.trace import MARK
@@ -86,7 +86,7 @@ by placeholders.
 """
 
 
-def observe(recording: Recording) -> Observations:
+def normalize_recording(recording: Recording) -> Observations:
     """Return the normalised messages of a recording."""
     lanes: dict[str, list[Json]] = {}
     for lane, heard in recording.lanes.items():
@@ -94,30 +94,30 @@ def observe(recording: Recording) -> Observations:
         lanes.setdefault(name, []).extend([_describe_message(each, recording) for each in heard])
     for lane, described in lanes.items():
         if lane.startswith(UNORDERED):
-            described.sort(key=without_times)
+            described.sort(key=serialize_without_times)
     if recording.errors:
         lanes["-ERR"] = list(recording.errors)
     return lanes
 
 
-def agrees(recording: Recording, lane: str, expected: Sequence[Json]) -> bool:
+def has_expected_messages(recording: Recording, lane: str, expected: Sequence[Json]) -> bool:
     """Return whether the request or subscription ``lane`` received the ``expected`` messages, ignoring all times."""
     heard = [_describe_message(each, recording) for each in recording.lanes.get(lane, ())]
     return _compare(list(expected), heard, "", ANY_TIME, strict=False) is None
 
 
-def body_of(described: Json) -> dict[str, Json]:
+def json_body_of(described: Json) -> dict[str, Json]:
     """Return the JSON body of a recorded message, or an empty dict if the message has no JSON body."""
     value = described.get("json") if isinstance(described, dict) else None
     return value if isinstance(value, dict) else {}
 
 
-def without_times(described: Json) -> str:
+def serialize_without_times(described: Json) -> str:
     """Serialise a recorded message without its timestamps."""
     return _MOMENT.sub("@", json.dumps(described))
 
 
-def arrival_of(message: Json) -> int | None:
+def arrival_time_ms(message: Json) -> int | None:
     """Return the time in ms at which a recorded message arrived. An idle heartbeat has no time."""
     found = _MOMENT.fullmatch(str(message.get("at"))) if isinstance(message, dict) else None
     return None if found is None else int(found[1])
@@ -130,13 +130,13 @@ def compare(ours: Observations, theirs: Observations, tolerance: int, *, strict:
     differences that no official client acts on are ignored.
     """
     mismatch = _first_mismatch(ours, theirs, tolerance, strict=strict)
-    if mismatch is not None and is_creation_time(mismatch):
+    if mismatch is not None and is_creation_time_mismatch(mismatch):
         # Nothing depends on a creation time, so a wrong one must not hide a more serious difference after it.
         return _first_mismatch(without(ours, _CREATED), without(theirs, _CREATED), tolerance, strict=strict) or mismatch
     return mismatch
 
 
-def is_creation_time(mismatch: Mismatch) -> bool:
+def is_creation_time_mismatch(mismatch: Mismatch) -> bool:
     """Return whether a difference is in a creation time. ``compare`` returns one only if nothing else differs."""
     return mismatch.place.endswith(f".{_CREATED}")
 
@@ -179,7 +179,7 @@ def _subject_of(described: Json) -> str:
     return str(described.get("subject")) if isinstance(described, dict) else ""
 
 
-def compare_as(
+def compare_for_profile(
     profile: Profile, ours: Observations, theirs: Observations, tolerance: int, *, strict: bool = True
 ) -> Mismatch | None:
     """Return the first difference between two servers' recorded messages, or None if they match.
@@ -215,18 +215,18 @@ def _strip_error_text(value: Json) -> Json:
 def _describe_message(heard: Heard, recording: Recording) -> Json:
     message = heard.message
     described: dict[str, Json] = {"at": f"@{heard.at // MILLISECOND}"}
-    subject = _neutral(text_of(message.subject), recording)
+    subject = _neutral(decode_text(message.subject), recording)
     if not subject.startswith("_INBOX."):
         described["subject"] = subject
     if message.reply:
-        described["reply"] = _neutral(text_of(message.reply), recording)
+        described["reply"] = _neutral(decode_text(message.reply), recording)
     if message.headers:
-        described["headers"] = _ERROR_TEXT.sub("~", _neutral(text_of(message.headers), recording))
+        described["headers"] = _ERROR_TEXT.sub("~", _neutral(decode_text(message.headers), recording))
     return {**described, **_normalize_payload(message, recording)}
 
 
 def _normalize_payload(message: MsgReceived, recording: Recording) -> dict[str, Json]:
-    text = _neutral(text_of(message.payload), recording)
+    text = _neutral(decode_text(message.payload), recording)
     if not text.startswith("{"):
         return {"text": text}
     try:
@@ -246,7 +246,7 @@ def _decode_msg_get(value: dict[str, Json], recording: Recording) -> None:
     if isinstance(message, dict):
         for key in ("hdrs", "data"):
             if key in message:
-                message[key] = _neutral(text_of(b64decode(str(message[key]))), recording)
+                message[key] = _neutral(decode_text(b64decode(str(message[key]))), recording)
 
 
 def _neutral(text: str, recording: Recording) -> str:
@@ -392,24 +392,24 @@ def _compare(ours: Json, theirs: Json, location: str, tolerance: int, *, strict:
 def _has_same_fields(ours: Mapping[str, Json], theirs: Mapping[str, Json], location: str) -> bool:
     """Return whether two objects have the same fields, apart from their order and fields that no client acts on."""
     parent = location.partition("].")[2]
-    return all(imitation.of_missing_field(parent, name, ours[name]) for name in ours.keys() - theirs.keys()) and all(
-        imitation.of_extra_field(parent, name, theirs[name]) for name in theirs.keys() - ours.keys()
-    )
+    return all(
+        imitation.classify_missing_field(parent, name, ours[name]) for name in ours.keys() - theirs.keys()
+    ) and all(imitation.classify_extra_field(parent, name, theirs[name]) for name in theirs.keys() - ours.keys())
 
 
 def _is_reworded(ours: str, theirs: str, location: str) -> bool:
     """Return whether two strings differ only in wording that no client acts on."""
     path = location.partition("].")[2]
     if not path:
-        return imitation.of_error_line(f"-ERR {ours}", f"-ERR {theirs}") is not None
+        return imitation.classify_error_line(f"-ERR {ours}", f"-ERR {theirs}") is not None
     if path.endswith(_ECHOED_TIMES) and _is_same_instant(ours, theirs):
         return True
     if path != "headers":
-        return imitation.of_value(path, ours, theirs) is not None
+        return imitation.classify_value(path, ours, theirs) is not None
     expected, actual = _STATUS.fullmatch(ours), _STATUS.fullmatch(theirs)
     if expected is None or actual is None or expected.group(1, 3) != actual.group(1, 3):
         return False
-    return imitation.of_value("description", expected[2], actual[2]) is not None
+    return imitation.classify_value("description", expected[2], actual[2]) is not None
 
 
 def _is_same_instant(ours: str, theirs: str) -> bool:

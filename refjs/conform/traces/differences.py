@@ -13,10 +13,10 @@ from refjs.conform.traces.compare import (
     UNORDERED,
     Mismatch,
     Observations,
-    arrival_of,
-    compare_as,
-    is_creation_time,
-    without_times,
+    arrival_time_ms,
+    compare_for_profile,
+    is_creation_time_mismatch,
+    serialize_without_times,
 )
 from refjs.conform.traces.trace import Request, Trace
 from refjs.types.profile import Profile
@@ -36,7 +36,7 @@ _SIDE_EFFECT_MS: Final = 5
 _PULL: Final = "$JS.API.CONSUMER.MSG.NEXT."
 
 
-def find_all(  # noqa: PLR0913 (independent options)
+def first_mismatch_per_lane(  # noqa: PLR0913 (independent options)
     trace: Trace,
     profile: Profile,
     ours: Observations,
@@ -50,23 +50,23 @@ def find_all(  # noqa: PLR0913 (independent options)
 
     Differences in the response fields ``passed`` are returned only if nothing else differs.
     """
-    if compare_as(profile, ours, theirs, tolerance, strict=strict) is None:
+    if compare_for_profile(profile, ours, theirs, tolerance, strict=strict) is None:
         return []
     ours, theirs = _drop_unsettled_values(ours), _drop_unsettled_values(theirs)
     found = (
-        compare_as(profile, {lane: ours.get(lane, [])}, {lane: theirs.get(lane, [])}, tolerance, strict=strict)
+        compare_for_profile(profile, {lane: ours.get(lane, [])}, {lane: theirs.get(lane, [])}, tolerance, strict=strict)
         for lane in dict.fromkeys([*ours, *theirs])
     )
     ordered = sorted(
-        filter(None, found), key=lambda each: (is_creation_time(each), _time_of(trace, ours, theirs, each))
+        filter(None, found), key=lambda each: (is_creation_time_mismatch(each), _time_of(trace, ours, theirs, each))
     )
-    if ordered and passable_field(ordered[0]) in passed:
+    if ordered and skippable_field(ordered[0]) in passed:
         ours, theirs = _without_fields(ours, passed), _without_fields(theirs, passed)
-        return find_all(trace, profile, ours, theirs, tolerance, strict=strict) or ordered
+        return first_mismatch_per_lane(trace, profile, ours, theirs, tolerance, strict=strict) or ordered
     return ordered
 
 
-def passable_field(mismatch: Mismatch) -> str:
+def skippable_field(mismatch: Mismatch) -> str:
     """Return the response field that differs, or an empty string if the later replies probably depend on it."""
     found = _FIELD.match(mismatch.place)
     return found[1] if found else ""
@@ -102,10 +102,10 @@ def find_unmatched(ours: Sequence[Json], theirs: Sequence[Json]) -> list[Json]:
     """Return the messages that only one list has, ignoring their times. Among equal messages, these are the last."""
     unmatched: list[Json] = []
     for messages, others in ((ours, theirs), (theirs, ours)):
-        left = Counter(map(without_times, others))
-        for each in sorted(messages, key=lambda each: arrival_of(each) or 0):
-            left[without_times(each)] -= 1
-            unmatched += [each] * (left[without_times(each)] < 0)
+        left = Counter(map(serialize_without_times, others))
+        for each in sorted(messages, key=lambda each: arrival_time_ms(each) or 0):
+            left[serialize_without_times(each)] -= 1
+            unmatched += [each] * (left[serialize_without_times(each)] < 0)
     return unmatched
 
 
@@ -115,7 +115,7 @@ def _time_of(trace: Trace, ours: Observations, theirs: Observations, mismatch: M
         return -1  # After the loss of the connection, every other reply is missing.
     index, expected = _INDEX.match(mismatch.place), ours.get(mismatch.lane, [])
     odd = find_unmatched(expected, theirs.get(mismatch.lane, [])) if mismatch.lane.startswith(UNORDERED) else []
-    if times := [at for at in map(arrival_of, odd) if at is not None]:
+    if times := [at for at in map(arrival_time_ms, odd) if at is not None]:
         return min(times) + _SIDE_EFFECT_MS
     message = expected[int(index[1])] if index and int(index[1]) < len(expected) else None
     if isinstance(message, dict) and "at" in message:

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple, final
 
 from refjs.conform.matching import Json
-from refjs.conform.traces.compare import ANY_TIME, Observations, agrees
+from refjs.conform.traces.compare import ANY_TIME, Observations, has_expected_messages
 from refjs.conform.traces.player import Player
 from refjs.conform.traces.stage import Performer
 from refjs.conform.traces.trace import REST, Request, Trace
@@ -88,7 +88,7 @@ class Pace(Performer):
 
     def _is_waiting(self) -> bool:
         is_unsettled = bool(self._asks) and not self._is_server_settled()
-        return bool(self._lagging_lanes()) or is_unsettled or self.player.pending_answers > 0
+        return bool(self._lagging_lanes()) or is_unsettled or self.player.pending_pongs > 0
 
     def _is_server_settled(self) -> bool:
         """Return whether the response to the latest polling request matches the response of refjs.
@@ -96,7 +96,7 @@ class Pace(Performer):
         The result is cached, so each response is compared only once.
         """
         if self._rests is None and self.player.recording.lanes[self._asks]:
-            self._rests = agrees(self.player.recording, self._asks, self._expected.get(self._asks, ()))
+            self._rests = has_expected_messages(self.player.recording, self._asks, self._expected.get(self._asks, ()))
         return self._rests is True
 
     def _poll_again(self, now: Nanos) -> bytes:
@@ -106,7 +106,7 @@ class Pace(Performer):
         self._asked = now
         self._gap = min(2 * self._gap, _GAP_MAX)
         self._rests = None
-        return self.player.ask_again()
+        return self.player.repeat_last_request()
 
     def _go_on(self, now: Nanos) -> bytes:
         """Return the bytes that the next step sends.
@@ -129,7 +129,7 @@ class Pace(Performer):
         self._next += 1
         if lane.startswith(REST):
             self._asks = lane
-        return self.player.act(now)
+        return self.player.start_next_step(now)
 
     def _expected_counts(self, location: int) -> dict[str, int]:
         """Return how many messages each request or subscription must have received by the end of a step.

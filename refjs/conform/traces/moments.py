@@ -17,7 +17,7 @@ from refjs.conform.traces.trace import Request, Step
 MOMENT: Final = re.compile(r"\{@(\d+)\}")
 
 
-def moved(step: Step, move: Callable[[int], int]) -> Step:
+def map_timestamps(step: Step, move: Callable[[int], int]) -> Step:
     """Apply ``move`` to each timestamp placeholder in a step's body and headers. The step's own time is unchanged."""
     if not isinstance(step, Request) or (step.json is None and not step.headers):
         return step

@@ -8,8 +8,8 @@ from itertools import zip_longest
 from typing import Final
 
 from refjs.conform.matching import Json
-from refjs.conform.traces.ack_floors import without_gaps
-from refjs.conform.traces.compare import Observations, arrival_of, body_of
+from refjs.conform.traces.ack_floors import round_down_ack_floors
+from refjs.conform.traces.compare import Observations, arrival_time_ms, json_body_of
 
 _HEARTBEAT: Final = "100 Idle Heartbeat"
 _LOOKED: Final = re.compile(r"Nats-Last-Stream: \d+\r\n")
@@ -32,7 +32,7 @@ def said(observations: Observations, *, restarts: bool = False) -> Observations:
     - If ``restarts`` is set, heartbeats and ``last_active`` are dropped. nats-server loses ``last_active`` and resets
       its heartbeat timers when it restarts.
     """
-    observations = without_gaps(observations)
+    observations = round_down_ack_floors(observations)
     return {
         lane: _dedupe_heartbeats(
             [
@@ -52,7 +52,7 @@ def without_tied_heartbeats(observations: Observations) -> Observations:
     """
 
     def is_tied(message: Json, following: Json) -> bool:
-        first, second = arrival_of(message), arrival_of(following)
+        first, second = arrival_time_ms(message), arrival_time_ms(following)
         return _is_heartbeat(message) and first is not None and second is not None and second - first < _TIE_MS
 
     return {
@@ -66,7 +66,7 @@ def _dedupe_advisories(heard: Sequence[Json]) -> list[Json]:
     described: set[tuple[str, str]] = set()
     left: list[Json] = []
     for each in heard:
-        value = body_of(each)
+        value = json_body_of(each)
         if value.get("reason") == _DELETED:
             message = str(value.get("consumer")), str(value.get("stream_seq"))
             if message in described:
@@ -77,7 +77,7 @@ def _dedupe_advisories(heard: Sequence[Json]) -> list[Json]:
 
 
 def _is_never_pinned(described: Json) -> bool:
-    value = body_of(described)
+    value = json_body_of(described)
     return value.get("type") == _PINNED and not str(value.get("pinned_id")).startswith("{")
 
 

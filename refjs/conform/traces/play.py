@@ -11,7 +11,7 @@ from typing import Final, TypeAlias, final
 
 from refjs.conform.link import Link, TargetError
 from refjs.conform.traces.player import LOST, TIMEOUTS, Player, Recording
-from refjs.conform.traces.setup import Setup, merged, password_login
+from refjs.conform.traces.setup import Setup, merge_setups, password_login
 from refjs.conform.traces.trace import (
     Restart,
     Trace,
@@ -63,18 +63,18 @@ def play(  # noqa: PLR0913 (independent options)
     }
     for name, player in players.items():
         link.open(name)
-        link.send(name, player.greeting(link.credentials(name)))
+        link.send(name, player.handshake_bytes(link.credentials(name)))
     await_pongs(link, players, _GREETING_TIMEOUT)
     start = link.now() + _LEAD
     for index, player in enumerate(players.values()):
         player.begin(start + index * _STAGGER, ahead)
-    _PlayerGroup(link, players, restart, login).perform()
+    _PlayerGroup(link, players, restart, login).play_until_finished()
     for name, player in players.items():
         if not player.setup.accounts:  # Nothing can reach the streams of a trace's own accounts again.
             link.send(name, player.cleanup())
     await_pongs(link, players, _GREETING_TIMEOUT)
     for name, player in players.items():
-        hang_up(link, name, player)
+        close_player_connections(link, name, player)
     return [player.recording for player in players.values()]
 
 
@@ -88,16 +88,16 @@ def _connection_name(player: str, key: str) -> str:
 def _connect_client(link: Link, name: str, player: Player, key: str, login: Login) -> None:
     conn, user = _connection_name(name, key), player.setup.user_of(player.account_of(key), key.partition("/")[2])
     link.open(conn)
-    link.send(conn, player.greeting(login(player.setup, user) if user else link.credentials(conn), key))
+    link.send(conn, player.handshake_bytes(login(player.setup, user) if user else link.credentials(conn), key))
 
 
-def hang_up(link: Link, name: str, player: Player) -> None:
+def close_player_connections(link: Link, name: str, player: Player) -> None:
     """Close all connections of the player ``name``."""
-    for key in player.open_keys():
+    for key in player.open_connection_keys():
         link.close(_connection_name(name, key))
 
 
-def transmit(link: Link, name: str, player: Player, data: bytes, login: Login = password_login) -> None:
+def send_step(link: Link, name: str, player: Player, data: bytes, login: Login = password_login) -> None:
     """Send the bytes of a player's latest step, after closing or opening its connection if the step needs that."""
     if player.must_close:
         link.close(_connection_name(name, player.key))
@@ -123,7 +123,7 @@ class _PlayerGroup:
         self._held: dict[str, None] = {}
         """The traces that have reached a restart step and are waiting for the other traces to reach one."""
 
-    def perform(self) -> None:
+    def play_until_finished(self) -> None:
         """Play until every trace has finished."""
         while self._due or self._held:
             if not self._due:
@@ -135,17 +135,17 @@ class _PlayerGroup:
                     self._due[name] = _TAKEN
                     self._play_next_step(name)
             if self._due:
-                for name in hear(self._link, self._players, self._queue[0][0]):
+                for name in receive_for_players(self._link, self._players, self._queue[0][0]):
                     if name in self._due:
                         self._schedule_next_step(name)
 
     def _play_next_step(self, name: str) -> None:
         player = self._players[name]
-        if player.awaits_restart():
+        if player.is_restart_next():
             del self._due[name]
             self._held[name] = None
             return
-        transmit(self._link, name, player, player.act(self._link.now()), self._login)
+        send_step(self._link, name, player, player.start_next_step(self._link.now()), self._login)
         self._schedule_next_step(name)
 
     def _schedule_next_step(self, name: str) -> None:
@@ -175,14 +175,14 @@ def restart_server(
     takes, kill = max(step.takes for step in steps), any(step.kill for step in steps)
     prefixes = (players[name].recording.prefix for name in held)
     setups = [step.setup.filled(prefix) for step, prefix in zip(steps, prefixes, strict=True) if step.setup]
-    restart(Restart(at=0, takes=takes, kill=kill, setup=merged(setups) if setups else None))
+    restart(Restart(at=0, takes=takes, kill=kill, setup=merge_setups(setups) if setups else None))
     now = link.now()
     for name, player in players.items():
         player.recording.killed |= kill and not player.finished
-        hang_up(link, name, player)
+        close_player_connections(link, name, player)
         player.note_restart(left, now)
         if not player.finished or not player.setup.accounts:  # The accounts of a finished trace may be gone.
-            for key in player.open_keys():
+            for key in player.open_connection_keys():
                 _connect_client(link, name, player, key, login)
     await_pongs(link, players, _GREETING_TIMEOUT)
 
@@ -190,13 +190,13 @@ def restart_server(
 def await_pongs(link: Link, players: Mapping[str, Player], timeout: Nanos) -> None:
     """Wait until the server has answered every PING. Raise ``TargetError`` if ``timeout`` expires first."""
     until = link.now() + timeout
-    while any(player.pending_answers for player in players.values()):
+    while any(player.pending_pongs for player in players.values()):
         if link.now() >= until:
             raise TargetError("The server does not respond to PING.")
-        hear(link, players, until)
+        receive_for_players(link, players, until)
 
 
-def hear(link: Link, players: Mapping[str, Player], until: Nanos) -> list[str]:
+def receive_for_players(link: Link, players: Mapping[str, Player], until: Nanos) -> list[str]:
     """Wait for data from the server, and pass the data to the ``Player`` of each connection.
 
     The wait ends at the time ``until`` if no data arrives. Returns the names of the players that received data.

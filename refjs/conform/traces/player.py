@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dataclasses import field
 from typing import Final, NamedTuple, assert_never, final
 
-from refjs.conform.frames import bytes_of, header_block_of, text_of
+from refjs.conform.frames import decode_text, encode_header_block, encode_text
 from refjs.conform.matching import Json
 from refjs.conform.traces.moments import MOMENT, after
 from refjs.conform.traces.setup import Setup
@@ -142,7 +142,7 @@ class _Connection:
     parser: ClientParser = field(default_factory=ClientParser)
 
 
-def is_prompt(subject: str) -> bool:
+def is_answered_immediately(subject: str) -> bool:
     """Return whether ``subject`` is an API subject whose requests get an immediate response."""
     return subject.startswith("$JS.API.") and not subject.startswith(_UNHURRIED)
 
@@ -196,7 +196,7 @@ class Player:
         self._archives: dict[str, list[bytes]] = {}
 
     @property
-    def pending_answers(self) -> int:
+    def pending_pongs(self) -> int:
         """The number of PINGs that are still waiting for a PONG."""
         return 0 if self._lost else sum([each.pings for each in self._connections.values()])
 
@@ -209,7 +209,7 @@ class Player:
 
     def due(self) -> Nanos:
         """Return when the next step is due, which is later than scheduled if a response is still outstanding."""
-        timeout = _TIMEOUT if self.pending_answers else self._timeout if self._awaited else self._min_step_interval()
+        timeout = _TIMEOUT if self.pending_pongs else self._timeout if self._awaited else self._min_step_interval()
         if self._timeouts_left <= 0 and timeout == _TIMEOUT:
             timeout = _PATIENCE
         return max(self._scheduled_time(), self._acted + timeout)
@@ -234,7 +234,7 @@ class Player:
         planned = (steps[at].at - before.at - away) * MILLISECOND
         return max(min(planned, _DISTANCE), planned // 2)
 
-    def act(self, now: Nanos) -> bytes:
+    def start_next_step(self, now: Nanos) -> bytes:
         """Advance to the next step and return the bytes to send."""
         if self._next == len(self._trace.steps):
             self.finished = True
@@ -242,7 +242,7 @@ class Player:
             return b""
         self.recording.times.append(max(now - self._start, 0) // MILLISECOND)
         self.recording.late = max(self.recording.late, now - self._scheduled_time())
-        if self._checks and (self._awaited or self.pending_answers) and now >= self._acted + _TIMEOUT:
+        if self._checks and (self._awaited or self.pending_pongs) and now >= self._acted + _TIMEOUT:
             self._timeouts_left -= 1
         self._awaited = ""
         self._acted = now
@@ -268,7 +268,7 @@ class Player:
         self._connections[self.key] = _Connection(step.account, options, lane, self.must_open)
         self._open_lanes = {lane: each for lane, each in self._open_lanes.items() if each[0] != self.key}
 
-    def retract(self) -> bytes:
+    def retract_last_step(self) -> bytes:
         """Forget the latest step, which the server has refused. Return the bytes that cancel its reply subscription."""
         self._next -= 1
         self._acted = self._start  # The next attempt takes this step's time.
@@ -282,7 +282,7 @@ class Player:
             case Request():
                 return self._encode_request(step)
             case Subscribe():
-                return self._open_subscription(step.lane, self._fill_bytes(step.subject), bytes_of(step.queue))
+                return self._open_subscription(step.lane, self._fill_bytes(step.subject), encode_text(step.queue))
             case Unsubscribe():
                 self._open_lanes.pop(step.lane, None)
                 return client.unsub(self._sids[step.lane], step.max) if step.lane in self._sids else b""
@@ -303,7 +303,7 @@ class Player:
             case _:
                 assert_never(step)
 
-    def ask_again(self) -> bytes:
+    def repeat_last_request(self) -> bytes:
         """Discard the response to the last request, and return the bytes that repeat the request."""
         step = self._trace.steps[self._next - 1]
         assert isinstance(step, Request)
@@ -314,7 +314,7 @@ class Player:
     def _encode_request(self, step: Request) -> bytes:
         subject = self._fill_bytes(step.subject)
         block = _build_header_block({name: self._fill_text(value) for name, value in step.headers.items()})
-        if step.lane and is_prompt(step.subject):
+        if step.lane and is_answered_immediately(step.subject):
             self._awaited, self._timeout = step.lane, _TIMEOUT
         elif self._is_patient and step.lane.startswith(_PATIENT):
             is_acked = self._is_acked and not step.subject.startswith("$JS.") and "Nats-Batch-Id" not in step.headers
@@ -329,8 +329,8 @@ class Player:
             return b""
         self._awaited, self._timeout = step.lane, _TIMEOUT
         chunks, unheard = self._archives.get(step.archive, ()), self._reply_subject(f"{step.lane} chunk")
-        data = b"".join([client.pub(bytes_of(subject), chunk, unheard) for chunk in chunks])
-        return data + self._encode_publish(bytes_of(subject), step.lane, b"", b"")
+        data = b"".join([client.pub(encode_text(subject), chunk, unheard) for chunk in chunks])
+        return data + self._encode_publish(encode_text(subject), step.lane, b"", b"")
 
     def _first_reply_json(self, lane: str) -> Mapping[str, Json]:
         """Return the JSON object in the first reply to a request, or an empty object."""
@@ -373,7 +373,7 @@ class Player:
 
     def _reply_subject(self, lane: str) -> bytes:
         """Return the reply subject for the request named ``lane``, with spaces replaced by underscores."""
-        return bytes_of(f"_INBOX.{self.recording.prefix}.{lane.replace(' ', '_')}")
+        return encode_text(f"_INBOX.{self.recording.prefix}.{lane.replace(' ', '_')}")
 
     def _open_subscription(self, lane: str, subject: bytes, queue: bytes = b"") -> bytes:
         sid = b"%d" % (len(self._lanes) + 1)
@@ -385,7 +385,7 @@ class Player:
         return data
 
     def _fill_bytes(self, text: str) -> bytes:
-        return bytes_of(self._fill_text(text))
+        return encode_text(self._fill_text(text))
 
     def _fill_text(self, text: str) -> str:
         if "{" not in text:
@@ -407,7 +407,7 @@ class Player:
         message = self._first_reply_json(match[1]).get("message")
         return str(message.get("time")) if isinstance(message, dict) else _LONG_AGO
 
-    def awaits_restart(self) -> bool:
+    def is_restart_next(self) -> bool:
         """Return whether the next step restarts the server."""
         return self._next < len(self._trace.steps) and isinstance(self._trace.steps[self._next], Restart)
 
@@ -422,7 +422,7 @@ class Player:
         names = [account.name for account in self.setup.accounts] or [""]
         return {"": names[0], **{name.removeprefix(self.recording.prefix): name for name in names[1:]}}
 
-    def open_keys(self) -> list[str]:
+    def open_connection_keys(self) -> list[str]:
         """Return the key of each account's main connection, and of each other connection that is open."""
         accounts = self._account_names()
         others = (key for key, each in self._connections.items() if each.is_open and each.account in accounts)
@@ -449,7 +449,7 @@ class Player:
                 self.setup = step.setup.filled(self.recording.prefix)
                 self.recording.has_accounts = bool(step.setup.accounts)
 
-    def greeting(self, login: Mapping[str, str], key: str = "") -> bytes:
+    def handshake_bytes(self, login: Mapping[str, str], key: str = "") -> bytes:
         """Return the bytes that start a connection and restore its subscriptions."""
         connection = self._connections.setdefault(key, _Connection(key))
         connection.parser, connection.pings, self._lost = ClientParser(), connection.pings + 1, False
@@ -496,7 +496,7 @@ class Player:
 
     def _note_event(self, connection: _Connection, text: str, now: Nanos) -> None:
         if connection.lane and not self.finished:
-            event = MsgReceived(b"_INBOX.", b"", b"", 0, bytes_of(text))
+            event = MsgReceived(b"_INBOX.", b"", b"", 0, encode_text(text))
             self.recording.lanes.setdefault(connection.lane, []).append(Heard(now - self._start, event))
 
     def _record_message(self, message: MsgReceived, at: Nanos, connection: _Connection) -> bytes:
@@ -513,7 +513,7 @@ class Player:
         self.recording.lanes.setdefault(lane, []).append(Heard(at, message))
         if message.headers:
             self._note_pin(lane, message.headers)
-        location = text_of(message.reply).split(".") if message.reply.startswith(_ACK) else []
+        location = decode_text(message.reply).split(".") if message.reply.startswith(_ACK) else []
         if len(location) > _CONSUMER_SEQ and location[_CONSUMER_SEQ].isdecimal():
             self._last[lane] = (location[_CONSUMER_SEQ], location[_CONSUMER_SEQ - 1])
             self._deliveries.setdefault((connection.account, ".".join(location[2:4])), {})[message.reply] = None
@@ -535,11 +535,11 @@ class Player:
     def _note_pin(self, lane: str, block: bytes) -> None:
         """Record the pin ID that the server assigned to a client (CON-PRI-003)."""
         pin = headers.get(block, _PIN)
-        self._pin = text_of(pin) if pin else self._pin
-        if pin and text_of(pin) not in self.recording.names.values():
+        self._pin = decode_text(pin) if pin else self._pin
+        if pin and decode_text(pin) not in self.recording.names.values():
             while lane in self.recording.names:
                 lane += "+"
-            self.recording.names[lane] = text_of(pin)
+            self.recording.names[lane] = decode_text(pin)
 
     def _record_consumer_name(self, lane: str, payload: bytes) -> None:
         """Record the name that the server assigned to a consumer that was created without a name."""
@@ -588,7 +588,7 @@ def _body_of(step: Request) -> str:
 
 
 def _build_header_block(pairs: dict[str, str]) -> bytes:
-    return header_block_of({name: [value] for name, value in pairs.items()}) if pairs else b""
+    return encode_header_block({name: [value] for name, value in pairs.items()}) if pairs else b""
 
 
 def _consumer_seq(reply: bytes) -> int:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from refjs.conform.matching import Json
-from refjs.conform.traces.compare import Observations, body_of, without
+from refjs.conform.traces.compare import Observations, json_body_of, without
 from refjs.conform.traces.trace import Restart, Trace, setups_of
 
 _CREATED: Final = "io.nats.jetstream.api.v1.consumer_create_response"
@@ -32,7 +32,7 @@ def corrected(ours: Observations, theirs: Observations, tolerance: int, *, kille
     }
 
 
-def reencrypts(trace: Trace) -> bool:
+def has_encryption_change(trace: Trace) -> bool:
     """Return whether a trace changes the key or the cipher. nats-server then rebuilds its state, as after a kill."""
     return len({(setup.key, setup.cipher) for setup in setups_of(trace)}) > 1
 
@@ -43,7 +43,7 @@ def after_conversion(trace: Trace, lanes: Observations) -> Observations:
     These values are the responses of the earlier program, the metadata in which a server records its release, and the
     creation times, which nats-server loses when it re-encrypts a store.
     """
-    if reencrypts(trace):
+    if has_encryption_change(trace):
         lanes = without(lanes, "created")
     is_earlier = False
     earlier: set[str] = set()
@@ -67,7 +67,7 @@ def _mask_restart_errors(mine: Json, described: Json, tolerance: int, *, killed:
 
 def _mask_pending_reconnect(mine: Json, described: Json) -> Json:
     """Accept a mirror or source that has not contacted its origin yet. The stream's state shows if it never does."""
-    known, value = body_of(mine), body_of(described)
+    known, value = json_body_of(mine), json_body_of(described)
     for name in ("mirror", "sources"):
         status = value.get(name)
         origins = status if isinstance(status, list) else [status]
@@ -78,7 +78,7 @@ def _mask_pending_reconnect(mine: Json, described: Json) -> Json:
 
 
 def _creation_time(described: Json) -> int | None:
-    value = body_of(described)
+    value = json_body_of(described)
     return int(str(value["created"])[1:]) if value.get("type") == _CREATED and "created" in value else None
 
 
@@ -88,8 +88,8 @@ def _mask_state_after_kill(mine: Json, described: Json) -> Json:
     After a kill, nats-server reports consumed or deleted messages as lost. A killed nats-server also forgets that an
     empty stream was purged, and loses the stream's ``last_ts`` if the last message was deleted.
     """
-    value = body_of(described)
-    known, state = body_of(mine).get("state"), value.get("state")
+    value = json_body_of(described)
+    known, state = json_body_of(mine).get("state"), value.get("state")
     if not isinstance(described, dict) or not isinstance(known, dict) or not isinstance(state, dict):
         return described
     state = {key: part for key, part in state.items() if key != "lost"}

@@ -13,13 +13,13 @@ from typing import Final
 
 import msgspec
 
-from refjs.conform.traces.compare import Mismatch, Observations, observe
-from refjs.conform.traces.differences import find_all
-from refjs.conform.traces.moments import after, moved
+from refjs.conform.traces.compare import Mismatch, Observations, normalize_recording
+from refjs.conform.traces.differences import first_mismatch_per_lane
+from refjs.conform.traces.moments import after, map_timestamps
 from refjs.conform.traces.normalize import said, without_tied_heartbeats
 from refjs.conform.traces.player import Recording
-from refjs.conform.traces.recovery import after_conversion, corrected, reencrypts
-from refjs.conform.traces.run import TOLERANCE, Finding, shifted, try_here
+from refjs.conform.traces.recovery import after_conversion, corrected, has_encryption_change
+from refjs.conform.traces.run import TOLERANCE, Finding, try_play_on_refjs, with_jitter
 from refjs.conform.traces.trace import Restart, Step, Trace
 from refjs.types.profile import DEFAULT, Profile
 from refjs.types.units import MILLISECOND
@@ -46,19 +46,23 @@ def find(  # noqa: PLR0913 (independent options)
 
     ``factor`` is the factor by which the trace was slowed down. With ``jitter``, a difference is ignored if refjs
     matches the server after the steps are shifted by a few milliseconds. ``strict`` and ``passed`` are passed on
-    to ``find_all``.
+    to ``first_mismatch_per_lane``.
     """
-    played = at_times(trace, recording)
+    played = with_recorded_times(trace, recording)
     restarts, tolerance = bool(recording.absences), factor * TOLERANCE
     # A stall of the machine delays a whole batch, which cannot be retried cheaply. It also shows as a late step.
     leeway = tolerance + (2 * TOLERANCE + recording.late // MILLISECOND if restarts else 0)
-    theirs = said(without_tied_heartbeats(observe(recording)), restarts=restarts)
+    theirs = said(without_tied_heartbeats(normalize_recording(recording)), restarts=restarts)
 
     def differs(played: Trace) -> tuple[Observations, list[Mismatch]]:
-        ours = said(without_tied_heartbeats(try_here(played, profile)), restarts=restarts)
-        known = corrected(ours, theirs, tolerance, killed=recording.killed or reencrypts(trace)) if restarts else theirs
+        ours = said(without_tied_heartbeats(try_play_on_refjs(played, profile)), restarts=restarts)
+        known = (
+            corrected(ours, theirs, tolerance, killed=recording.killed or has_encryption_change(trace))
+            if restarts
+            else theirs
+        )
         expected, actual = after_conversion(trace, ours), after_conversion(trace, known)
-        return ours, find_all(played, profile, expected, actual, leeway, strict=strict, passed=passed)
+        return ours, first_mismatch_per_lane(played, profile, expected, actual, leeway, strict=strict, passed=passed)
 
     ours, mismatches = differs(played)
     if not mismatches:
@@ -66,7 +70,7 @@ def find(  # noqa: PLR0913 (independent options)
     others = chain(
         (_shift_steps_from(played, mismatches[0].lane, ms) for ms in (-_LATE, _LATE)),
         (shifted_earlier(played, time) for time in _LATE_TIMERS),
-        (shifted(played, number, _EARLY, _LATE) for number in range(_SHIFTS)),
+        (with_jitter(played, number, _EARLY, _LATE) for number in range(_SHIFTS)),
     )
     if jitter and any(not differs(each)[1] for each in others):
         return None
@@ -90,13 +94,13 @@ def shifted_earlier(trace: Trace, time: int) -> Trace:
     return Trace(steps=steps, end=trace.end - trace.end // time)
 
 
-def at_times(trace: Trace, recording: Recording) -> Trace:
+def with_recorded_times(trace: Trace, recording: Recording) -> Trace:
     """Return ``trace`` with the recorded time of each step and the recorded duration of each restart."""
     steps: list[Step] = []
     absences = iter(recording.absences)
     # The recording has fewer times than the trace has steps if the connection was lost.
     for step, at in zip(trace.steps, recording.times, strict=False):
         known = [each for each in recording.delays if each[0] <= step.at]
-        timed = moved(msgspec.structs.replace(step, at=at), partial(after, known))
+        timed = map_timestamps(msgspec.structs.replace(step, at=at), partial(after, known))
         steps.append(msgspec.structs.replace(timed, takes=next(absences)) if isinstance(timed, Restart) else timed)
     return Trace(steps=steps, end=max(recording.ended, steps[-1].at if steps else 0))

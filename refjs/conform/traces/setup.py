@@ -85,7 +85,7 @@ class Account(_Record, frozen=True, kw_only=True):
         """Return the limits for the account's clients that are set."""
         return {name: value for name in _CLIENT_LIMITS if (value := getattr(self, name)) >= 0}
 
-    def name_of(self, user: User) -> str:
+    def login_name_of(self, user: User) -> str:
         """Return the name with which ``user`` logs in."""
         return f"{self.name}-{user.client}"
 
@@ -130,7 +130,7 @@ class Setup(_Record, frozen=True, kw_only=True):
     def user_of(self, account: str, client: str) -> str:
         """Return the name of the user with which a client logs in to ``account``."""
         own = (each for each in self.accounts if each.name == account)
-        return next((each.name_of(user) for each in own for user in each.users if user.client == client), account)
+        return next((each.login_name_of(user) for each in own for user in each.users if user.client == client), account)
 
     def shared(self) -> Setup:
         """Return the part that must be equal for traces to share a server. One placeholder stands for all accounts."""
@@ -160,7 +160,7 @@ class Setup(_Record, frozen=True, kw_only=True):
         }
         return [kind for kind, is_used in used.items() if is_used]
 
-    def phrases(self) -> Iterator[str]:
+    def describe_settings(self) -> Iterator[str]:
         """Yield a noun phrase for each setting, for use in a report."""
         for account in self.accounts:
             limits = msgspec.to_builtins(account.limits)
@@ -179,7 +179,7 @@ class Setup(_Record, frozen=True, kw_only=True):
             yield "the earlier program"
 
 
-def merged(setups: Sequence[Setup]) -> Setup:
+def merge_setups(setups: Sequence[Setup]) -> Setup:
     """Combine the set-ups of traces that share a server. The set-ups may differ only in their accounts."""
     return replace(setups[0], accounts=tuple(account for setup in setups for account in setup.accounts))
 
@@ -189,12 +189,12 @@ def password_login(_setup: Setup, account: str) -> Mapping[str, str]:
     return {"user": account, "pass": PASSWORD}
 
 
-def bounds_of(setup: Setup) -> JetStreamBounds:
+def jetstream_bounds_of(setup: Setup) -> JetStreamBounds:
     """Return the server-wide limits of refjs for a set-up."""
     return JetStreamBounds(max_ack_pending=setup.max_ack_pending, max_request_batch=setup.max_request_batch)
 
 
-def security_of(setup: Setup) -> config.SecurityConfig:
+def security_config_of(setup: Setup) -> config.SecurityConfig:
     """Return the accounts of refjs for a set-up. Encryption needs no equivalent, because clients cannot observe it."""
     return config.SecurityConfig(accounts=tuple(_account_config(setup, account) for account in setup.accounts))
 
@@ -221,4 +221,4 @@ def _account_config(setup: Setup, account: Account) -> config.AccountConfig:
 def _user_config(account: Account, user: User) -> config.UserConfig:
     publish = config.SubjectRule(user.allow_publish or None, user.deny_publish)
     subscribe = config.SubjectRule(user.allow_subscribe or None, user.deny_subscribe)
-    return config.UserConfig(account.name_of(user), PASSWORD, permissions=config.Permissions(publish, subscribe))
+    return config.UserConfig(account.login_name_of(user), PASSWORD, permissions=config.Permissions(publish, subscribe))

@@ -8,7 +8,7 @@ from itertools import count
 from typing import Final, Protocol, final
 
 from refjs.conform.link import Link, TargetError
-from refjs.conform.traces.play import hang_up, hear, transmit
+from refjs.conform.traces.play import close_player_connections, receive_for_players, send_step
 from refjs.conform.traces.player import Player, Recording
 from refjs.lazy_dataclass import dataclass
 from refjs.types.units import MILLISECOND, SECOND, Nanos
@@ -61,7 +61,7 @@ class Stage:
         """Open a connection for a trace and return its name. Raise ``TargetError`` if the server is unreachable."""
         name = str(next(self._names))
         self.link.open(name)
-        self.link.send(name, performer.player.greeting(self.link.credentials(name)))
+        self.link.send(name, performer.player.handshake_bytes(self.link.credentials(name)))
         self._parts[name] = _Part(performer, self.link.now())
         return name
 
@@ -79,10 +79,10 @@ class Stage:
             self._leaving[name] = part.performer.player
             self.link.send(name, part.performer.player.cleanup())
         for name in [name for name in self._heard if name in self._leaving]:
-            if not self._leaving[name].pending_answers:
-                hang_up(self.link, name, self._leaving.pop(name))
+            if not self._leaving[name].pending_pongs:
+                close_player_connections(self.link, name, self._leaving.pop(name))
         players = {name: part.performer.player for name, part in self._parts.items()} | self._leaving
-        self._heard = dict.fromkeys(hear(self.link, players, self._look)) if players else {}
+        self._heard = dict.fromkeys(receive_for_players(self.link, players, self._look)) if players else {}
         return {name: part.performer.player.recording for name, part in ended.items()}
 
     def _go_on(self, name: str, now: Nanos) -> bool:
@@ -90,14 +90,14 @@ class Stage:
         part = self._parts[name]
         player = part.performer.player
         if not part.begun and not player.finished:
-            if player.pending_answers:
+            if player.pending_pongs:
                 if now > part.since + _TIMEOUT:
                     raise TargetError("The server does not respond to PING.")
                 return False
             part.begun = True
             player.begin(now, self.ahead)
         if not player.finished:
-            transmit(self.link, name, player, part.performer.turn(now))
+            send_step(self.link, name, player, part.performer.turn(now))
         return player.finished
 
     def clear(self, timeout: Nanos = _TIMEOUT) -> None:

@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 
 from refjs.conform.matching import Json
-from refjs.conform.traces.moments import moved
+from refjs.conform.traces.moments import map_timestamps
 from refjs.conform.traces.trace import Ack, Request, Step, Trace
 
 _DURATIONS: Final = frozenset(
@@ -33,13 +33,13 @@ _MILLISECONDS: Final = re.compile(r"(?<=-NAK )\d+(?=ms)")
 _DELAY: Final = re.compile(r'(?:(?<="delay":)|(?<="delay": ))\d+')
 
 
-def stretched(trace: Trace, factor: int) -> Trace:
+def stretch_times(trace: Trace, factor: int) -> Trace:
     """Return ``trace`` with all times and durations multiplied by ``factor``."""
     return Trace(steps=[_stretch_step(step, factor) for step in trace.steps], end=trace.end * factor)
 
 
 def _stretch_step(step: Step, factor: int) -> Step:
-    step = moved(msgspec.structs.replace(step, at=step.at * factor), lambda at: at * factor)
+    step = map_timestamps(msgspec.structs.replace(step, at=step.at * factor), lambda at: at * factor)
     match step:
         case Request():
             return msgspec.structs.replace(step, json=_stretch_json(step.json, factor))

@@ -203,7 +203,7 @@ def setups_of(trace: Trace) -> list[Setup]:
     return [step.setup for step in trace.steps if isinstance(step, Restart) and step.setup is not None]
 
 
-def configures(step: Step) -> bool:
+def is_server_config_step(step: Step) -> bool:
     """Return whether ``step`` changes the server's settings."""
     return isinstance(step, Restart) and step.setup is not None
 

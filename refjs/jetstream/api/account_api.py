@@ -34,12 +34,12 @@ class AccountApi:
         streams = self._streams
         info = AccountInfo(
             streams=len(streams.assignments),
-            limits=streams.quota.shown(),
+            limits=streams.quota.limits_info(),
             domain=self._engine.options.domain,
             api_total=streams.api_total + streams.account.remote.api_total,
             api_errors=streams.api_errors + streams.account.remote.api_errors,
         )
-        info.tiers = {name: AccountInfo(limits=limits) for name, limits in streams.quota.shown_tiers().items()}
+        info.tiers = {name: AccountInfo(limits=limits) for name, limits in streams.quota.limits_info_by_tier().items()}
         counts_replicas = self._engine.profile.reports_reserved_replicas and not info.tiers
         for name, config in streams.configs.items():
             usage = read_usage(known[name]) if name in known else self._last_usage(name)

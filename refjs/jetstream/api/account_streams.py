@@ -12,7 +12,7 @@ from refjs.engine.server_quota import ServerQuota
 from refjs.jetstream.account_quota import AccountQuota
 from refjs.jetstream.api.request_order import RequestOrder
 from refjs.jetstream.stream_totals import Reservations
-from refjs.replica.metadata_entries import AssignStream, legible
+from refjs.replica.metadata_entries import AssignStream, sanitize_file_name
 from refjs.subject.grammar import collides, is_valid_pattern
 from refjs.subject.interest import Interest
 from refjs.types.config import StreamConfig
@@ -54,16 +54,16 @@ class AccountStreams:
         self.api_total = 0
         self.api_errors = 0
 
-    def is_hidden(self, name: str) -> bool:
+    def has_unusable_files(self, name: str) -> bool:
         """Return whether this server hosts the named stream but cannot use the stream's files."""
         host = self.hosts.get(name)
         return host is not None and host.log.hidden
 
-    def assign(self, assignment: AssignStream, config: StreamConfig) -> None:
+    def record_assignment(self, assignment: AssignStream, config: StreamConfig) -> None:
         """Record a new or updated stream assignment and its configuration."""
         self._unindex_stream(assignment.name, _mirror_origin_name(config))
         self.assignments[assignment.name] = self.by_group[assignment.group] = assignment
-        self.quota.assign(config)
+        self.quota.register_stream(config)
         if assignment.name in self.hosts:
             self.hosted.put(config)
         if _mirror_origin_name(config):
@@ -75,18 +75,18 @@ class AccountStreams:
         """Record the local replica of an assigned stream."""
         self.hosts[host.name] = host
         self.hosted.put(self.configs[host.name])
-        self.quota.note_change(host.name)
+        self.quota.mark_usage_stale(host.name)
 
     def drop_host(self, name: str) -> StreamHost | None:
         """Forget the local replica of a stream and return it, or return None if there is none."""
         self.hosted.drop(name)
-        self.quota.note_change(name)
+        self.quota.mark_usage_stale(name)
         return self.hosts.pop(name, None)
 
-    def new_group(self, name: str, rng: Rng) -> str:
+    def new_group_name(self, name: str, rng: Rng) -> str:
         """Generate a unique name for a stream's Raft group. The group name is a valid file name on any file system."""
         # Intern the group name, because ``Reader.text`` also interns the names that it decodes.
-        return intern(f"{legible(self.account.name)}/{legible(name)}-{rng.token(8).decode()}")
+        return intern(f"{sanitize_file_name(self.account.name)}/{sanitize_file_name(name)}-{rng.token(8).decode()}")
 
     def remove(self, name: str) -> AssignStream | None:
         """Remove a stream from the account and return its assignment, or None if the stream is unknown."""
@@ -111,14 +111,14 @@ class AccountStreams:
             if not self._mirrors[origin]:
                 del self._mirrors[origin]
 
-    def go_on(self, name: str, waiting: deque[Callable[[], None]]) -> None:
+    def run_queued_updates(self, name: str, waiting: deque[Callable[[], None]]) -> None:
         """Run the queued updates of a stream in order, stopping when an update proposes another change."""
         while waiting and name not in self.updates:
             waiting.popleft()()
         if waiting:
             self.updates[name].extend(waiting)
 
-    def forget_proposals(self) -> int:
+    def discard_proposals(self) -> int:
         """Discard all uncommitted proposals, and return the number of queued updates that were dropped with them."""
         late = sum([len(waiting) for waiting in self.updates.values()])
         self.quota.proposed.clear()
@@ -132,7 +132,7 @@ class AccountStreams:
         colliding = (self._captured.patterns_colliding(subject.encode()) for subject in config.subjects)
         return any(pattern not in ours for patterns in colliding for pattern in patterns)
 
-    def captures(self, pattern: bytes) -> bool:
+    def has_stream_subject(self, pattern: bytes) -> bool:
         """Return whether ``pattern`` is one of the subjects of a stream."""
         return pattern in self._captured.patterns_colliding(pattern)
 

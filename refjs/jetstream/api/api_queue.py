@@ -29,7 +29,7 @@ class ApiQueue(Worker):
         self.late = 0
         """The number of stream updates that are waiting for an earlier change and have not been proposed yet."""
 
-    def admits_change(self, waiting: int) -> bool:
+    def try_admit_change(self, waiting: int) -> bool:
         """Return whether the API queue has room for a request that modifies state.
 
         If the API queue is full, the request is counted as dropped.
@@ -41,7 +41,7 @@ class ApiQueue(Worker):
 
         A postponed stream update counts toward the API queue limit for as long as the update waits.
         """
-        if self.admits_change(waiting):
+        if self.try_admit_change(waiting):
             self.late += 1
             late.append(partial(self._go_on, again))
 
@@ -49,7 +49,7 @@ class ApiQueue(Worker):
         self.late -= 1
         again()
 
-    def admits_question(self, waiting: int) -> bool:
+    def try_admit_query(self, waiting: int) -> bool:
         """Return whether the API queue has room for a read-only request (STR-API-018).
 
         If the API queue is full, the request is counted as dropped.
@@ -73,6 +73,6 @@ class ApiQueue(Worker):
         if system.has_interest(_SUBJECT):
             members = begin_event(_TYPE, engine.rng, engine.now)
             members.text("server", engine.options.server_id or engine.options.server_name)
-            members.some_text("domain", engine.options.domain)
+            members.optional_text("domain", engine.options.domain)
             members.number("dropped", dropped)
             engine.router.post(system, _SUBJECT, b"", 0, members.done().encode())

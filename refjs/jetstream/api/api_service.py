@@ -11,7 +11,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Final, TypeAlias, final
 
-from refjs.account.sharing_rules import service_name
+from refjs.account.sharing_rules import local_service_subject
 from refjs.account.subscription import Subscription
 from refjs.engine.decider import ANY_LEADER, Decider
 from refjs.engine.engine import Engine
@@ -20,7 +20,7 @@ from refjs.errors.table import ApiError
 from refjs.jetstream.api.account_streams import AccountStreams
 from refjs.jetstream.api.metadata_log import MetadataLog
 from refjs.jetstream.api.request_owner import RequestOwner
-from refjs.jetstream.api_level import demands_too_much
+from refjs.jetstream.api_level import requires_higher_level
 from refjs.subject.grammar import matches
 from refjs.types.message import Message
 from refjs.types.units import Subject
@@ -111,7 +111,9 @@ _OF_CLUSTERS: Final = (*_OF_LEADERS, *_OF_KEEPERS)
 """The endpoints that change a stream's leader or peer set, which a standalone server rejects."""
 _OF_OPERATORS: Final = (
     _Endpoint("ACCOUNT.STREAM.MOVE", 2, "stream_update_response", lambda by: by.cluster.move),
-    _Endpoint("ACCOUNT.STREAM.CANCEL_MOVE", 2, "stream_cancel_move_response", lambda by: by.cluster.cancel_own_move),
+    _Endpoint(
+        "ACCOUNT.STREAM.CANCEL_MOVE", 2, "stream_cancel_move_response", lambda by: by.cluster.cancel_move_for_account
+    ),
 )
 """The API endpoints that move a stream to other servers or cancel a move.
 
@@ -170,7 +172,7 @@ class ApiService:
             self._streams.account.unsubscribe(subscription)
         self._subscriptions = []
 
-    def is_outdated(self) -> bool:
+    def has_api_import_changed(self) -> bool:
         """Return whether an account without JetStream has added or removed its import of another account's API."""
         return not self._enabled and self._is_api_imported() is not self._was_borrowed
 
@@ -248,9 +250,9 @@ class ApiService:
         decider = decider or self._name_decider(endpoint, message, find)
         if decider.server not in ("", self._engine.options.server_name):
             return
-        if decider.server and (refusal := owner.why_offline(words, stream)):
+        if decider.server and (refusal := owner.offline_error(words, stream)):
             self._serve_request(endpoint, tokens, message, refusal)
-        elif owner.answers_for(stream):
+        elif owner.is_responsible_for(stream):
             self._serve_request(endpoint, tokens, message, owner.why_unable(words, stream, tokens[-1]))
         elif decider.server:
             self._forward_request(message, decider, find)
@@ -267,7 +269,7 @@ class ApiService:
 
     def _forward_request(self, message: Message, decider: Decider, find: Callable[[], str]) -> None:
         """Pass on a request that this server cannot decide. The second server to do so names no decider."""
-        self._engine.router.pass_on(
+        self._engine.router.forward_to_decider(
             self._streams.account, message, "" if decider.is_passed_on or not self._enabled else find()
         )
 
@@ -283,10 +285,12 @@ class ApiService:
     def _is_api_imported(self) -> bool:
         """Return whether the account imports the JetStream API of another account (PRO-ACC-004)."""
         imports = self._streams.account.config.service_imports
-        return any(matches(service_name(item), _INFO_REQUEST) for item in imports)
+        return any(matches(local_service_subject(item), _INFO_REQUEST) for item in imports)
 
     def _record_for_audit(self, tokens: list[str], message: Message) -> None:
-        self._engine.audit.asked(self._streams.account, f"$JS.API.{'.'.join(tokens)}", message.reply, message.payload())
+        self._engine.audit.record_request(
+            self._streams.account, f"$JS.API.{'.'.join(tokens)}", message.reply, message.payload()
+        )
 
     def _find_early_error(self, endpoint: _Endpoint, body: bytes) -> ApiError | None:
         """Return the error in the body of a request whose body is checked before everything else (STR-API-011)."""
@@ -313,7 +317,7 @@ class ApiService:
         from refjs.jetstream.api.request import ApiRequest  # noqa: PLC0415 - loaded on first use
 
         request = ApiRequest(self._engine, self._streams, endpoint.kind, rest, message)
-        if demands_too_much(request.block, self._engine.profile):
+        if requires_higher_level(request.block, self._engine.profile):
             refusal = table.REQUIRED_API_LEVEL
         elif not self._enabled and self._checks_account(endpoint):
             if self._streams.account.leafnodes:  # A remote server may handle the request (STR-API-012).

@@ -12,7 +12,7 @@ from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.jetstream.api.account_streams import AccountStreams
 from refjs.jetstream.api.backup_sender import BackupSender
-from refjs.jetstream.api.local_restore import LocalRestore, not_added
+from refjs.jetstream.api.local_restore import LocalRestore, restore_failed_error
 from refjs.jetstream.api.metadata_log import MetadataLog
 from refjs.jetstream.api.request import ApiRequest
 from refjs.jetstream.backups.restore import Restore, new_upload_subject
@@ -54,7 +54,7 @@ class BackupApi:
         if host.replica.stream.config.storage is StorageKind.MEMORY and not self._engine.profile.backs_up_memory:
             request.refuse(table.STREAM_SNAPSHOT.filled("no impl"))
             return
-        client = self._engine.audit.client_of(request.account)
+        client = self._engine.audit.requester_json(request.account)
         info = host.info()
         request.answer(answers.stream_snapshot(info.config, info.state))
         host.advisories.snapshot_create(info.state, client)
@@ -66,7 +66,7 @@ class BackupApi:
         if isinstance(config, ApiError):
             request.refuse(config)
             return
-        client = self._engine.audit.client_of(request.account)
+        client = self._engine.audit.requester_json(request.account)
         subject = new_upload_subject(config.name, self._engine.rng)
         # In a cluster, add the stream to the metadata log before the upload starts. The stream's Raft group has no
         # members to store the backup until the metadata log assigns servers to the group.
@@ -96,14 +96,14 @@ class BackupApi:
         if isinstance(chosen, ApiError):
             request.refuse(chosen)
             return
-        group, encoded = streams.new_group(config.name, engine.rng), encode_config(config)
+        group, encoded = streams.new_group_name(config.name, engine.rng), encode_config(config)
         entry = AssignStream(streams.account.name, config.name, encoded, group, chosen, b"", engine.now, upload=upload)
 
         def done(refused: ApiError | None) -> None:
             if refused is None:
                 streams.api_total += 1
             else:
-                request.refuse(not_added(refused) if refused == table.STREAM_SUBJECT_OVERLAP else refused)
+                request.refuse(restore_failed_error(refused) if refused == table.STREAM_SUBJECT_OVERLAP else refused)
 
         self._meta.propose(entry, done)
 

@@ -13,7 +13,7 @@ from refjs.jetstream.consumers.advisories import Advisories
 from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.types.log_line import Level
 from refjs.types.message import Message
-from refjs.types.sizes import friendly_size
+from refjs.types.sizes import format_size
 from refjs.types.time_text import format_duration
 from refjs.types.units import SECOND, Nanos, Subject
 from refjs.wire import headers
@@ -72,7 +72,7 @@ class BackupSender(Worker):
         """
         self._engine.log(Level.INFO, f"Starting snapshot for stream {self._label}")
         self._account.subscribe(self._acks)
-        self._engine.listen_for_interest(self._target, self)
+        self._engine.watch_interest(self._target, self)
         self._engine.timers.set(self._timer, self._engine.now + _INTEREST_WAIT)
         self._engine.wake(self)
 
@@ -148,7 +148,7 @@ class BackupSender(Worker):
         else:
             self._send_message(b"", b"")
         took = format_duration(self._engine.now - self._started)
-        size = friendly_size(self._size)
+        size = format_size(self._size)
         self._engine.log(Level.INFO, f"Completed snapshot of {size} for stream {self._label} in {took}")
         self._close_transfer("")
 
@@ -158,7 +158,7 @@ class BackupSender(Worker):
 
     def _close_transfer(self, error: str) -> None:
         self._engine.timers.drop(self._timer)
-        self._engine.stop_listening(self._target, self)
+        self._engine.unwatch_interest(self._target, self)
         self._account.unsubscribe(self._acks)
         self._advisories.snapshot_complete(self._started, self._client, error)
 

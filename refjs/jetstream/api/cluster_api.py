@@ -5,15 +5,15 @@ from __future__ import annotations
 from typing import final
 
 from refjs.api_json import answers
-from refjs.api_json.cluster_requests import decode_move, decode_peer, decode_step_down
-from refjs.consumer.config import replicas_of
+from refjs.api_json.cluster_requests import decode_peer_remove, decode_step_down, decode_stream_move
+from refjs.consumer.config import replica_count
 from refjs.engine.engine import Engine
 from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.jetstream.api.account_streams import AccountStreams
 from refjs.jetstream.api.metadata_log import MetadataLog
 from refjs.jetstream.api.request import ApiRequest
-from refjs.jetstream.api.stream_moves import StreamMoves, moved, moved_back
+from refjs.jetstream.api.stream_moves import StreamMoves, make_cancel_move_entry, make_move_entry
 from refjs.replica.metadata_entries import AssignStream
 from refjs.types.config import Placement
 from refjs.types.plain import decode_stream_config
@@ -49,7 +49,7 @@ class ClusterApi:
 
     def remove_peer(self, request: ApiRequest) -> None:
         """Replace one server in a stream's peer set with another server (CLU-CHG-005)."""
-        peer = decode_peer(request.body, request.kind, self._engine.profile)
+        peer = decode_peer_remove(request.body, request.kind, self._engine.profile)
         known = self._streams.assignments.get(request.tokens[0])
         if isinstance(peer, ApiError):
             request.refuse(peer)
@@ -67,23 +67,23 @@ class ClusterApi:
         if isinstance(chosen, ApiError):
             request.refuse(table.PEER_REMAP)
         else:
-            entry = moved(known, known.config, chosen, self._engine.now)
+            entry = make_move_entry(known, known.config, chosen, self._engine.now)
             self._meta.propose(entry, lambda refused: _send_response(request, refused))
 
     def remove_consumer_peer(self, request: ApiRequest) -> None:
         """Replace one server in a consumer's peer set with another server of its stream (CLU-CHG-010)."""
-        peer = decode_peer(request.body, request.kind, self._engine.profile)
+        peer = decode_peer_remove(request.body, request.kind, self._engine.profile)
         if isinstance(peer, ApiError):
             request.refuse(peer)
             return
-        host = request.find_stream()
+        host = request.require_stream()
         if host is None:
             return
         consumer = host.replica.consumers.get(request.tokens[1])
         if consumer is None:
             request.refuse(table.CONSUMER_NOT_FOUND)
         else:
-            size = replicas_of(consumer.config, host.replica.stream.config)
+            size = replica_count(consumer.config, host.replica.stream.config)
             _send_response(request, self._exclude_consumer_peer(host.assignment, size, self._cluster_view.find(peer)))
 
     def _exclude_consumer_peer(self, assignment: AssignStream, size: int, gone: str) -> ApiError | None:
@@ -105,7 +105,7 @@ class ClusterApi:
         known = self._streams.assignments.get(request.tokens[0])
         if known is None:
             request.refuse(table.STREAM_NOT_FOUND)
-        elif isinstance(entry := moved_back(known, self._engine.now), ApiError):
+        elif isinstance(entry := make_cancel_move_entry(known, self._engine.now), ApiError):
             request.refuse(entry)
         else:
             # The stream leader replies to the client after the cancellation is applied.
@@ -115,10 +115,10 @@ class ClusterApi:
     def move(self, request: ApiRequest) -> None:
         """Handle an account's request to move one of its own streams to another server (CLU-CHG-009)."""
         if request.tokens[0] == self._streams.account.name:
-            priority_options = decode_move(request.body, self._engine.profile)
+            priority_options = decode_stream_move(request.body, self._engine.profile)
             self._moves.move(self._streams, request.tokens[1], priority_options, request.answer)
 
-    def cancel_own_move(self, request: ApiRequest) -> None:
+    def cancel_move_for_account(self, request: ApiRequest) -> None:
         """Handle an account's request to cancel the move of one of its own streams."""
         if request.tokens[0] == self._streams.account.name:
             self._moves.cancel(self._streams, request.tokens[1], request.answer)

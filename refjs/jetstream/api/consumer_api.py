@@ -27,7 +27,7 @@ from refjs.jetstream.api.paging import LIST_PAGE, NAMES_PAGE, page_of
 from refjs.jetstream.api.request import ApiRequest
 from refjs.jetstream.consumers.consumer_host import ConsumerHost
 from refjs.jetstream.streams import stream_identity
-from refjs.jetstream.streams.incremental import count_ahead, may_count_ahead
+from refjs.jetstream.streams.incremental import may_precount_pending, precount_pending
 from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.replica.entries import CreateConsumer, ForConsumer
 from refjs.replica.outcomes import GroupOutcome
@@ -115,10 +115,10 @@ class ConsumerApi:
             return True
         limit = self._consumer_limit(stream)
         # The store keeps only a few incremental counts of pending messages, so such counts run one after the other.
-        if limit > 0 and may_count_ahead(stream, config):
+        if limit > 0 and may_precount_pending(stream, config):
             return True
         room = limit - len(stream.replica.consumers) if limit > 0 else _UNLIMITED
-        return stream.pending_changes.blocks(config.name or config.durable_name, room)
+        return stream.pending_changes.must_wait(config.name or config.durable_name, room)
 
     def _adapt_sourcing_config(
         self, request: ApiRequest, stream: StreamHost, config: ConsumerConfig
@@ -128,12 +128,14 @@ class ConsumerApi:
         Return an error if the create request was meant for a deleted stream that had the same name as the current
         stream.
         """
-        if not sourcing.is_for_servers(config):
+        if not sourcing.is_sourcing_consumer(config):
             return None
-        sourcing.adapt(config, stream.replica.stream.config, self._engine.rng.token(_EPHEMERAL_NAME).decode())
+        sourcing.adapt_to_retention(
+            config, stream.replica.stream.config, self._engine.rng.token(_EPHEMERAL_NAME).decode()
+        )
         known = stream.replica.consumers.get(config.name)
         if known is not None:
-            sourcing.keep_start(config, known.config)
+            sourcing.copy_start_position(config, known.config)
         return stream_identity.check(request.block, stream.assignment)
 
     def _check_create_or_update(
@@ -162,16 +164,16 @@ class ConsumerApi:
             others = [
                 rules.filters_of(other.config)
                 for other in consumers
-                if other is not known and not sourcing.is_for_servers(other.config)
+                if other is not known and not sourcing.is_sourcing_consumer(other.config)
             ]
         if known is None:
             if asked.action is Action.UPDATE:
                 return table.CONSUMER_DOES_NOT_EXIST
-            if not sourcing.is_for_servers(config) and self._is_at_consumer_limit(stream):
+            if not sourcing.is_sourcing_consumer(config) and self._is_at_consumer_limit(stream):
                 return table.MAXIMUM_CONSUMERS_LIMIT
             return rules.check_new(config, stream_config, others)
         if asked.action is Action.CREATE and (
-            not rules.is_same(known.config, config) or _omits_inactive_threshold(asked.config, profile)
+            not rules.is_same_config(known.config, config) or _omits_inactive_threshold(asked.config, profile)
         ):
             return table.CONSUMER_ALREADY_EXISTS
         if known.config == config:
@@ -195,7 +197,7 @@ class ConsumerApi:
         consumers = stream.replica.consumers
         if limit <= 0 or len(consumers) < limit:
             return False
-        return sum(not sourcing.is_for_servers(each.config) for each in consumers.values()) >= limit
+        return sum(not sourcing.is_sourcing_consumer(each.config) for each in consumers.values()) >= limit
 
     def _consumer_limit(self, stream: StreamHost) -> int:
         """Return the maximum number of consumers for a stream, or a value of 0 or less if there is no limit."""
@@ -207,7 +209,7 @@ class ConsumerApi:
         is_moved = known is not None and known.config.deliver_subject != config.deliver_subject
 
         def answer(_: GroupOutcome) -> None:
-            block = stream_identity.block(stream.assignment) if sourcing.is_for_servers(config) else b""
+            block = stream_identity.block(stream.assignment) if sourcing.is_sourcing_consumer(config) else b""
             info = stream.consumers[name].info()
             # The response to an update that changes the deliver subject always has ``push_bound`` set to false
             # (CON-PSH-002).
@@ -225,7 +227,7 @@ class ConsumerApi:
 
         stream.pending_changes.begin(name)
         if known is None:
-            count_ahead(stream, config, propose)
+            precount_pending(stream, config, propose)
         else:
             propose()
 
@@ -247,7 +249,7 @@ class ConsumerApi:
         stream = self._streams.hosts.get(request.tokens[0])
         if stream is not None and stream.leading:
             return _listed_consumer_names(stream)
-        names = offline_consumers.find_names(self._engine, self._streams, request.tokens[0])
+        names = offline_consumers.known_consumer_names(self._engine, self._streams, request.tokens[0])
         if names is None:
             request.refuse(table.STREAM_NOT_FOUND)
         return names
@@ -306,11 +308,11 @@ class ConsumerApi:
         config.metadata = rules.stored_metadata(config, self._engine.profile)
 
         def answer(_: GroupOutcome) -> None:
-            request.answer(answers.consumer_paused(until, self._engine.now))
+            request.answer(answers.consumer_pause(until, self._engine.now))
             stream.pending_changes.end(name)
 
         if config.pause_until == host.consumer.config.pause_until:
-            request.answer(answers.consumer_paused(until, self._engine.now))
+            request.answer(answers.consumer_pause(until, self._engine.now))
         else:
             stream.pending_changes.begin(name)
             stream.propose(CreateConsumer(name, encode_config(config), stream.timestamp()), answer)
@@ -330,7 +332,7 @@ class ConsumerApi:
         if not is_empty_request(request.body):
             request.refuse(table.NOT_EMPTY_REQUEST)
             return None
-        stream = request.find_stream()
+        stream = request.require_stream()
         if stream is None:
             return None
         host = stream.consumers.get(request.tokens[1])

@@ -6,7 +6,7 @@ from typing import final
 
 from refjs.api_json import answers
 from refjs.api_json.consumer_requests import decode_consumer_reset, decode_consumer_unpin
-from refjs.consumer.config_rules import is_group_name
+from refjs.consumer.config_rules import is_valid_group_name
 from refjs.consumer.entries import Reset
 from refjs.engine.engine import Engine
 from refjs.errors import table
@@ -18,7 +18,7 @@ from refjs.jetstream.streams import stream_identity
 from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.replica.entries import ForConsumer
 from refjs.replica.outcomes import GroupOutcome
-from refjs.stream.search import seq_at
+from refjs.stream.search import seq_at_time
 from refjs.types.capability import Capability
 from refjs.types.config import DeliverPolicy
 from refjs.types.units import Seq
@@ -38,10 +38,10 @@ class ConsumerControl:
         if isinstance(group, ApiError):
             request.refuse(group)
             return
-        if not is_group_name(group):
+        if not is_valid_group_name(group):
             request.refuse(table.CONSUMER_INVALID_GROUP_NAME)
             return
-        stream = request.find_stream()
+        stream = request.require_stream()
         if stream is None:
             return
         host = stream.consumers.get(request.tokens[1])
@@ -51,7 +51,7 @@ class ConsumerControl:
             request.refuse(table.CONSUMER_INVALID_PRIORITY_GROUP)
         else:
             host.unpin(group)
-            request.answer(answers.consumer_unpinned())
+            request.answer(answers.consumer_unpin())
 
     def reset(self, request: ApiRequest) -> None:
         """Reset a consumer so that delivery restarts at a given sequence or after the ack floor (CON-RST-001)."""
@@ -68,7 +68,9 @@ class ConsumerControl:
 
         def answer(_: GroupOutcome) -> None:
             begin = host.consumer.delivered.stream_seq + 1
-            block = stream_identity.block(stream.assignment) if stream_identity.asked(request.block) else b""
+            block = (
+                stream_identity.block(stream.assignment) if stream_identity.has_identity_header(request.block) else b""
+            )
             request.answer(answers.consumer_reset(host.info(), begin, self._engine.profile), block)
 
         stream.propose(ForConsumer(host.name, self._reset_entry(stream, host, seq)), answer)
@@ -93,6 +95,6 @@ def _check_reset(stream: StreamHost, host: ConsumerHost, seq: Seq) -> ApiError |
     if config.deliver_policy is DeliverPolicy.BY_START_SEQUENCE:
         return table.CONSUMER_INVALID_RESET.filled("below start seq") if seq < config.opt_start_seq else None
     if config.deliver_policy is DeliverPolicy.BY_START_TIME:
-        early = seq < seq_at(stream.replica.stream.store, config.opt_start_time or 0)
+        early = seq < seq_at_time(stream.replica.stream.store, config.opt_start_time or 0)
         return table.CONSUMER_INVALID_RESET.filled("below start time") if early else None
     return table.CONSUMER_INVALID_RESET.filled("not allowed")

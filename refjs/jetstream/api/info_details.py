@@ -52,7 +52,7 @@ class InfoDetails:
         self._parts = self._write_details(subjects, shown, missing)
         self._timer = Timer(self._on_timeout)
 
-    def go_on(self) -> None:
+    def continue_encoding(self) -> None:
         """Encode until the work budget of this event loop turn is used up, and reply when encoding is complete."""
         while (cost := next(self._parts, None)) is not None:
             self._spent += cost
@@ -63,7 +63,7 @@ class InfoDetails:
         self._reply(",".join(self._subjects), ",".join(self._deleted))
 
     def _on_timeout(self, _now: Nanos) -> None:
-        self.go_on()
+        self.continue_encoding()
 
     def _write_details(
         self, subjects: SubjectCounts | None, shown: range, missing: MissingSeqs | None

@@ -76,7 +76,7 @@ class JetStream(AccountWatcher):
             self._replay_entry(entry)
         self._keeper = MetadataCompaction(engine, self.meta, self.snapshot)
         self.follow_meta()
-        self._keeper.look()
+        self._keeper.schedule_if_needed()
         if self.meta.leads():
             engine.logs.clear_unassigned(self._known_groups())
 
@@ -103,7 +103,7 @@ class JetStream(AccountWatcher):
         elif enabled:
             self._services.pop(account.name).close()
             self._enable_account(account)
-        elif account.name in self._services and self._services[account.name].is_outdated():
+        elif account.name in self._services and self._services[account.name].has_api_import_changed():
             self._services.pop(account.name).close()
             self._refuse(account)
 
@@ -161,7 +161,7 @@ class JetStream(AccountWatcher):
     def _disable_account(self, account: Account) -> None:
         """Disable JetStream for an account, keeping its streams in case JetStream is enabled again."""
         streams = self.streams.pop(account.name)
-        self.queue.late -= streams.forget_proposals()
+        self.queue.late -= streams.discard_proposals()
         self._quota.leave(streams.quota)
         self._services.pop(account.name).close()
         for assignment in streams.assignments.values():
@@ -173,7 +173,7 @@ class JetStream(AccountWatcher):
 
     def _interest_changed(self, subscription: Subscription, _: int) -> None:
         """Make push consumers check again whether their deliver subject has a subscriber (CON-PSH-002)."""
-        self._engine.interest_changed(subscription.subject)
+        self._engine.notify_interest_change(subscription.subject)
 
     def _replay_entry(self, entry: MetaEntry) -> None:
         """Replay a metadata log entry at startup, skipping memory streams, which a restart discards (STR-SEQ-004)."""
@@ -195,7 +195,7 @@ class JetStream(AccountWatcher):
         ``done`` is called after this server applies the entry, provided that this server has remained the leader. If
         the API queue is full, the client's request is dropped and no metadata entry is proposed.
         """
-        if done is not None and not self.queue.admits_change(len(self._waiting)):
+        if done is not None and not self.queue.try_admit_change(len(self._waiting)):
             return
         refused = self._engine.logs.why_not_changed(entry)
         if refused is not None:
@@ -213,7 +213,7 @@ class JetStream(AccountWatcher):
                     self.streams[entry.account].updates.setdefault(entry.name, deque())
             if index:
                 self.follow_meta()
-                self._keeper.look()
+                self._keeper.schedule_if_needed()
         except DiskError as error:
             self._engine.hooks.lose_disk(error)
 
@@ -223,14 +223,14 @@ class JetStream(AccountWatcher):
 
     def follow_meta(self) -> None:
         """Apply the newly committed entries of the metadata log."""
-        snapshot = self.meta.take_snapshot()
+        snapshot = self.meta.take_snapshot_to_restore()
         if snapshot is not None:
             self._restore(snapshot)
         committed = self.meta.take_committed()
         if self._waiting and not self.meta.leads():
             self._waiting.clear()
             for streams in self.streams.values():
-                self.queue.late -= streams.forget_proposals()
+                self.queue.late -= streams.discard_proposals()
         while committed:
             for index, entry in committed:
                 refused = self._apply(entry)
@@ -242,14 +242,14 @@ class JetStream(AccountWatcher):
                 if done is not None:
                     done(refused)
                 if account is not None and late:
-                    account.go_on(entry.name, late)
+                    account.run_queued_updates(entry.name, late)
             committed = self.meta.take_committed()
 
     def follow_group(self, group: str) -> None:
         """Apply the newly committed entries of a stream's log, given the name of the stream's group."""
         host = self._groups.get(group)
         if host is not None:
-            host.follow_log()
+            host.process_log_changes()
 
     def snapshot(self) -> bytes:
         """Serialize all stream assignments in a canonical encoding."""
@@ -330,11 +330,11 @@ class JetStream(AccountWatcher):
                     self._forget_subjects(known)
                     self._make_dormant(entry.applied_to(known))
             case FinalizeStream():
-                if known is not None and entry.finalizes(known):
+                if known is not None and entry.completes_move_of(known):
                     self._dormant[key] = known.finalized(entry.term)
                     self._remove_dormant_replica(self._dormant[key])
             case RemoveStream():
-                removed = self._dormant.pop(key, None) if known is not None and entry.means(known) else None
+                removed = self._dormant.pop(key, None) if known is not None and entry.refers_to(known) else None
                 if removed is not None:
                     self._forget_subjects(removed)
                     self._delete_dormant(removed)
@@ -386,18 +386,18 @@ class JetStream(AccountWatcher):
 
         The caller checks separately whether the new subjects overlap with another stream.
         """
-        if known is None or not entry.means(known):
+        if known is None or not entry.refers_to(known):
             return table.STREAM_NOT_FOUND
         if entry.is_stale(known):
             return table.STREAM_RECONFIGURE_IN_PROGRESS
         if not entry.update:
             return table.STREAM_NAME_EXIST if known.config != entry.config else None
-        from refjs.jetstream.api.stream_moves import is_placed_alike
+        from refjs.jetstream.api.stream_moves import has_same_placement
 
         is_free = (
             self._engine.cluster_view.is_standalone or len(entry.peers) > 0
         )  # Without a cluster, every stream is placed on this server.
-        if is_free or is_placed_alike(decode_stream_config(entry.config), decode_stream_config(known.config)):
+        if is_free or has_same_placement(decode_stream_config(entry.config), decode_stream_config(known.config)):
             return None
         # This update would leave the stream on its current servers. Those servers may no longer be suitable, because an
         # earlier update changed the stream's placement or replica count.
@@ -415,7 +415,7 @@ class JetStream(AccountWatcher):
             )
         if streams.overlaps(config):
             return table.STREAM_SUBJECT_OVERLAP
-        streams.assign(entry, config)
+        streams.record_assignment(entry, config)
         self._engine.logs.count_assignment(entry, 1)
         self._open_replica_if_needed(streams, entry, config)
         return None
@@ -448,14 +448,14 @@ class JetStream(AccountWatcher):
         self._groups[assignment.group] = host
         reason = self._offline_reason(streams, config, host)
         if host.log.fault:
-            if len(assignment.holders()) <= 1:  # A replicated stream is still served by its other replicas.
+            if len(assignment.replica_servers()) <= 1:  # A replicated stream is still served by its other replicas.
                 streams.offline[config.name] = host.log.fault
         elif reason:
             streams.offline[config.name] = reason
             text = f"Detected unsupported stream '{streams.account.name} > {config.name}': {reason}"
             self._engine.log(Level.WARN, text)
         else:
-            host.follow_log()
+            host.process_log_changes()
 
     def _offline_reason(self, streams: AccountStreams, config: StreamConfig, host: StreamHost) -> str:
         """Return why the emulated nats-server version cannot serve a stream or its consumers, or an empty string."""
@@ -486,10 +486,10 @@ class JetStream(AccountWatcher):
         """Complete a stream move, and remove the local replica if this server has left the stream's peer set."""
         streams = self.streams[entry.account]
         known = streams.assignments.get(entry.name)
-        if known is None or not entry.finalizes(known):
+        if known is None or not entry.completes_move_of(known):
             return table.STREAM_NOT_FOUND
         final = known.finalized(entry.term)
-        streams.assign(final, streams.configs[entry.name])
+        streams.record_assignment(final, streams.configs[entry.name])
         host = streams.hosts.get(entry.name)
         if host is not None:
             host.assignment = final
@@ -516,13 +516,13 @@ class JetStream(AccountWatcher):
         """
         self._engine.logs.count_assignment(streams.assignments[assignment.name], -1)
         self._engine.logs.count_assignment(assignment, 1)
-        streams.assign(assignment, config)
+        streams.record_assignment(assignment, config)
         host = streams.hosts.get(assignment.name)
         if host is None:
             self._open_replica_if_needed(streams, assignment, config)
         elif self._engine.logs.keeps(assignment, host.replica.revision):
             self._engine.logs.follow(assignment)
-            host.reassign(assignment, reply, kind)
+            host.apply_assignment(assignment, reply, kind)
         else:
             host.assignment = assignment
             self._remove_moved_replica(streams, host)
@@ -530,7 +530,7 @@ class JetStream(AccountWatcher):
     def _remove(self, entry: RemoveStream) -> ApiError | None:
         streams = self.streams[entry.account]
         known = streams.assignments.get(entry.name)
-        if known is None or not entry.means(known):
+        if known is None or not entry.refers_to(known):
             return table.STREAM_NOT_FOUND
         streams.remove(entry.name)
         self._engine.logs.count_assignment(known, -1)

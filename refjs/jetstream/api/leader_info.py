@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final, final
 
 from refjs.api_json import answers
-from refjs.consumer.config import exceeds
+from refjs.consumer.config import exceeds_consumer_limits
 from refjs.engine.cluster_view import ReplyCallback
 from refjs.engine.engine import Engine
 from refjs.jetstream.api.account_streams import AccountStreams
@@ -56,7 +56,9 @@ def of(host: StreamHost, about: str) -> bytes:
         most, longest = map(int, about.split()[1:])
         limits = ConsumerLimits(inactive_threshold=longest, max_ack_pending=most)
         consumers = host.replica.consumers.items()
-        return ", ".join([name for name, consumer in consumers if exceeds(consumer.config, limits)]).encode()
+        return ", ".join(
+            [name for name, consumer in consumers if exceeds_consumer_limits(consumer.config, limits)]
+        ).encode()
     if about != USAGE:
         return b""
     writer = Writer()

@@ -39,15 +39,16 @@ class LocalRestore(RestoreTarget):
         return self._make_host().replica.stream.store
 
     def take(self, part: RestorePart, kept: OnDone) -> None:
-        self._make_host().restore_part(part)
+        self._make_host().apply_restore_part(part)
         kept()
 
     def _make_host(self) -> StreamHost:
         """Return the host of the stream being restored, creating the host and its log on first use."""
         if self._host is None:
             engine, streams, config = self._engine, self._streams, self._config
-            group, peers = streams.new_group(config.name, engine.rng), engine.logs.choose(config, [])
-            # If the stream cannot be placed on this server, ``why_not`` reports the error when the upload ends.
+            group, peers = streams.new_group_name(config.name, engine.rng), engine.logs.choose(config, [])
+            # If the stream cannot be placed on this server, ``check_can_create`` reports the error when the upload
+            # ends.
             servers = [] if isinstance(peers, ApiError) else peers
             assignment = AssignStream(
                 streams.account.name, config.name, encode_config(config), group, servers, b"", engine.now
@@ -56,7 +57,7 @@ class LocalRestore(RestoreTarget):
             self._host = StreamHost(engine, streams.account, assignment, config, streams.quota)
         return self._host
 
-    def why_not(self, fault: str) -> ApiError | None:
+    def check_can_create(self, fault: str) -> ApiError | None:
         config, streams = self._config, self._streams  # Other streams may have changed since the restore request.
         if config.name in streams.assignments:
             return table.STREAM_NAME_EXIST_RESTORE_FAILED
@@ -68,12 +69,12 @@ class LocalRestore(RestoreTarget):
             refused = chosen if isinstance(chosen, ApiError) else None
         if refused is None and streams.overlaps(config):
             refused = table.STREAM_SUBJECT_OVERLAP
-        return None if refused is None else not_added(refused)
+        return None if refused is None else restore_failed_error(refused)
 
     def finish(self, last: list[GroupEntry], reported: Callable[[ApiError | None], None]) -> None:
         host = self._make_host()
         for entry in last:
-            host.restore_part(entry)
+            host.apply_restore_part(entry)
         self._streams.restored[host.assignment.group] = host
         self._meta.propose(host.assignment, reported)
 
@@ -87,6 +88,6 @@ class LocalRestore(RestoreTarget):
         return self._streams.hosts[self._config.name].info()
 
 
-def not_added(refused: ApiError) -> ApiError:
+def restore_failed_error(refused: ApiError) -> ApiError:
     """Wrap an error from adding a stream in a "restore failed" error."""
     return table.STREAM_RESTORE.filled(f"error adding stream: {refused.text} ({refused.code})")

@@ -46,9 +46,9 @@ class MetadataCompaction(Worker):
         self._log = log
         self._snapshot = snapshot
 
-    def look(self) -> None:
+    def schedule_if_needed(self) -> None:
         """Schedule a compaction if the metadata log is too long."""
-        if self._log.is_long():
+        if self._log.needs_compaction():
             self._engine.wake(self)
 
     def work(self) -> None:

@@ -13,11 +13,11 @@ from typing import TypeAlias, final
 from refjs.account.subscription import Subscription
 from refjs.api_json import answers
 from refjs.api_json.cluster_requests import (
-    decode_evacuated,
-    decode_move,
-    decode_rescue,
-    decode_server,
+    decode_meta_rescue,
+    decode_server_evacuate,
+    decode_server_remove,
     decode_step_down,
+    decode_stream_move,
 )
 from refjs.engine.engine import Engine
 from refjs.errors import table
@@ -26,8 +26,8 @@ from refjs.jetstream.api import leader_info
 from refjs.jetstream.api.account_streams import AccountStreams
 from refjs.jetstream.api.metadata_log import MetadataLog
 from refjs.jetstream.api.stream_moves import Post, StreamMoves
-from refjs.jetstream.api_level import demands_too_much
-from refjs.jetstream.streams.leader_advisories import publish_rescue, publish_server_removed
+from refjs.jetstream.api_level import requires_higher_level
+from refjs.jetstream.streams.leader_advisories import publish_meta_rescue, publish_server_removed
 from refjs.types.log_line import Level
 from refjs.types.message import Message
 
@@ -81,7 +81,7 @@ class MetadataRequests:
         system.subscribe(Subscription(subject.encode(), sink=receive))
 
     def _needs_higher_api_level(self, message: Message) -> bool:
-        return demands_too_much(message.headers(), self._engine.profile)
+        return requires_higher_level(message.headers(), self._engine.profile)
 
     def _serve_moves(self, action: str, kind: str, act: _Moved) -> None:
         """Subscribe to requests that move a stream in any account or cancel such a move (CLU-CHG-009)."""
@@ -107,7 +107,7 @@ class MetadataRequests:
         system.subscribe(Subscription(f"$JS.API.ACCOUNT.STREAM.{action}.*.*".encode(), sink=receive))
 
     def _move_stream(self, streams: AccountStreams, stream: str, body: bytes, post: Post) -> None:
-        self._moves.move(streams, stream, decode_move(body, self._engine.profile), post)
+        self._moves.move(streams, stream, decode_stream_move(body, self._engine.profile), post)
 
     def _cancel_move(self, streams: AccountStreams, stream: str, _body: bytes, post: Post) -> None:
         self._moves.cancel(streams, stream, post)
@@ -124,16 +124,16 @@ class MetadataRequests:
         engine, name = self._engine, self._engine.options.server_name
         server_id = engine.options.server_id or name
         if self._needs_higher_api_level(message):
-            return answers.rescue_refusal(table.REQUIRED_API_LEVEL, name, server_id)
-        quorum = decode_rescue(message.payload(), engine.profile)
+            return answers.meta_rescue_error(table.REQUIRED_API_LEVEL, name, server_id)
+        quorum = decode_meta_rescue(message.payload(), engine.profile)
         if isinstance(quorum, ApiError):
-            return answers.rescue_refusal(quorum, name, server_id)
+            return answers.meta_rescue_error(quorum, name, server_id)
         before = self._cluster_view.quorum_override(quorum)
         if isinstance(before, ApiError):
-            return answers.rescue_refusal(before, name, server_id)
+            return answers.meta_rescue_error(before, name, server_id)
         engine.log(Level.WARN, f"JetStream metadata: unsafe quorum rescue applied, {quorum} instead of {before}")
-        publish_rescue(engine, before, quorum)
-        return answers.rescued(name, server_id, before, quorum)
+        publish_meta_rescue(engine, before, quorum)
+        return answers.meta_rescue(name, server_id, before, quorum)
 
     def _step_down(self, body: bytes, answer: _Answer) -> None:
         priority_options = decode_step_down(body, self._engine.profile)
@@ -145,7 +145,7 @@ class MetadataRequests:
 
     def _remove_server(self, body: bytes, answer: _Answer) -> None:
         """Remove a server from the cluster, and reply after the removal is committed (CLU-MET-007)."""
-        server = decode_server(body, self._engine.profile)
+        server = decode_server_remove(body, self._engine.profile)
         member = "" if isinstance(server, ApiError) else self._cluster_view.find(server)
         if isinstance(server, ApiError):
             answer(server)
@@ -161,7 +161,7 @@ class MetadataRequests:
             publish_server_removed(self._engine, server, server_id)
 
     def _evacuate_server(self, body: bytes, answer: _Answer) -> None:
-        server = decode_evacuated(body, self._engine.profile)
+        server = decode_server_evacuate(body, self._engine.profile)
         if isinstance(server, ApiError):
             answer(server)
             return

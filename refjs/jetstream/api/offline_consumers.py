@@ -8,7 +8,7 @@ from refjs.types.plain import decode_consumer_config
 from refjs.types.records import ConsumerInfo, SequenceInfo
 
 
-def find_names(engine: Engine, streams: AccountStreams, stream: str) -> list[str] | None:
+def known_consumer_names(engine: Engine, streams: AccountStreams, stream: str) -> list[str] | None:
     """Return the sorted names of the consumers as far as this server knows them, or None if it does not."""
     host, known = streams.hosts.get(stream), streams.assignments.get(stream)
     if known is None or engine.cluster_view.is_standalone:

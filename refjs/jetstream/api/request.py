@@ -58,7 +58,7 @@ class ApiRequest:
         self._streams.api_errors += 1
         self._send(answers.refusal(self.kind, error))
 
-    def find_stream(self) -> StreamHost | None:
+    def require_stream(self) -> StreamHost | None:
         """Return the stream named in the request subject, or reply with "stream not found" and return None."""
         host = self._streams.hosts.get(self.tokens[0])
         if host is None:

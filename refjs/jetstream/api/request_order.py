@@ -23,7 +23,7 @@ class RequestOrder:
     def __init__(self) -> None:
         self._waiting: dict[Client | None, deque[Callable[[], None]]] = {}
 
-    def hold(self, client: Client | None) -> None:
+    def hold_requests(self, client: Client | None) -> None:
         """Start queuing the API requests of ``client``."""
         self._waiting.setdefault(client, deque())
 

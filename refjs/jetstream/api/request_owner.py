@@ -42,7 +42,7 @@ class RequestOwner:
         self._meta = meta
         self._streams = streams
 
-    def answers_for(self, stream: str) -> bool:
+    def is_responsible_for(self, stream: str) -> bool:
         """Return whether this server must reply to requests about ``stream``."""
         cluster_view, host = self._engine.cluster_view, self._streams.hosts.get(stream)
         if host is not None and host.leading:
@@ -76,7 +76,7 @@ class RequestOwner:
 
     def _find_leader(self, known: AssignStream) -> str:
         """Return a stream's leader. After a handover, its subscriptions arrive before its first Raft message."""
-        holders, subjects = known.holders(), self._streams.configs[known.name].subjects
+        holders, subjects = known.replica_servers(), self._streams.configs[known.name].subjects
         if len(holders) == 1:
             return holders[0]
         subject = subjects[0].encode() if subjects else b""
@@ -87,7 +87,7 @@ class RequestOwner:
     def _is_offline(self, known: AssignStream) -> bool:
         return self._engine.cluster_view.meta_leader() != "" and self._engine.cluster_view.all_offline(known)
 
-    def why_offline(self, words: str, stream: str) -> ApiError | None:
+    def offline_error(self, words: str, stream: str) -> ApiError | None:
         """Return the error with which its decider refuses a request about an offline stream, or None."""
         known = self._streams.assignments.get(stream)
         return _offline_error(words) if known is not None and self._is_offline(known) else None
@@ -95,7 +95,7 @@ class RequestOwner:
     def _owns_unusable_stream(self, stream: str) -> bool:
         """Return whether this server is the leader or only replica of a stream that it cannot serve (STR-INF-015)."""
         leader = self._engine.cluster_view.leader_of(self._streams.assignments[stream])
-        is_ours = self._streams.is_hidden(stream) or leader == self._engine.options.server_name
+        is_ours = self._streams.has_unusable_files(stream) or leader == self._engine.options.server_name
         return is_ours and stream in self._streams.offline
 
     def why_unable(self, words: str, stream: str, last: str) -> ApiError | None:
@@ -126,7 +126,7 @@ class RequestOwner:
         """Return whether this server can list the consumers of a stream that has no leader."""
         if stream in self._streams.offline or not self._engine.cluster_view.meta_leader():
             return False
-        return offline_consumers.find_names(self._engine, self._streams, stream) is not None
+        return offline_consumers.known_consumer_names(self._engine, self._streams, stream) is not None
 
     def _not_hosted_error(self, words: str, stream: str) -> ApiError | None:
         if not self._meta.leads():

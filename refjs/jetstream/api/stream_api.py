@@ -26,9 +26,9 @@ from refjs.jetstream.api.leader_info import ITEM, beyond, gather
 from refjs.jetstream.api.metadata_log import MetadataLog
 from refjs.jetstream.api.paging import LIST_PAGE, NAMES_PAGE, page_of
 from refjs.jetstream.api.request import ApiRequest
-from refjs.jetstream.api.stream_moves import why_it_stays
+from refjs.jetstream.api.stream_moves import check_move_or_scale
 from refjs.jetstream.api.subject_counts import SubjectCounts
-from refjs.jetstream.disk_space import can_erase
+from refjs.jetstream.disk_space import has_room_to_erase
 from refjs.jetstream.streams.incremental import purge
 from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.replica.metadata_entries import AssignStream, MetaEntry, ReassignStream, RemoveStream
@@ -116,8 +116,8 @@ class StreamApi:
         """Return the first error that nats-server gives if the limits or a change in progress rule out an update."""
         quota = self._streams.quota
         return (
-            (quota.check_reserved(config) if quota.has_limits_for(config) else None)
-            or why_it_stays(self._streams.assignments[config.name], config)
+            (quota.check_reservation(config) if quota.has_limits_for(config) else None)
+            or check_move_or_scale(self._streams.assignments[config.name], config)
             or quota.check_tier_change(config)
         )
 
@@ -157,7 +157,7 @@ class StreamApi:
             return table.STREAM_MISMATCH
         quota = self._streams.quota
         if name not in self._streams.assignments:
-            return quota.check_size(config) or table.STREAM_NOT_FOUND
+            return quota.check_max_bytes(config) or table.STREAM_NOT_FOUND
         refused = quota.check_window(config, asked.config) or quota.check_stream(config)
         if refused is not None:
             return refused
@@ -192,7 +192,13 @@ class StreamApi:
                 "the placement must have been validated before the stream is assigned"
             )
             entry = AssignStream(
-                account, name, encoded, self._streams.new_group(name, self._engine.rng), chosen, reply, self._engine.now
+                account,
+                name,
+                encoded,
+                self._streams.new_group_name(name, self._engine.rng),
+                chosen,
+                reply,
+                self._engine.now,
             )
 
         def done(refused: ApiError | None) -> None:
@@ -213,7 +219,7 @@ class StreamApi:
         elif name not in self._streams.assignments:
             request.refuse(table.STREAM_NOT_FOUND)
         elif (
-            self._streams.is_hidden(name) and self._engine.cluster_view.is_standalone
+            self._streams.has_unusable_files(name) and self._engine.cluster_view.is_standalone
         ):  # Deleting a stream with unusable files would leave the files on disk.
             request.refuse(table.STREAM_OFFLINE_REASON.filled(self._streams.offline[name]))
         else:
@@ -272,7 +278,7 @@ class StreamApi:
         if isinstance(asked, ApiError):
             request.refuse(asked)
             return
-        host = request.find_stream()
+        host = request.require_stream()
         if host is None:
             return
         info = host.info()
@@ -291,10 +297,10 @@ class StreamApi:
         if subjects is None and not asked.deleted_details:
             reply_with_info("", "")
             return
-        order.hold(client)
+        order.hold_requests(client)
         missing = MissingSeqs(host.replica.stream.store) if asked.deleted_details else None
         shown = range(asked.offset, asked.offset + SUBJECTS_PAGE)
-        InfoDetails(self._engine, subjects, shown, missing, reply_with_info).go_on()
+        InfoDetails(self._engine, subjects, shown, missing, reply_with_info).continue_encoding()
 
     # -- messages -------------------------------------------------------------------------------------------------
 
@@ -304,7 +310,7 @@ class StreamApi:
         if isinstance(asked, ApiError):
             request.refuse(asked)
             return
-        host = request.find_stream()
+        host = request.require_stream()
         if host is None:
             return
 
@@ -322,7 +328,7 @@ class StreamApi:
         if isinstance(asked, ApiError):
             request.refuse(asked)
             return
-        host = request.find_stream()
+        host = request.require_stream()
         if host is None:
             return
         last_of, next_of = asked.last_by_subj.encode(), asked.next_by_subj.encode()
@@ -342,10 +348,10 @@ class StreamApi:
         if isinstance(asked, ApiError):
             request.refuse(asked)
             return
-        host = request.find_stream()
+        host = request.require_stream()
         if host is None:
             return
-        if not asked.no_erase and not can_erase(self._engine, host.replica.stream):
+        if not asked.no_erase and not has_room_to_erase(self._engine, host.replica.stream):
             request.refuse(table.STREAM_MSG_DELETE_FAILED.filled("no space left to erase a compressed message"))
             return
 

@@ -23,7 +23,7 @@ Post: TypeAlias = Callable[[bytes], None]
 """A callback that sends an encoded response to the requesting client."""
 
 
-def moved(known: AssignStream, config: bytes, peers: list[str], timestamp: Nanos) -> ReassignStream:
+def make_move_entry(known: AssignStream, config: bytes, peers: list[str], timestamp: Nanos) -> ReassignStream:
     """Build a metadata entry that reassigns a stream to the servers ``peers`` without replying to a client."""
     entry = ReassignStream(
         known.account, known.name, config, known.group, b"", update=True, peers=peers, timestamp=timestamp
@@ -32,16 +32,16 @@ def moved(known: AssignStream, config: bytes, peers: list[str], timestamp: Nanos
     return entry
 
 
-def moved_back(known: AssignStream, timestamp: Nanos) -> ReassignStream | ApiError:
+def make_cancel_move_entry(known: AssignStream, timestamp: Nanos) -> ReassignStream | ApiError:
     """Build the metadata entry that cancels a move and returns the stream to its original servers (CLU-CHG-004)."""
     if known.move is None:
         return table.STREAM_RECONFIGURE_NOT_IN_PROGRESS
     before = decode_stream_config(known.move.config)
     config = replace(decode_stream_config(known.config), num_replicas=before.num_replicas, placement=before.placement)
-    return moved(known, encode_config(config), known.move.origin[: before.num_replicas], timestamp)
+    return make_move_entry(known, encode_config(config), known.move.origin[: before.num_replicas], timestamp)
 
 
-def why_it_stays(assignment: AssignStream, wanted: StreamConfig) -> ApiError | None:
+def check_move_or_scale(assignment: AssignStream, wanted: StreamConfig) -> ApiError | None:
     """Return an error if a stream update both moves and scales the stream, or conflicts with a change in progress.
 
     A stream update that omits the ``placement`` field does not count as moving the stream.
@@ -59,7 +59,7 @@ def why_it_stays(assignment: AssignStream, wanted: StreamConfig) -> ApiError | N
     return table.STREAM_MOVE_IN_PROGRESS if moves or before.placement != known.placement else None
 
 
-def is_placed_alike(one: StreamConfig, other: StreamConfig) -> bool:
+def has_same_placement(one: StreamConfig, other: StreamConfig) -> bool:
     """Return whether two stream configurations have the same replica count and placement."""
     return (one.num_replicas, one.placement) == (other.num_replicas, other.placement)
 
@@ -90,7 +90,7 @@ class StreamMoves:
     def cancel(self, streams: AccountStreams, name: str, post: Post) -> None:
         """Cancel a stream move and return the stream to its original servers."""
         known = streams.assignments.get(name)
-        found = table.STREAM_NOT_FOUND if known is None else moved_back(known, self._engine.now)
+        found = table.STREAM_NOT_FOUND if known is None else make_cancel_move_entry(known, self._engine.now)
         self._propose_move(streams, name, found, leader_info.MOVED_BACK, post)
 
     def evacuate(self, streams: AccountStreams, server: str) -> None:
@@ -121,7 +121,7 @@ class StreamMoves:
                 self._move_replica_off(streams, name, server)
 
         if peers:
-            self._meta.propose(moved(known, known.config, peers, self._engine.now), done)
+            self._meta.propose(make_move_entry(known, known.config, peers, self._engine.now), done)
 
     def _plan_move(self, known: AssignStream, priority_options: MoveRequest) -> ReassignStream | ApiError:
         config = decode_stream_config(known.config)
@@ -143,7 +143,7 @@ class StreamMoves:
         )
         if isinstance(chosen, ApiError):
             return chosen
-        return moved(known, known.config, left + chosen, self._engine.now)
+        return make_move_entry(known, known.config, left + chosen, self._engine.now)
 
     def _pick_peer_to_replace(self, known: AssignStream) -> str:
         """Return one of the stream's peers, preferring a server that is not the leader."""

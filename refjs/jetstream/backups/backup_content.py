@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import Final, final
 
-from refjs.api_json.answers import state_json
-from refjs.api_json.backup import ConsumerBackup, consumer_json, read_consumer, read_last_seq
+from refjs.api_json.answers import stream_state_json
+from refjs.api_json.backup import ConsumerBackup, consumer_backup_json, read_consumer, read_last_seq
 from refjs.consumer import config as rules
 from refjs.consumer.consumer import Consumer, Start
 from refjs.consumer.snapshot import write_consumer
@@ -51,7 +51,7 @@ class BackupWriter:
         self._ended = False
         kept = [each for each in replica.consumers.values() if consumers and not each.config.direct]
         state.consumer_count = len(kept)
-        head = [archive.MAGIC, _text_record(_STATE, now, state_json(state))]
+        head = [archive.MAGIC, _text_record(_STATE, now, stream_state_json(state))]
         head += [_text_record(_CONSUMERS + each.name.encode(), now, _consumer_json(replica, each)) for each in kept]
         self._pending = head
         self._marked = False
@@ -81,7 +81,7 @@ class BackupWriter:
                 self.losses.append(loss)
                 continue
             pieces.append(
-                archive.write_record(message.subject, message.ts, message.seq, message.header_size, message.body)
+                archive.encode_record(message.subject, message.ts, message.seq, message.header_size, message.body)
             )
             size += len(pieces[-1])
         return self._encode_s2_blocks(b"".join(pieces))
@@ -94,7 +94,7 @@ class BackupWriter:
 
 
 def _text_record(name: bytes, now: Nanos, text: str) -> bytes:
-    return archive.write_record(name, now, 0, 0, text.encode())
+    return archive.encode_record(name, now, 0, 0, text.encode())
 
 
 def _consumer_json(replica: Replica, consumer: Consumer) -> str:
@@ -105,7 +105,7 @@ def _consumer_json(replica: Replica, consumer: Consumer) -> str:
     backup.redelivered = {seq: count - 1 for seq, count in consumer.deliveries.items() if seq in consumer.pending}
     for seq in consumer.exhausted:
         backup.redelivered[seq] = consumer.deliveries.get(seq, 1)
-    return consumer_json(backup)
+    return consumer_backup_json(backup)
 
 
 @final
@@ -188,7 +188,7 @@ class BackupReader:
         _check_seq_limit(max(backup.redelivered.values(), default=0))
         # The consumer's replica count may not suit the stream if the stream was scaled or is being restored with a
         # different replica count. In that case, the consumer inherits the stream's replica count.
-        if not rules.may_have_replicas(backup.config, self._config):
+        if not rules.has_valid_replica_count(backup.config, self._config):
             backup.config.num_replicas = 0
         config = rules.with_defaults(backup.config, self._config, self._profile, pedantic=False)
         refused = config if isinstance(config, ApiError) else rules.check(config, self._config, self._profile)

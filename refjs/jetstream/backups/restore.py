@@ -30,7 +30,7 @@ from refjs.types.log_line import Level
 from refjs.types.message import Message
 from refjs.types.records import StreamInfo
 from refjs.types.rng import Rng
-from refjs.types.sizes import friendly_size
+from refjs.types.sizes import format_size
 from refjs.types.time_text import format_duration
 from refjs.types.units import SECOND, Nanos, Subject
 
@@ -62,7 +62,7 @@ class RestoreTarget(ABC):
         """Store one part of the backup, and call ``kept`` after the part is safely stored."""
 
     @abstractmethod
-    def why_not(self, fault: str) -> ApiError | None:
+    def check_can_create(self, fault: str) -> ApiError | None:
         """Return an error if the restored stream cannot be created.
 
         ``fault`` is the error message from parsing the backup, or an empty string if the backup is valid.
@@ -196,7 +196,7 @@ class Restore:
 
     def _finish(self, reply: Subject) -> None:
         self._backup.end()
-        refused = self._refused or self._restore_target.why_not(self._backup.fault)
+        refused = self._refused or self._restore_target.check_can_create(self._backup.fault)
         if refused is not None:
             self._restore_target.drop(lambda: self._send_response(reply, refused))
             return
@@ -214,7 +214,7 @@ class Restore:
         if refused is not None:
             text = answers.refusal(_KIND, refused)
         else:
-            text = answers.stream_restored(self._restore_target.info(), self._engine.profile)
+            text = answers.stream_restore_complete(self._restore_target.info(), self._engine.profile)
         self._engine.router.post(self._account, reply, b"", 0, text)
 
     def _give_up(self, _now: Nanos) -> None:
@@ -225,7 +225,7 @@ class Restore:
 
     def _report_end(self, *, done: bool) -> None:
         took = format_duration(self._engine.now - self._started)
-        size = friendly_size(self._received)
+        size = format_size(self._received)
         if done:
             self._engine.log(Level.INFO, f"Completed restore of {size} for stream {self._label} in {took}")
         else:

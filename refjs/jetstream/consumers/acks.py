@@ -9,7 +9,7 @@ from refjs.account.account import Account
 from refjs.api_json.delivery_requests import decode_nak_delay
 from refjs.consumer.entries import Acknowledge, ConsumerEntry, InProgress, Nak, Terminate
 from refjs.engine.router import Router
-from refjs.jetstream.consumers.reply_subjects import AckPosition, clients_number
+from refjs.jetstream.consumers.reply_subjects import AckPosition, parse_clamped_number
 from refjs.replica.outcomes import GroupOutcome
 from refjs.types.units import Nanos, Subject
 from refjs.wire import headers
@@ -36,12 +36,12 @@ class Ack:
 
 def flow_control_position(block: bytes) -> AckPosition | None:
     """Return the last delivery that a flow control response acknowledges, or None (CON-PSH-007)."""
-    consumer_seq = clients_number(headers.get(block, b"Nats-Last-Consumer") or b"")
-    seq = clients_number(headers.get(block, b"Nats-Last-Stream") or b"")
+    consumer_seq = parse_clamped_number(headers.get(block, b"Nats-Last-Consumer") or b"")
+    seq = parse_clamped_number(headers.get(block, b"Nats-Last-Stream") or b"")
     return None if seq is None or consumer_seq is None else AckPosition(seq, consumer_seq)
 
 
-def is_plain(payload: bytes) -> bool:
+def is_plain_ack(payload: bytes) -> bool:
     """Return whether ``payload`` is a plain positive acknowledgement."""
     return payload in (b"+ACK", b"", b"+OK")
 
@@ -51,12 +51,12 @@ def is_final_ack(payload: bytes) -> bool:
 
     The server replies to a plain ack or a ``+TERM`` only if the consumer has already delivered the message.
     """
-    return is_plain(payload) or payload.startswith(TERM)
+    return is_plain_ack(payload) or payload.startswith(TERM)
 
 
 def parse_ack(payload: bytes, position: AckPosition, timestamp: Nanos) -> Ack:
     """Convert an ack payload to a consumer log entry. An unknown ack payload produces no log entry (CON-ACK-001)."""
-    if is_plain(payload):
+    if is_plain_ack(payload):
         return Ack(Acknowledge(position.seq, position.consumer_seq, timestamp))
     if payload.startswith(NEXT):
         return Ack(Acknowledge(position.seq, position.consumer_seq, timestamp), next_=True)

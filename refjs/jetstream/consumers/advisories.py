@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final, TypeAlias, final
 
 from refjs.account.account import Account
-from refjs.api_json.answers import state_json
+from refjs.api_json.answers import stream_state_json
 from refjs.engine.engine import Engine
 from refjs.engine.event_header import begin_event
 from refjs.types.json_members import Members
@@ -54,7 +54,11 @@ class Advisories:
 
     def snapshot_create(self, state: StreamState, client: str) -> None:
         """Announce that a backup has started. ``client`` describes the requester as JSON (EVT-ADV-010)."""
-        members: list[Member] = [("stream", self._stream), ("state", Raw(state_json(state))), ("client", Raw(client))]
+        members: list[Member] = [
+            ("stream", self._stream),
+            ("state", Raw(stream_state_json(state))),
+            ("client", Raw(client)),
+        ]
         self._publish_advisory(f"STREAM.SNAPSHOT_CREATE.{self._stream}", "snapshot_create", members)
 
     def snapshot_complete(self, start: Nanos, client: str, error: str) -> None:
@@ -179,13 +183,13 @@ class Advisories:
         event = begin_event(kind, self._engine.rng, self._engine.now)
         for name, value in members:
             _add_field(event, name, value)
-        event.some_text("domain", self._engine.options.domain)
+        event.optional_text("domain", self._engine.options.domain)
         self._engine.router.post(self._account, target, b"", 0, event.done().encode())
 
 
 def _add_field(event: Members, name: str, value: str | int | Raw) -> None:
     if isinstance(value, Raw):
-        event.some_raw(name, value.text)
+        event.optional_raw(name, value.text)
     elif isinstance(value, str):
         event.text(name, value)
     elif isinstance(value, bool):

@@ -25,28 +25,28 @@ from refjs.consumer.entries import (
 )
 from refjs.engine.engine import Engine, Worker
 from refjs.engine.timers import Timer
-from refjs.jetstream.api_level import demands_too_much
+from refjs.jetstream.api_level import requires_higher_level
 from refjs.jetstream.consumers import acks
 from refjs.jetstream.consumers.advisories import Advisories
-from refjs.jetstream.consumers.consumer_info import replicated_info
+from refjs.jetstream.consumers.consumer_info import follower_consumer_info
 from refjs.jetstream.consumers.delivery import Changes, Decision, DeliveryService
 from refjs.jetstream.consumers.delivery_order import DeliveryOrder, ReplayPace
 from refjs.jetstream.consumers.inactivity import Inactivity
 from refjs.jetstream.consumers.pause import ConsumerPause
-from refjs.jetstream.consumers.pull_plan import without_payload
+from refjs.jetstream.consumers.pull_plan import as_headers_only
 from refjs.jetstream.consumers.pull_requests import REPEATED, PullRequests, pull_subject
 from refjs.jetstream.consumers.push_delivery import PushDelivery
 from refjs.jetstream.consumers.reply_subjects import (
     ACK,
     FLOW,
     AckPosition,
-    deliveries_of,
-    in_old_form,
+    delivery_count_of,
     is_whole,
-    new_form,
-    old_form,
+    outgoing_prefix,
     parse_position,
-    sent_form,
+    to_v1_subject,
+    v1_prefix,
+    v2_prefix,
 )
 from refjs.replica.entries import ForConsumer, GroupEntry
 from refjs.replica.outcomes import GroupOutcome
@@ -84,7 +84,7 @@ class PendingChanges:
         """
         return name in self._in_flight if name else bool(self._in_flight)
 
-    def blocks(self, name: str, room: int) -> bool:
+    def must_wait(self, name: str, room: int) -> bool:
         """Return whether a request for the consumer ``name`` must wait, if the stream may gain ``room`` consumers.
 
         A request never overtakes a queued request. ``name`` is empty for a consumer that the server will name.
@@ -132,7 +132,7 @@ class StreamGroup(ABC):
         """Propose the deletion of a consumer and of the messages that are retained only for that consumer."""
 
     @abstractmethod
-    def replaces_index(self, error: LostBodyError) -> bool:
+    def try_replace_index(self, error: LostBodyError) -> bool:
         """Report that an index page cannot be read. Return whether the index is replaced without a restart."""
 
     @abstractmethod
@@ -164,8 +164,8 @@ class ConsumerHost(Worker):
             if consumer.config.deliver_subject
             else PullRequests(engine, account, group.name, consumer, self._changes)
         )
-        self._ack_prefix = sent_form(ACK, engine.options, account.name, group.name, self.name)
-        self._numbers_at = len(old_form(ACK, group.name, self.name))
+        self._ack_prefix = outgoing_prefix(ACK, engine.options, account.name, group.name, self.name)
+        self._numbers_at = len(v1_prefix(ACK, group.name, self.name))
         self._timer = Timer(self._on_timeout)
         self._subscriptions: list[Subscription] = []
         self._watched: Subject = b""
@@ -208,25 +208,25 @@ class ConsumerHost(Worker):
             self._max_ack_pending = self.consumer.config.max_ack_pending
             self._changes.retry = True
         self._idle.since = self.engine.now
-        if self._pause.follow_config(self.engine.now):
+        if self._pause.apply_config_update(self.engine.now):
             # Also recheck the pull requests that are blocked by ``max_ack_pending`` (CON-PUL-020).
             self._changes.retry = True
         self.wake()
 
-    def renew_reply_subjects(self) -> None:
+    def update_reply_format(self) -> None:
         """Switch to the format of reply subjects that the server's options now select (CFG-RLD-008)."""
-        self._ack_prefix = sent_form(ACK, self.engine.options, self.account.name, self.group.name, self.name)
-        self.service.renew_reply_subjects(self.group.name)
+        self._ack_prefix = outgoing_prefix(ACK, self.engine.options, self.account.name, self.group.name, self.name)
+        self.service.update_reply_format(self.group.name)
 
     def _listen(self) -> None:
         stream, name, options, account = self.group.name, self.name, self.engine.options, self.account.name
         self._subscriptions = [Subscription(pull_subject(stream, name), sink=self._receive_request)]
         if self.consumer.config.flow_control:
-            for prefix in (old_form(FLOW, stream, name), new_form(FLOW, options, account, stream, name)):
+            for prefix in (v1_prefix(FLOW, stream, name), v2_prefix(FLOW, options, account, stream, name)):
                 self._subscriptions.append(Subscription(prefix + b"*", sink=self._receive_flow_reply))
         # Only the ack policies "explicit" and "all" need a subscription for acks (CON-DLV-004).
         if self.consumer.config.ack_policy in _ACKNOWLEDGED:
-            old, new = old_form(ACK, stream, name), new_form(ACK, options, account, stream, name)
+            old, new = v1_prefix(ACK, stream, name), v2_prefix(ACK, options, account, stream, name)
             self._subscriptions.append(Subscription(old + b">", sink=self._receive_ack, defers=True))
             self._subscriptions.append(Subscription(new + b">", sink=self._receive_v2_ack, defers=True))
         self.account.subscribe_all(self._subscriptions)
@@ -236,9 +236,9 @@ class ConsumerHost(Worker):
         if target == self._watched:
             return
         if self._watched:
-            self.engine.stop_listening(self._watched, self)
+            self.engine.unwatch_interest(self._watched, self)
         if target:
-            self.engine.listen_for_interest(target, self)
+            self.engine.watch_interest(target, self)
         self._watched = target
 
     def stop_serving(self, reason: str) -> None:
@@ -284,9 +284,9 @@ class ConsumerHost(Worker):
             return is_whole(subject)
         self._idle.since = self.engine.now
         self._changes.anything = True
-        if not reply and acks.is_plain(payload) and self._can_batch_ack(index.seq):
+        if not reply and acks.is_plain_ack(payload) and self._can_batch_ack(index.seq):
             if not self._acked:
-                self.engine.router.defer(self._propose_acks)
+                self.engine.router.defer_proposal(self._propose_acks)
             self._acked.append(index.seq)
             return True
         self.engine.router.propose_deferred()
@@ -312,7 +312,7 @@ class ConsumerHost(Worker):
 
     def _receive_v2_ack(self, message: Message) -> bool:
         """Handle an ack whose subject includes the domain and the account hash (CON-DLV-002)."""
-        old_form = in_old_form(message.subject)
+        old_form = to_v1_subject(message.subject)
         return old_form != b"" and self._take_ack(old_form, message.reply, message.payload())
 
     def _is_nak_valid(self, consumer_seq: Seq) -> bool:
@@ -351,18 +351,18 @@ class ConsumerHost(Worker):
         name, say, config = self.name, self.group.advisories, self.consumer.config
         if payload.startswith(acks.TERM):
             reason = payload[len(acks.TERM) :].strip().decode("utf-8", "replace")
-            say.terminated(name, index.seq, index.consumer_seq, deliveries_of(subject), reason)
+            say.terminated(name, index.seq, index.consumer_seq, delivery_count_of(subject), reason)
             return
         pending = self.consumer.pending.get(index.seq)
         if pending is None:
             return
-        is_ack = acks.is_plain(payload) or payload.startswith(acks.NEXT)
+        is_ack = acks.is_plain_ack(payload) or payload.startswith(acks.NEXT)
         if payload.startswith(acks.NAK):
-            say.nak(name, index.seq, index.consumer_seq, deliveries_of(subject))
+            say.nak(name, index.seq, index.consumer_seq, delivery_count_of(subject))
         elif config.sample_freq and is_ack and config.ack_policy is AckPolicy.EXPLICIT:
             since = pending.deadline - self.consumer.ack_wait(self.consumer.deliveries.get(index.seq, 1))
             percent = int(config.sample_freq.removesuffix("%"))
-            count = deliveries_of(subject)
+            count = delivery_count_of(subject)
             say.acknowledged(name, index.seq, index.consumer_seq, count, self.engine.now - since, percent)
 
     def _confirm(self, reply: Subject) -> None:
@@ -378,13 +378,13 @@ class ConsumerHost(Worker):
 
     def _handle_pull_with_headers(self, message: Message) -> None:
         service = self.service
-        if isinstance(service, PullRequests) and demands_too_much(message.headers(), self.engine.profile):
+        if isinstance(service, PullRequests) and requires_higher_level(message.headers(), self.engine.profile):
             self.engine.router.post(self.account, message.reply, b"", len(_API_LEVEL), _API_LEVEL)
             return
         self._ask(message.reply, message.payload())
         # The client has already waited for a part of the heartbeat interval, under the previous leader.
         if isinstance(service, PullRequests) and message.headers() == REPEATED and self._last_demand.idle_heartbeat:
-            service.send_heartbeat(message.reply)
+            service.send_early_heartbeat(message.reply)
 
     def _ask(self, reply: Subject, body: bytes) -> None:
         service = self.service
@@ -432,13 +432,13 @@ class ConsumerHost(Worker):
             self._searches = True
             return
         if self._watched and self.consumer.config.inactive_threshold:
-            self._idle.note_listeners(self.engine.now, heard=self.service.active())
+            self._idle.note_interest(self.engine.now, heard=self.service.active())
         if self._in_flight is None:
             self._advance_time_if_due()
             try:
                 decision = self._plan_deliveries()
             except LostBodyError as error:
-                if not self.group.replaces_index(error):
+                if not self.group.try_replace_index(error):
                     raise
                 return
             self._propose_deliveries(decision)
@@ -518,12 +518,12 @@ class ConsumerHost(Worker):
             self.service.scanned = 0
             self._searches = True
         if self._changes.note_applied(self.consumer, entry, outcome) and isinstance(entry, (AdvanceTime, Nak)):
-            self._idle.note_due(self.engine.now)
+            self._idle.note_redelivery_due(self.engine.now)
         decision = self._in_flight
         if isinstance(entry, Deliver) and decision is not None:
             self._in_flight = None
             self._deliver(decision, outcome.deliveries)
-        if self.service.rests():
+        if self.service.is_yielding():
             self._set_timer()
         else:
             self.wake()
@@ -542,7 +542,7 @@ class ConsumerHost(Worker):
             else:
                 self.service.give_back(decision, index)
         assert made == len(deliveries), "the committed deliveries must follow the planned order"
-        self.service.finished()
+        self.service.on_batch_sent()
         self._finish(decision)
 
     def _send(self, message: StoredMessage, delivery: Delivery, target: Subject, pin: str | None) -> None:
@@ -556,7 +556,7 @@ class ConsumerHost(Worker):
         )
         header_size, body = message.header_size, message.body
         if self.consumer.config.headers_only:
-            header_size, body = without_payload(message)
+            header_size, body = as_headers_only(message)
         if pin is not None:
             block = headers.with_headers(body[:header_size], [(b"Nats-Pin-Id", pin.encode())])
             header_size, body = len(block), block + body[header_size:]
@@ -572,7 +572,7 @@ class ConsumerHost(Worker):
     def info(self) -> ConsumerInfo:
         """Return the data for a consumer info response (CON-API-011)."""
         consumer, group = self.consumer, self.group
-        info = replicated_info(consumer, group.replica.stream.config, group.cluster_info(), self.engine.now)
+        info = follower_consumer_info(consumer, group.replica.stream.config, group.cluster_info(), self.engine.now)
         info.num_waiting, info.num_pending = self.service.waiting(), consumer.num_pending
         info.push_bound = bool(consumer.config.deliver_subject) and self.service.active()
         info.pinned = self.service.pinned()
@@ -587,7 +587,7 @@ class ConsumerHost(Worker):
                 self.engine.router.observer.inactive(self.account.name, self.group.name, self.consumer)
             self.delete()
         else:
-            self.service.wake_up()
+            self.service.on_new_turn()
             self.wake()
 
     def _is_abandoned(self, now: Nanos) -> bool:

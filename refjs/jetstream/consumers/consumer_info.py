@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from refjs.consumer.config import replicas_of
+from refjs.consumer.config import replica_count
 from refjs.consumer.consumer import Consumer
 from refjs.types.config import StreamConfig
 from refjs.types.group_names import consumer_group_name
@@ -12,7 +12,9 @@ from refjs.types.records import ConsumerInfo, GroupInfo
 from refjs.types.units import Nanos
 
 
-def replicated_info(consumer: Consumer, stream: StreamConfig, group: GroupInfo | None, now: Nanos) -> ConsumerInfo:
+def follower_consumer_info(
+    consumer: Consumer, stream: StreamConfig, group: GroupInfo | None, now: Nanos
+) -> ConsumerInfo:
     """Return a consumer's info as a follower reports it, given the cluster info of the consumer's stream."""
     config = consumer.config
     if group is not None and config.num_replicas > stream.num_replicas:  # The stream was scaled down (CLU-CHG-002).
@@ -29,21 +31,21 @@ def replicated_info(consumer: Consumer, stream: StreamConfig, group: GroupInfo |
         num_waiting=0,
         num_pending=0,
         ts=now,
-        cluster=None if group is None or config.direct else consumer_group(consumer, stream, group),
+        cluster=None if group is None or config.direct else consumer_cluster_info(consumer, stream, group),
         pause_remaining=max((config.pause_until or 0) - now, 0),
     )
 
 
-def consumer_group(consumer: Consumer, stream: StreamConfig, group: GroupInfo) -> GroupInfo:
+def consumer_cluster_info(consumer: Consumer, stream: StreamConfig, group: GroupInfo) -> GroupInfo:
     """Return a consumer's cluster info, which lists one server for each replica that the consumer requested.
 
     Every server that hosts the stream also stores the consumer, even if the consumer requested fewer replicas.
     """
-    limited = group.limited_to(replicas_of(consumer.config, stream))
+    limited = group.limited_to(replica_count(consumer.config, stream))
     return replace(limited, group=group_name_of(consumer, stream, limited.group)) if limited.group else limited
 
 
 def group_name_of(consumer: Consumer, stream: StreamConfig, stream_group: str) -> str:
     """Return a consumer's public group name, given the public name of its stream's group."""
     config = consumer.config
-    return consumer_group_name(stream_group, consumer.name, replicas_of(config, stream), in_memory=config.mem_storage)
+    return consumer_group_name(stream_group, consumer.name, replica_count(config, stream), in_memory=config.mem_storage)

@@ -153,21 +153,21 @@ class DeliveryService(ABC):
         """Record that ``message`` was sent to ``target``."""
 
     @abstractmethod
-    def renew_reply_subjects(self, stream: str) -> None:
+    def update_reply_format(self, stream: str) -> None:
         """Switch to the format of reply subjects that the server's options now select (CFG-RLD-008)."""
 
-    def finished(self) -> None:  # noqa: B027 - only push consumers override this
+    def on_batch_sent(self) -> None:  # noqa: B027 - only push consumers override this
         """Record that a whole batch has been sent."""
 
     def pinned(self) -> PinnedClient | None:
         """Return the priority group state for consumer info, or None if the consumer has no groups (CON-PRI-006)."""
         return None
 
-    def rests(self) -> bool:
+    def is_yielding(self) -> bool:
         """Return whether the consumer has more messages to send but must first yield to other work."""
         return False
 
-    def wake_up(self) -> None:  # noqa: B027 - only push consumers yield
+    def on_new_turn(self) -> None:  # noqa: B027 - only push consumers yield
         """Record that a new turn of the event loop has begun."""
 
     @abstractmethod

@@ -24,7 +24,7 @@ class FlowControl:
         self._unconfirmed = 0
         self._asked_bytes = 0
 
-    def credit(self) -> int:
+    def remaining_window(self) -> int:
         """Return the number of bytes that can be sent before the window is full."""
         return self._window - self._unconfirmed
 

@@ -24,7 +24,7 @@ class Inactivity:
         self._expected: Nanos = 0
         """The time until which a queued redelivery keeps the consumer active."""
 
-    def note_listeners(self, now: Nanos, *, heard: bool) -> None:
+    def note_interest(self, now: Nanos, *, heard: bool) -> None:
         """Record whether the deliver subject has a subscriber.
 
         A push consumer becomes idle when the last subscriber of its deliver subject unsubscribes.
@@ -33,7 +33,7 @@ class Inactivity:
             self.since = now
         self._heard = heard
 
-    def note_due(self, now: Nanos) -> None:
+    def note_redelivery_due(self, now: Nanos) -> None:
         """Record that a message was queued for redelivery."""
         self._expected = now + self._consumer.ack_wait(1)
 

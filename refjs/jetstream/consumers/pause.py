@@ -21,7 +21,7 @@ class ConsumerPause:
         """The value of ``pause_until`` when the configuration was last read."""
         self._is_on = False
 
-    def follow_config(self, now: Nanos) -> bool:
+    def apply_config_update(self, now: Nanos) -> bool:
         """Publish a pause advisory after a configuration update, and return whether ``pause_until`` has changed.
 
         A pause advisory is published if the consumer is paused, if the consumer was paused before the update, or if

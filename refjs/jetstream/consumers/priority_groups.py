@@ -37,7 +37,7 @@ class Pin:
         """The time at which the pin expires unless the client sends another pull request."""
 
 
-def policy_of(consumer: Consumer, pin: Pin) -> PriorityPolicy:
+def effective_policy(consumer: Consumer, pin: Pin) -> PriorityPolicy:
     """Return the priority policy in effect, which is ``pinned_client`` as long as a client is pinned."""
     return PriorityPolicy.PINNED_CLIENT if pin.name else consumer.config.priority_policy
 
@@ -66,7 +66,7 @@ class PriorityGroups:
 
     def __init__(self, consumer: Consumer, queue: WaitQueue, pin: Pin, rng: Rng) -> None:
         self._consumer = consumer
-        self.policy = policy_of(consumer, pin)
+        self.policy = effective_policy(consumer, pin)
         self._overflow = Overflow() if self.policy is PriorityPolicy.OVERFLOW else None
         self._pinned = Pinned(pin.name) if self.policy is PriorityPolicy.PINNED_CLIENT else None
         queue.order(self._overflow or self._pinned or Prioritized())
@@ -93,7 +93,7 @@ class PriorityGroups:
 
     # -- serving ------------------------------------------------------------------------------------------------
 
-    def look(self, order: DeliveryOrder) -> None:
+    def update_backlog_counts(self, order: DeliveryOrder) -> None:
         """Update the backlog counts that the ``overflow`` policy uses to choose a request for the next message."""
         if self._overflow is not None:
             self._overflow.pending, self._overflow.ack_pending = order.backlog()
@@ -105,7 +105,7 @@ class PriorityGroups:
         unpinned_requests, self._pinned.unpinned_requests = self._pinned.unpinned_requests, []
         return unpinned_requests
 
-    def choose_pinned(self, head: PullRequest, now: Nanos) -> PinnedClient | None:
+    def pin_client_if_needed(self, head: PullRequest, now: Nanos) -> PinnedClient | None:
         """Pin the client that sent the request ``head``, if no client is pinned and the request specifies a group."""
         pinned = self._pinned
         if pinned is None or pinned.pin or not head.priority_options.group or not self._has_pinned_policy():
@@ -115,7 +115,7 @@ class PriorityGroups:
         self._renew_pin(now)
         return PinnedClient(self._pin.group, pinned.pin, now)
 
-    def pinned_name(self) -> str | None:
+    def current_pin_id(self) -> str | None:
         """Return the pin ID, an empty string if no client is pinned, or None if the policy does not pin clients."""
         return self._pinned.pin if self._pinned is not None and self._has_pinned_policy() else None
 

@@ -28,7 +28,7 @@ from refjs.consumer.consumer import Consumer
 from refjs.consumer.request_queue import UNBOUNDED, PullRequest, RoundRobin, WaitQueue
 from refjs.jetstream.consumers.delivery import Changes, Decision
 from refjs.jetstream.consumers.delivery_order import DeliveryOrder
-from refjs.jetstream.consumers.priority_groups import Pin, PriorityGroups, policy_of
+from refjs.jetstream.consumers.priority_groups import Pin, PriorityGroups, effective_policy
 from refjs.types.config import PriorityPolicy
 from refjs.types.message import StoredMessage
 from refjs.types.rng import Rng
@@ -66,7 +66,7 @@ class Waiting:
 
         Return None if the consumer has no priority policy.
         """
-        policy, groups = policy_of(self._consumer, self.pin), self.groups
+        policy, groups = effective_policy(self._consumer, self.pin), self.groups
         if policy is PriorityPolicy.NONE:
             if groups is not None:
                 self.groups = None
@@ -159,7 +159,7 @@ def _next_live_request(
     """
     queue, groups = waiting.queue, waiting.groups
     if groups is not None:
-        groups.look(order)
+        groups.update_backlog_counts(order)
     request = queue.head()
     while request is not None and request is not heard and not waiting.listens(request.reply):
         queue.drop(request)
@@ -174,10 +174,10 @@ def _next_live_request(
 
 def _assign_pin(decision: Decision, groups: PriorityGroups, request: PullRequest, now: Nanos) -> None:
     """Pin the client of ``request`` if no client is pinned, and record the pin ID for the message (CON-PRI-003)."""
-    chosen = groups.choose_pinned(request, now)
+    chosen = groups.pin_client_if_needed(request, now)
     if chosen is not None:
         decision.before.append(chosen)
-    decision.pins.append(groups.pinned_name())
+    decision.pins.append(groups.current_pin_id())
 
 
 def _should_requeue(decision: Decision, order: DeliveryOrder, queue: WaitQueue, changes: Changes) -> bool:
@@ -193,7 +193,7 @@ def _should_requeue(decision: Decision, order: DeliveryOrder, queue: WaitQueue, 
 
 def _size(message: StoredMessage, order: DeliveryOrder, waiting: Waiting) -> int:
     """Return the number of bytes that a message counts against a request's ``max_bytes`` (CON-PUL-009)."""
-    body = without_payload(message)[1] if order.consumer.config.headers_only else message.body
+    body = as_headers_only(message)[1] if order.consumer.config.headers_only else message.body
     return len(message.subject) + waiting.ack_prefix_size + order.ack_numbers_size() + len(body)
 
 
@@ -226,7 +226,7 @@ def _must_drop_dead_requests(consumer: Consumer, queue: WaitQueue) -> bool:
     return len(queue) >= config.max_waiting or (config.max_deliver > 1 and bool(consumer.deliveries))
 
 
-def without_payload(message: StoredMessage) -> tuple[int, bytes]:
+def as_headers_only(message: StoredMessage) -> tuple[int, bytes]:
     """Return the header size and the body of a message as a ``headers_only`` consumer delivers it (CON-DLV-005)."""
     size = len(message.body) - message.header_size
     block = headers.with_headers(message.headers(), [(b"Nats-Msg-Size", b"%d" % size)])

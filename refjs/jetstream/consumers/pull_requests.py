@@ -18,7 +18,7 @@ from refjs.jetstream.consumers.delivery import Changes, Decision, DeliveryServic
 from refjs.jetstream.consumers.delivery_order import DeliveryOrder
 from refjs.jetstream.consumers.priority_groups import Pin, priority_options_of
 from refjs.jetstream.consumers.pull_plan import Waiting, plan, status
-from refjs.jetstream.consumers.reply_subjects import ACK, sent_form
+from refjs.jetstream.consumers.reply_subjects import ACK, outgoing_prefix
 from refjs.types.config import ConsumerConfig, PriorityPolicy
 from refjs.types.message import StoredMessage
 from refjs.types.records import PinnedClient
@@ -53,7 +53,7 @@ def make_request(reply: Subject, demand: PullDemand, now: Nanos, *, ranked: bool
     )
 
 
-def encode_remainder(request: PullRequest, now: Nanos) -> bytes:
+def encode_remaining_request(request: PullRequest, now: Nanos) -> bytes:
     """Return the body of a pull request for what ``request`` is still waiting for."""
     options = request.priority_options
     expires = (request.expires - now or -1) if request.expires else 0
@@ -118,7 +118,7 @@ class PullRequests(DeliveryService):
         self._changes = changes
         self._advisories = Advisories(engine, account, stream)
         self._waiting = Waiting(consumer, account.has_interest, engine.rng)
-        self.renew_reply_subjects(stream)
+        self.update_reply_format(stream)
         self._queue = self._waiting.queue
         self.pin = self._waiting.pin
         self._last_move: Nanos = 0
@@ -126,8 +126,8 @@ class PullRequests(DeliveryService):
         """When the latest valid request arrived. An invalid request does not count as activity (CON-INA-001)."""
         """The last time that a pull request was queued or received a message."""
 
-    def renew_reply_subjects(self, stream: str) -> None:
-        prefix = sent_form(ACK, self._engine.options, self._account.name, stream, self._consumer.name)
+    def update_reply_format(self, stream: str) -> None:
+        prefix = outgoing_prefix(ACK, self._engine.options, self._account.name, stream, self._consumer.name)
         self._waiting.ack_prefix_size = len(prefix)
 
     # -- accepting requests -------------------------------------------------------------------------------------
@@ -211,7 +211,7 @@ class PullRequests(DeliveryService):
         for request in due:
             if request.waiting:
                 self._queue.beat(request, self._engine.now)
-                self.send_heartbeat(request.reply)
+                self.send_early_heartbeat(request.reply)
 
     def sent(self, message: StoredMessage, target: Subject) -> None:
         self._queue.heard(target, self._engine.now)
@@ -264,7 +264,7 @@ class PullRequests(DeliveryService):
             self.pin.name, self.pin.group, self.pin.since, self.pin.until = pin.name, pin.group, pin.since, pin.until
             self._waiting.groups = None  # The next use orders the requests for the new pin.
 
-    def send_heartbeat(self, reply: Subject) -> None:
+    def send_early_heartbeat(self, reply: Subject) -> None:
         """Send an idle heartbeat that is not due yet."""
         self._send_status(reply, idle_heartbeat(self._consumer, self.scanned))
 

@@ -10,7 +10,7 @@ from refjs.engine.engine import Engine
 from refjs.jetstream.consumers.delivery import Decision, DeliveryService, delivered_size, idle_heartbeat
 from refjs.jetstream.consumers.delivery_order import DeliveryOrder
 from refjs.jetstream.consumers.flow_control import FlowControl
-from refjs.jetstream.consumers.reply_subjects import FLOW, sent_form
+from refjs.jetstream.consumers.reply_subjects import FLOW, outgoing_prefix
 from refjs.types.config import AckPolicy
 from refjs.types.message import StoredMessage
 from refjs.types.units import SECOND, Nanos, Subject
@@ -43,7 +43,7 @@ class PushDelivery(DeliveryService):
         """
         self._flow_control: FlowControl | None = None
         if consumer.config.flow_control:
-            prefix = sent_form(FLOW, engine.options, account.name, stream, consumer.name)
+            prefix = outgoing_prefix(FLOW, engine.options, account.name, stream, consumer.name)
             self._flow_control = FlowControl(prefix, engine.rng)
         self._last_sent: Nanos = engine.now
         self._burst_ends_at: Nanos = 0
@@ -61,10 +61,10 @@ class PushDelivery(DeliveryService):
         self._next_at: Nanos = 0
         """The earliest time at which the rate limit allows the next message."""
 
-    def renew_reply_subjects(self, stream: str) -> None:
+    def update_reply_format(self, stream: str) -> None:
         if self._flow_control is not None:
             options, name = self._engine.options, self._consumer.name
-            self._flow_control.prefix = sent_form(FLOW, options, self._account.name, stream, name)
+            self._flow_control.prefix = outgoing_prefix(FLOW, options, self._account.name, stream, name)
 
     @property
     def target(self) -> Subject:
@@ -83,7 +83,7 @@ class PushDelivery(DeliveryService):
             self._skip_missed_heartbeats()
             if self._burst_ends_at < self._engine.now:
                 self._burst_ends_at = 0
-        size, room = 0, None if self._flow_control is None else self._flow_control.credit()
+        size, room = 0, None if self._flow_control is None else self._flow_control.remaining_window()
         rate_limit = self._consumer.config.rate_limit_bps
         while (room is None or size < room) and self._next_at <= self._engine.now:
             message = order.peek()
@@ -118,12 +118,12 @@ class PushDelivery(DeliveryService):
         self._paid_at = paid_at
         return True
 
-    def rests(self) -> bool:
+    def is_yielding(self) -> bool:
         # A consumer that feeds a mirror or source sends only one batch of messages per event loop turn.
         is_copied = self._consumer.config.sourcing
         return self._more and (is_copied or self._sent >= _TURN_MAX or self._sent_bytes >= _TURN_BYTES)
 
-    def wake_up(self) -> None:
+    def on_new_turn(self) -> None:
         self._sent = self._sent_bytes = 0
 
     def _skip_missed_heartbeats(self) -> None:
@@ -167,7 +167,7 @@ class PushDelivery(DeliveryService):
         if self._flow_control.sent(delivered_size(message)):
             self._send_flow_request()
 
-    def finished(self) -> None:
+    def on_batch_sent(self) -> None:
         """Send a flow control request if ``max_ack_pending`` blocks delivery (CON-PSH-007).
 
         Only a consumer with the ack policy ``flow_control`` sends a flow control request on reaching
@@ -186,7 +186,7 @@ class PushDelivery(DeliveryService):
 
     def is_stalled(self) -> bool:
         """Return whether delivery has stopped because the client has not answered a flow control request."""
-        return self._flow_control is not None and self._flow_control.credit() <= 0
+        return self._flow_control is not None and self._flow_control.remaining_window() <= 0
 
     def give_back(self, decision: Decision, position: int) -> None:
         """Do nothing, because a push consumer has no pull request whose batch count must be restored."""

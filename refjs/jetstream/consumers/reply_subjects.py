@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Final, final
 
 from refjs.engine.options import BrokerOptions
-from refjs.types.digits import U64_MAX, read_u64
+from refjs.types.digits import U64_MAX, parse_u64
 from refjs.types.peer_id import peer_id
 from refjs.types.units import Nanos, Seq, Subject
 
@@ -59,27 +59,27 @@ class Delivered:
         self.pending = pending
 
 
-def old_form(kind: str, stream: str, consumer: str) -> Subject:
+def v1_prefix(kind: str, stream: str, consumer: str) -> Subject:
     """Return the prefix of a v1 ack or flow control subject, which contains the stream and consumer names."""
     return f"{kind}.{stream}.{consumer}.".encode()
 
 
-def new_form(kind: str, options: BrokerOptions, account: str, stream: str, consumer: str) -> Subject:
+def v2_prefix(kind: str, options: BrokerOptions, account: str, stream: str, consumer: str) -> Subject:
     """Return the prefix of a v2 ack or flow control subject, which adds the domain and the account hash."""
     return f"{kind}.{options.domain or '_'}.{peer_id(account)}.{stream}.{consumer}.".encode()
 
 
-def sent_form(kind: str, options: BrokerOptions, account: str, stream: str, consumer: str) -> Subject:
+def outgoing_prefix(kind: str, options: BrokerOptions, account: str, stream: str, consumer: str) -> Subject:
     """Return the prefix of the ack or flow control subjects that the server sends to clients.
 
     The server accepts replies in both the v1 and the v2 subject format, regardless of the format that it sends.
     """
     if options.new_reply_subjects:
-        return new_form(kind, options, account, stream, consumer)
-    return old_form(kind, stream, consumer)
+        return v2_prefix(kind, options, account, stream, consumer)
+    return v1_prefix(kind, stream, consumer)
 
 
-def in_old_form(subject: Subject) -> Subject:
+def to_v1_subject(subject: Subject) -> Subject:
     """Convert an ack subject from the v2 format to the v1 format, and drop any extra tokens at the end.
 
     Return empty bytes if the ack subject has too few tokens.
@@ -103,26 +103,26 @@ def parse_position(numbers: bytes) -> AckPosition | None:
     tokens = numbers.split(b".")
     if len(tokens) != _NUMBERS:
         return None
-    seq, consumer_seq = clients_number(tokens[1]), clients_number(tokens[2])
+    seq, consumer_seq = parse_clamped_number(tokens[1]), parse_clamped_number(tokens[2])
     return None if seq is None or consumer_seq is None else AckPosition(seq, consumer_seq)
 
 
-def deliveries_of(subject: Subject) -> int:
+def delivery_count_of(subject: Subject) -> int:
     """Return the delivery count in an ack subject that ``parse_position`` has already accepted."""
-    return clients_number(subject.split(b".")[_NUMBERS_AT]) or 0
+    return parse_clamped_number(subject.split(b".")[_NUMBERS_AT]) or 0
 
 
-def clients_number(digits: bytes) -> int | None:
+def parse_clamped_number(digits: bytes) -> int | None:
     """Parse a decimal number from a client and clamp it to 64 bits. Return None if the text is not a number."""
-    number = read_u64(digits)
+    number = parse_u64(digits)
     return U64_MAX if number is None and digits.isdigit() else number
 
 
-def read_delivered(reply: Subject) -> Delivered | None:
+def parse_ack_subject(reply: Subject) -> Delivered | None:
     """Parse the reply subject of a delivered message, or return None if it is not a valid ack subject."""
     if not reply.startswith(_PREFIX):
         return None
-    tokens = (reply if is_whole(reply) else in_old_form(reply)).split(b".")
+    tokens = (reply if is_whole(reply) else to_v1_subject(reply)).split(b".")
     if len(tokens) != _TOKENS:
         return None
     seq, consumer_seq, ts, pending = tokens[_NUMBERS_AT + 1 :]

@@ -23,29 +23,29 @@ _FILE_RECORD_MAX: Final = 32 << 20
 """The maximum size of a message in file storage, measured the same way as for stream limits (STR-PUB-007)."""
 
 
-def as_stored(block: bytes, *, is_traced: bool = False) -> bytes:
+def headers_to_store(block: bytes, *, is_traced: bool = False) -> bytes:
     """Remove the status, the request info header and message tracing from headers that will be stored.
 
     Rule STR-PUB-004 covers the removal of the status, and rule PRO-ACC-003 covers the request info header.
     """
     block = without_request_info(block)
     if is_traced or headers.has(block, message_trace.DEST):
-        block = message_trace.without_trace(block)
+        block = message_trace.with_tracing_disabled(block)
     if not block or block.startswith(headers.VERSION_LINE):
         return block
     return headers.without_status(block)
 
 
-def quota_error(
+def check_storage_quota(
     engine: Engine, account: Account, quota: AccountQuota, config: StreamConfig, size: int
 ) -> ApiError | None:
     """Return and log an error if ``size`` more bytes would exceed the server's or the account's limit (CFG-JS-007)."""
     if not has_disk_space(engine, config.storage, size):
         return table.INSUFFICIENT_RESOURCES
-    if quota.exhausts_server(config.storage, size):
+    if quota.is_server_exhausted(config.storage, size):
         log_server_limit(engine, config.storage)
         return table.INSUFFICIENT_RESOURCES
-    if not quota.exceeded_by(config, size):
+    if not quota.would_exceed_limit(config, size):
         return None
     text = f'JetStream {_storage_name(config.storage)} resource limits exceeded for account: "{account.name}"'
     engine.log_rate_limited(Level.WARN, text)
@@ -62,7 +62,7 @@ def _storage_name(storage: StorageKind) -> str:
     return "memory" if storage is StorageKind.MEMORY else "file"
 
 
-def size_error(storage: StorageKind, message: Publish) -> ApiError | None:
+def check_file_message_size(storage: StorageKind, message: Publish) -> ApiError | None:
     """Return an error if a message is too large for file storage.
 
     The leader checks the size before proposing a message. Replicas cannot check the size when they apply an entry,
@@ -74,7 +74,7 @@ def size_error(storage: StorageKind, message: Publish) -> ApiError | None:
     return table.STREAM_STORE_FAILED.filled("message too large") if size > _FILE_RECORD_MAX else None
 
 
-def check_unwanted(replica: Replica, message: Publish) -> ApiError | None:
+def check_without_interest(replica: Replica, message: Publish) -> ApiError | None:
     """Return an error if no consumer wants a message that could not have been stored either (STR-SEQ-002).
 
     The leader asks this before it proposes the message. Replicas cannot, because in older logs it uses up a sequence.

@@ -11,15 +11,15 @@ from typing import Final, TypeAlias, final
 
 from refjs.api_json import answers
 from refjs.engine.engine import Engine
-from refjs.engine.server_quota import bound
+from refjs.engine.server_quota import limit_or_default
 from refjs.engine.timers import Timer
 from refjs.errors import table
 from refjs.errors.table import ApiError
-from refjs.jetstream.api_level import demands_too_much, without_level
+from refjs.jetstream.api_level import requires_higher_level, without_level_header
 from refjs.jetstream.consumers.advisories import Advisories
 from refjs.stream.entries import Publish
 from refjs.types.config import StreamConfig
-from refjs.types.digits import U64_MAX, read_u64
+from refjs.types.digits import U64_MAX, parse_u64
 from refjs.types.units import SECOND, Nanos, Subject
 from refjs.wire import headers
 
@@ -62,10 +62,10 @@ class AtomicBatches:
         self._open: dict[bytes, _Batch] = {}
         self._timer = Timer(self._on_timeout)
         limits = engine.options.bounds.batches
-        self._per_stream = bound(limits.per_stream, INFLIGHT_PER_STREAM_MAX)
-        self._total = bound(limits.total, INFLIGHT_MAX)
-        self._messages_max = bound(limits.messages, MESSAGES_MAX)
-        self._idle_max = bound(limits.idle, IDLE_MAX)
+        self._per_stream = limit_or_default(limits.per_stream, INFLIGHT_PER_STREAM_MAX)
+        self._total = limit_or_default(limits.total, INFLIGHT_MAX)
+        self._messages_max = limit_or_default(limits.messages, MESSAGES_MAX)
+        self._idle_max = limit_or_default(limits.idle, IDLE_MAX)
 
     def close(self) -> None:
         """Discard all open batches, because this server is no longer the leader or atomic publishing was disabled."""
@@ -82,14 +82,14 @@ class AtomicBatches:
         batch_id = headers.get(block, ID) or b""
         error = self._check_message(config, message, block, batch_id)
         if error is not None:
-            self._send_reply(reply, answers.pub_refusal(self._stream, error))
+            self._send_reply(reply, answers.pub_ack_error(self._stream, error))
             return
         commit = headers.get(block, _COMMIT)
         batch = self._open.get(batch_id)
         if batch is None:
             batch = self._open_batch(batch_id)
         if commit != _END:
-            batch.messages.append(without_level(message))
+            batch.messages.append(without_level_header(message))
         if commit is not None:
             self._drop_batch(batch_id)
             self._commit(batch_id, _add_commit_header(batch.messages, by_end=commit == _END), reply)
@@ -112,7 +112,7 @@ class AtomicBatches:
             return table.ATOMIC_PUBLISH_DISABLED
         if len(batch_id) > _ID_MAX:
             return table.ATOMIC_PUBLISH_INVALID_BATCH_ID
-        sequence = read_u64(headers.get(block, _SEQUENCE) or b"")
+        sequence = parse_u64(headers.get(block, _SEQUENCE) or b"")
         if sequence is None:
             return table.ATOMIC_PUBLISH_MISSING_SEQ
         commit = headers.get(block, _COMMIT)
@@ -141,7 +141,7 @@ class AtomicBatches:
         if commit is not None and commit not in (_STORED, _END):
             self._drop_batch(batch_id)
             return table.ATOMIC_PUBLISH_INVALID_BATCH_COMMIT
-        if demands_too_much(block, self._engine.profile):
+        if requires_higher_level(block, self._engine.profile):
             self._abandon_batch(batch_id, "unsupported")
             return table.REQUIRED_API_LEVEL
         known = self._open.get(batch_id)

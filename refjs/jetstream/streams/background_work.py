@@ -23,7 +23,8 @@ class BackgroundWork:
         self.is_count_stuck = False
         """Whether the count of ``num_pending`` stopped because the message index was unreadable.
 
-        ``StreamHost.follow_log`` finishes the count, because the Raft group can handle disk damage only in that method.
+        ``StreamHost.process_log_changes`` finishes the count, because the Raft group can handle disk damage only in
+        that method.
         """
 
     def cancel(self) -> None:

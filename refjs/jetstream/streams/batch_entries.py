@@ -12,9 +12,9 @@ from refjs.replica.outcomes import GroupOutcome
 from refjs.stream.batch_validation import (
     check_cancellations,
     check_counters,
+    check_headers_allowed,
     check_replacing_schedule,
-    check_terms,
-    choose_fast_outcome,
+    fast_batch_outcome,
 )
 from refjs.stream.entries import Duplicate, Publish, Refused
 from refjs.stream.stream import Stream
@@ -31,7 +31,7 @@ def make_batch_entry(
     return error or check_counters(stream, stamped) or entry
 
 
-def propose_fast(
+def propose_fast_message(
     stream: Callable[[], Stream], propose: Propose, message: Publish, answer: Answer, *, is_next: bool
 ) -> None:
     """Propose a fast batch message, and give ``answer`` the outcome that the checks of a batch would have.
@@ -41,9 +41,9 @@ def propose_fast(
     """
 
     def decided(outcome: GroupOutcome) -> None:
-        answer(choose_fast_outcome(stream(), message, outcome) if isinstance(outcome, Refused | Duplicate) else outcome)
+        answer(fast_batch_outcome(stream(), message, outcome) if isinstance(outcome, Refused | Duplicate) else outcome)
 
-    error = check_terms(stream(), message) if is_next and message.header_size else None
+    error = check_headers_allowed(stream(), message) if is_next and message.header_size else None
     if error is None:
         propose(message, decided)
     else:

@@ -11,8 +11,8 @@ from refjs.account.subscription import Receiver, Subscription
 from refjs.api_json.delivery_requests import DirectGetRequest, decode_direct_get, decode_direct_last
 from refjs.engine.engine import Engine
 from refjs.engine.timers import Timer
-from refjs.jetstream.api_level import demands_too_much
-from refjs.stream.search import count_from, next_matching, select, seq_at
+from refjs.jetstream.api_level import requires_higher_level
+from refjs.stream.search import count_from, next_matching, select, seq_at_time
 from refjs.stream.stream import Stream
 from refjs.types.message import LostMessage, Message, StoredMessage
 from refjs.types.time_text import format_time
@@ -29,7 +29,7 @@ _READERS: Final = b"_sys_"
 """The queue group for direct get requests, which ensures that only one replica or mirror replies (STR-DIR-001)."""
 
 
-def read_directly(stream: str, receive: Receiver) -> list[Subscription]:
+def direct_get_subscriptions(stream: str, receive: Receiver) -> list[Subscription]:
     """Return the subscriptions that deliver direct get requests for ``stream`` to ``receive``."""
     prefix = f"$JS.API.DIRECT.GET.{stream}".encode()
     return [Subscription(subject, _READERS, sink=receive) for subject in (prefix, prefix + b".>")]
@@ -58,7 +58,7 @@ class DirectGet:
             return True
         tokens = message.subject.split(b".", _TOKENS)
         payload = message.payload()
-        if demands_too_much(message.headers(), self._engine.profile):
+        if requires_higher_level(message.headers(), self._engine.profile):
             self._send_status(reply, b"412 Required Api Level", [])
         elif len(tokens) > _TOKENS:
             self._answer_request(reply, decode_direct_last(payload, tokens[_TOKENS].decode("utf-8", "surrogateescape")))
@@ -114,7 +114,7 @@ class DirectGet:
     def _answer_batch(self, reply: Subject, request: DirectGetRequest) -> None:
         """Reply with a batch of messages, starting at the requested sequence or time (STR-DIR-006)."""
         store = self._stream.store
-        start = request.seq if request.start_time is None else seq_at(store, request.start_time)
+        start = request.seq if request.start_time is None else seq_at_time(store, request.start_time)
         patterns = [_encode_subject(request.next_by_subj)] if request.next_by_subj else []
         pending = count_from(store, patterns, start)
         if pending == 0 and request.batch > 0:
@@ -134,7 +134,7 @@ class DirectGet:
         store = self._stream.store
         limit = request.up_to_seq or store.last_seq
         if request.up_to_time is not None:
-            limit = seq_at(store, request.up_to_time) - 1
+            limit = seq_at_time(store, request.up_to_time) - 1
         found = self._last_per_subject([_encode_subject(pattern) for pattern in request.multi_last], limit)
         if not found:
             self._send_status(reply, b"404 No Results", [])

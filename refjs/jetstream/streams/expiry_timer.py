@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final, final
 
 from refjs.engine.timers import Timer
-from refjs.jetstream.streams.incremental import SweptStream, expiry_step
+from refjs.jetstream.streams.incremental import SweptStream, next_expire_timestamp
 from refjs.stream.entries import Expire
 from refjs.types.units import MILLISECOND, Nanos
 
@@ -36,7 +36,7 @@ class ExpiryTimer:
         self.is_proposed = False
         self._host.engine.timers.set(self.timer, None)
 
-    def note_check(self) -> None:
+    def note_expiry_check(self) -> None:
         """Count a configuration update as a check for expired messages."""
         self._host.engine.timers.set(self.timer, None)
         self._checked_at = self._host.engine.now
@@ -60,7 +60,7 @@ class ExpiryTimer:
     def _propose_expiry(self, now: Nanos) -> None:
         host = self._host
         self.is_proposed = True
-        until = expiry_step(host, now)
+        until = next_expire_timestamp(host, now)
         # If expired messages remain, remove them in the next event loop turn.
         self._checked_at = now if until == now else now + 1 - _PACE
         # Delete markers get the timestamp of the ``Expire`` entry.

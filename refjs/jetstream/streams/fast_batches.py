@@ -12,17 +12,17 @@ from typing import Final, TypeAlias, final
 
 from refjs.api_json import answers
 from refjs.engine.engine import Engine
-from refjs.engine.server_quota import bound
+from refjs.engine.server_quota import limit_or_default
 from refjs.engine.timers import Timer
 from refjs.errors import table
 from refjs.errors.table import ApiError
-from refjs.jetstream.api_level import demands_too_much, without_level
+from refjs.jetstream.api_level import requires_higher_level, without_level_header
 from refjs.jetstream.consumers.acks import Answer
 from refjs.replica.outcomes import GroupOutcome
 from refjs.storage.codec import CorruptData, Reader, Writer
 from refjs.stream.entries import Duplicate, Publish, Refused, Skipped, Stored
 from refjs.types.config import StreamConfig
-from refjs.types.digits import read_u64
+from refjs.types.digits import parse_u64
 from refjs.types.units import SECOND, Nanos, Seq, Subject
 
 _START: Final = 0
@@ -66,19 +66,19 @@ class _Step:
         self.operation = operation
 
 
-def read_step(reply: Subject) -> _Step | None:
+def parse_batch_reply(reply: Subject) -> _Step | None:
     """Parse the reply subject of a fast batch message, or return None if it is malformed (STR-FST-001, STR-FST-002)."""
     tokens = reply.rsplit(b".", _PATTERN_TOKENS)
     if len(tokens) <= _PATTERN_TOKENS:
         return None
     _, batch_id, flow, mode, digits, operation, _ = tokens
-    seq, kind = read_u64(digits), _OPERATIONS.get(operation)
+    seq, kind = parse_u64(digits), _OPERATIONS.get(operation)
     if seq is None or seq == 0 or kind is None or mode not in _GAP_MODES:
         return None
     out_of_sequence = {_START: seq != 1, _APPEND: seq == 1, _END: seq == 1}.get(kind, False)
     if out_of_sequence:
         return None
-    wanted = min(read_u64(flow) or _FLOW_DEFAULT, _FLOW_MAX)
+    wanted = min(parse_u64(flow) or _FLOW_DEFAULT, _FLOW_MAX)
     return _Step(batch_id, wanted, seq, kind, fails=mode == b"fail")
 
 
@@ -125,9 +125,9 @@ class FastBatches:
         self._open: dict[bytes, _Batch] = {}
         self._timer = Timer(self._on_timeout)
         limits = engine.options.bounds.batches
-        self._per_stream = bound(limits.per_stream, INFLIGHT_PER_STREAM_MAX)
-        self._total = bound(limits.total, INFLIGHT_MAX)
-        self._idle_max = bound(limits.idle, IDLE_MAX)
+        self._per_stream = limit_or_default(limits.per_stream, INFLIGHT_PER_STREAM_MAX)
+        self._total = limit_or_default(limits.total, INFLIGHT_MAX)
+        self._idle_max = limit_or_default(limits.idle, IDLE_MAX)
 
     def close(self) -> None:
         """Discard all open batches, because this server is no longer the leader or batch publishing was disabled."""
@@ -135,7 +135,7 @@ class FastBatches:
         self._open = {}
         self._engine.timers.set(self._timer, None)
 
-    def write_open(self, writer: Writer) -> None:
+    def write_open_batches(self, writer: Writer) -> None:
         """Encode the open batches for the next leader. All their messages must have been applied."""
         writer.u64(len(self._open))
         for batch in self._open.values():
@@ -144,8 +144,8 @@ class FastBatches:
             for number in (batch.flow, batch.window, batch.seq, batch.acked, batch.stored, batch.passed):
                 writer.u64(number)
 
-    def adopt_open(self, reader: Reader) -> None:
-        """Continue the batches that the previous leader has encoded with ``write_open``."""
+    def adopt_open_batches(self, reader: Reader) -> None:
+        """Continue the batches that the previous leader has encoded with ``write_open_batches``."""
         for _ in range(reader.count()):
             batch_id, fails = reader.blob(), reader.flag()
             batch = _Batch(_Step(batch_id, reader.u64(), 1, _START, fails=fails), alone=False)
@@ -159,11 +159,11 @@ class FastBatches:
 
     def receive(self, config: StreamConfig, message: Publish, reply: Subject, original_reply: Subject) -> None:
         """Handle a message of a fast batch. ``original_reply`` differs from ``reply`` after a service import."""
-        step = read_step(original_reply)
+        step = parse_batch_reply(original_reply)
         error = self._check_message(config, message, step)
         if error is not None or step is None:
             if not config.no_ack:
-                self._post(reply, answers.pub_refusal(self._stream, error or table.BATCH_PUBLISH_INVALID_PATTERN))
+                self._post(reply, answers.pub_ack_error(self._stream, error or table.BATCH_PUBLISH_INVALID_PATTERN))
             return
         batch = self._open.get(step.batch_id)
         if batch is None:
@@ -192,7 +192,7 @@ class FastBatches:
                 return table.BATCH_PUBLISH_UNKNOWN_BATCH_ID
             if len(self._open) >= self._per_stream or self._engine.fast_batches_open >= self._total:
                 return table.BATCH_PUBLISH_TOO_MANY_INFLIGHT
-        if demands_too_much(message.body[: message.header_size], self._engine.profile):
+        if requires_higher_level(message.body[: message.header_size], self._engine.profile):
             if batch is not None:
                 self._drop_batch(batch)
             return table.REQUIRED_API_LEVEL
@@ -239,7 +239,9 @@ class FastBatches:
             batch.undecided += 1
             if step.operation == _COMMIT:
                 batch.end = reply
-            self._propose(without_level(message), lambda outcome: self._on_store_outcome(batch, step, reply, outcome))
+            self._propose(
+                without_level_header(message), lambda outcome: self._on_store_outcome(batch, step, reply, outcome)
+            )
 
     def _answer_ping(self, batch: _Batch, seq: Seq, reply: Subject) -> None:
         """Reply to a fast batch publisher's ping with the latest flow control ack (STR-FST-006).
@@ -282,7 +284,7 @@ class FastBatches:
         """
         if batch.fails and step.seq == 1:
             self._drop_batch(batch)
-            self._post(reply, answers.pub_refusal(self._stream, error))
+            self._post(reply, answers.pub_ack_error(self._stream, error))
             return
         self._post(reply, b'{"type":"err","seq":%d,"error":%b}' % (step.seq, error.to_json().encode()))
         if batch.fails or step.operation == _COMMIT:

@@ -107,7 +107,7 @@ class GroupRestore(RestoreTarget):
     def take(self, part: RestorePart, kept: OnDone) -> None:
         self._group.propose(part, lambda _outcome: kept())
 
-    def why_not(self, fault: str) -> ApiError | None:
+    def check_can_create(self, fault: str) -> ApiError | None:
         return table.STREAM_RESTORE.filled(fault) if fault else None
 
     def finish(self, last: list[GroupEntry], reported: Callable[[ApiError | None], None]) -> None:

@@ -33,14 +33,14 @@ from refjs.jetstream.consumers.acks import Answer
 from refjs.jetstream.streams.group_restore import RestoringGroup
 from refjs.replica.entries import DeleteConsumer, GroupEntry, ReleaseForConsumer, RemoveUnneeded
 from refjs.replica.outcomes import GroupOutcome
-from refjs.replica.retention import becomes_interest, unneeded
+from refjs.replica.retention import is_change_to_interest, unneeded
 from refjs.replica.start_position import start_seq
 from refjs.stream.entries import Purge, PurgeRange, Removed, TrimPerSubject, TrimRange
 from refjs.stream.incremental import count_step, end_of_step
 from refjs.stream.incremental_state import Tally
 from refjs.stream.limits import ENFORCEMENT_ORDER, Limit, is_enforced
-from refjs.stream.search import begin_tally, is_much_to_count
-from refjs.stream.store import MessageStore, size_of
+from refjs.stream.search import is_count_expensive, start_registered_tally
+from refjs.stream.store import MessageStore, stored_size_for_length
 from refjs.types.config import ConsumerConfig, DeliverPolicy, Retention, StreamConfig
 from refjs.types.units import Nanos, Seq
 
@@ -209,7 +209,7 @@ def delete_consumer(stream: SweptStream, name: str, answer: Answer) -> None:
         finish(0)
 
 
-def expiry_step(swept: SweptStream, now: Nanos) -> Nanos:
+def next_expire_timestamp(swept: SweptStream, now: Nanos) -> Nanos:
     """Return the timestamp for the next ``Expire`` log entry.
 
     The timestamp is normally the current time. If many messages have expired, the ``Expire`` entry gets an earlier
@@ -225,7 +225,7 @@ def expiry_step(swept: SweptStream, now: Nanos) -> Nanos:
     return now if message is None else min(max(message.ts + config.max_age, deadline), now)
 
 
-def prepare_update(stream: SweptStream, config: StreamConfig, finish: Callable[[], None]) -> None:
+def trim_before_update(stream: SweptStream, config: StreamConfig, finish: Callable[[], None]) -> None:
     """Incrementally remove the messages that a new configuration does not allow, and then call ``finish``.
 
     The ``finish`` callback proposes the stream update.
@@ -266,7 +266,7 @@ def _trim_to_limits(stream: SweptStream, config: StreamConfig, limits: list[Limi
 def _remove_unneeded_backlog(stream: SweptStream, config: StreamConfig, finish: Callable[[], None]) -> None:
     """Before a change to interest retention, incrementally remove a large backlog that no consumer needs."""
     replica, store = stream.replica, stream.replica.stream.store
-    changes = becomes_interest(replica.stream.config.retention, config.retention)
+    changes = is_change_to_interest(replica.stream.config.retention, config.retention)
     if changes and len(unneeded(replica.stream, replica.interested, FEW, unwanted=not replica.consumers)) > FEW:
         Sweep(stream, RemoveUnneeded, lambda: len(store), lambda _count: finish()).step(stream.engine.now)
     else:
@@ -315,18 +315,18 @@ def _count_over_size_limits(store: MessageStore, config: StreamConfig) -> int:
     for number in range(1, FEW + 2):
         if size <= 0 or message is None:
             break
-        size -= size_of(store.storage, message.subject, message.header_size, message.size)
+        size -= stored_size_for_length(store.storage, message.subject, message.header_size, message.size)
         count = max(count, number)
         message = store.next_from(message.seq + 1)
     return count
 
 
-def may_count_ahead(stream: SweptStream, config: ConsumerConfig) -> bool:
-    """Return whether ``count_ahead`` may take several steps for a new consumer with the configuration ``config``."""
+def may_precount_pending(stream: SweptStream, config: ConsumerConfig) -> bool:
+    """Return whether ``precount_pending`` may take several steps for a new consumer with ``config``."""
     return stream.engine.incremental and config.deliver_policy in _STARTS_INSIDE and bool(patterns_of(config))
 
 
-def count_ahead(stream: SweptStream, config: ConsumerConfig, finish: Callable[[], None]) -> None:
+def precount_pending(stream: SweptStream, config: ConsumerConfig, finish: Callable[[], None]) -> None:
     """Compute the ``num_pending`` of a new consumer incrementally, and then call ``finish`` to propose the consumer.
 
     ``num_pending`` is counted in steps only for a filtered consumer that starts in the middle of a large stream. The
@@ -335,10 +335,10 @@ def count_ahead(stream: SweptStream, config: ConsumerConfig, finish: Callable[[]
     ``replica.incremental``).
     """
     store, patterns = stream.replica.stream.store, patterns_of(config)
-    if may_count_ahead(stream, config):
+    if may_precount_pending(stream, config):
         seq = start_seq(stream.replica.stream, config, stream.timestamp())
-        if is_much_to_count(store, patterns, seq):
-            _CountAhead(stream, begin_tally(store, patterns, seq), finish).step(stream.engine.now)
+        if is_count_expensive(store, patterns, seq):
+            _CountAhead(stream, start_registered_tally(store, patterns, seq), finish).step(stream.engine.now)
             return
     finish()
 

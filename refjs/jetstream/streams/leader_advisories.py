@@ -11,10 +11,10 @@ from typing import Final, final
 
 from refjs.account.account import Account
 from refjs.api_json.cluster_json import replicas_json
-from refjs.consumer.config import replicas_of
+from refjs.consumer.config import replica_count
 from refjs.consumer.consumer import Consumer
 from refjs.engine.engine import Engine
-from refjs.engine.event_header import begin_event, continue_event, new_event_id
+from refjs.engine.event_header import begin_event, begin_event_with_id, new_event_id
 from refjs.replica.replica import Replica
 from refjs.types.log_line import Level
 from refjs.types.peer_id import peer_id
@@ -32,8 +32,8 @@ def publish_metadata_leader(engine: Engine, leader: str, replicas: list[PeerInfo
     members = begin_event(_TYPE + "domain_leader_elected", engine.rng, engine.now)
     members.text("leader", peer_id(leader))
     members.raw("replicas", replicas_json(replicas))
-    members.some_text("cluster", engine.options.cluster_name)
-    members.some_text("domain", engine.options.domain)
+    members.optional_text("cluster", engine.options.cluster_name)
+    members.optional_text("domain", engine.options.domain)
     engine.router.post(system, subject, b"", 0, members.done().encode())
 
 
@@ -45,12 +45,12 @@ def publish_server_removed(engine: Engine, server: str, server_id: str) -> None:
     members = begin_event(_TYPE + "server_removed", engine.rng, engine.now)
     members.text("server", server)
     members.text("server_id", server_id)
-    members.some_text("cluster", engine.options.cluster_name)
-    members.some_text("domain", engine.options.domain)
+    members.optional_text("cluster", engine.options.cluster_name)
+    members.optional_text("domain", engine.options.domain)
     engine.router.post(system, subject, b"", 0, members.done().encode())
 
 
-def publish_rescue(engine: Engine, before: int, quorum: int) -> None:
+def publish_meta_rescue(engine: Engine, before: int, quorum: int) -> None:
     """Publish the advisory that this server has lowered the metadata quorum (EVT-ADV-016)."""
     subject, system, options = f"{_PREFIX}SERVER.META_RESCUE".encode(), engine.accounts.system, engine.options
     if not system.has_interest(subject):
@@ -60,8 +60,8 @@ def publish_rescue(engine: Engine, before: int, quorum: int) -> None:
     members.text("server_id", options.server_id or options.server_name)
     members.number("prev_quorum", before)
     members.number("new_quorum", quorum)
-    members.some_text("cluster", options.cluster_name)
-    members.some_text("domain", options.domain)
+    members.optional_text("cluster", options.cluster_name)
+    members.optional_text("domain", options.domain)
     engine.router.post(system, subject, b"", 0, members.done().encode())
 
 
@@ -75,7 +75,7 @@ class LeaderAdvisories:
         self._replica = replica
         self._group = group
 
-    def won(self) -> None:
+    def publish_leader_elected(self) -> None:
         """Announce that this server is now the leader of the stream and of all its consumers.
 
         The server logs a single line for the stream and its consumers, because they always have the same leader.
@@ -84,14 +84,14 @@ class LeaderAdvisories:
             self._engine.log(Level.INFO, f"JetStream cluster new stream leader for {self._stream_label()}")
         self._publish_advisory("STREAM", "leader_elected", "", self._engine.options.server_name)
         for consumer in self._replica.consumers.values():
-            self.won_consumer(consumer)
+            self.publish_consumer_leader(consumer)
 
-    def won_consumer(self, consumer: Consumer) -> None:
+    def publish_consumer_leader(self, consumer: Consumer) -> None:
         """Publish the advisory that this server is now the leader of a consumer (EVT-ADV-014)."""
         if self._is_replicated(consumer):
             self._publish_advisory("CONSUMER", "leader_elected", consumer.name, self._engine.options.server_name)
 
-    def lost_quorum(self, *, again: bool) -> None:
+    def publish_quorum_lost(self, *, again: bool) -> None:
         """Publish advisories that the stream and its consumers have lost their quorum (EVT-ADV-013, EVT-ADV-014).
 
         The advisories are published on every call, but the warning is logged only if ``again`` is false.
@@ -108,7 +108,7 @@ class LeaderAdvisories:
 
     def _is_replicated(self, consumer: Consumer) -> bool:
         """Return whether a consumer has more than one replica; only replicated consumers get leader advisories."""
-        return replicas_of(consumer.config, self._replica.stream.config) > 1
+        return replica_count(consumer.config, self._replica.stream.config) > 1
 
     def _publish_advisory(self, what: str, event: str, consumer: str, leader: str) -> None:
         engine, stream = self._engine, self._replica.stream.config.name
@@ -119,11 +119,11 @@ class LeaderAdvisories:
             return
         number = new_event_id(engine.rng)
         for listener in listeners:
-            members = continue_event(f"{_TYPE}{what.lower()}_{event}", number, engine.now)
-            members.some_text("account", "" if listener is self._account else self._account.name)
+            members = begin_event_with_id(f"{_TYPE}{what.lower()}_{event}", number, engine.now)
+            members.optional_text("account", "" if listener is self._account else self._account.name)
             members.text("stream", stream)
-            members.some_text("consumer", consumer)
-            members.some_text("leader", leader)
+            members.optional_text("consumer", consumer)
+            members.optional_text("leader", leader)
             members.raw("replicas", replicas_json(replicas))
-            members.some_text("domain", engine.options.domain)
+            members.optional_text("domain", engine.options.domain)
             engine.router.post(listener, subject, b"", 0, members.done().encode())

@@ -40,7 +40,7 @@ class PendingAnswers:
 
         self._pending_answers.append(say)
 
-    def shown(self, reply: Subject) -> None:
+    def already_existed(self, reply: Subject) -> None:
         """Queue the response to a create request for a stream that already exists (STR-CRT-003)."""
         self._pending_answers.append(
             lambda: self._send_create_response(reply, did_create=self._engine.cluster_view.is_standalone)

@@ -15,12 +15,12 @@ from refjs.engine.timers import Timer
 from refjs.jetstream.disk_space import has_disk_space
 from refjs.stream.cron import Offset
 from refjs.stream.entries import Fire
-from refjs.stream.schedules import ZONE, find_loss, next_text, pattern_of, target_of, zone_of
+from refjs.stream.schedules import ZONE, find_loss, format_schedule_next, pattern_of, target_subject, time_zone_name
 from refjs.stream.store import MessageStore
 from refjs.stream.stream import Stream
 from refjs.types.message import LostMessage, StoredMessage
 from refjs.types.units import MILLISECOND, Nanos, Seq, Subject
-from refjs.wire.headers import has, replaced
+from refjs.wire.headers import has, replace_value
 
 _PACE: Final = 250 * MILLISECOND
 """The minimum delay between setting the scheduler's timer and firing a schedule (STR-SCH-006)."""
@@ -63,16 +63,16 @@ class Scheduler:
         heapify(self._due)
         self._set_timer()
 
-    def with_known_zone(self, block: bytes) -> bytes:
+    def without_unknown_zone(self, block: bytes) -> bytes:
         """Replace an unknown time zone in a schedule's headers with an empty name.
 
         An empty time zone name is invalid on every server, so all replicas reject the message even if their time zone
         databases differ.
         """
-        zone = zone_of(block) if has(block, ZONE) else ""
+        zone = time_zone_name(block) if has(block, ZONE) else ""
         if not zone or self._engine.zones.offset(zone, self._engine.now) is not None:
             return block
-        return replaced(block, ZONE, b"")
+        return replace_value(block, ZONE, b"")
 
     def stop_serving(self) -> None:
         """Stop firing schedules and cancel the timer."""
@@ -105,7 +105,7 @@ class Scheduler:
 
     def _time_zone_offset(self, block: bytes) -> Offset:
         """Return the UTC offset function for a schedule's time zone, using UTC if the zone is no longer known."""
-        zone, zones = zone_of(block), self._engine.zones
+        zone, zones = time_zone_name(block), self._engine.zones
         return lambda time: (zones.offset(zone, time) or 0) if zone else 0
 
     def _set_timer(self) -> None:
@@ -145,7 +145,7 @@ class Scheduler:
         timestamp = self._timestamp()
         following = pattern.next_after(timestamp, offset)
         ahead = 0 if following is None else offset(following)
-        target = target_of(schedule)
+        target = target_subject(schedule)
         stored_as = self._stored_as(target)
         renamed = stored_as if stored_as != target else b""
-        self._propose(Fire(schedule.seq, next_text(following, ahead), timestamp, renamed))
+        self._propose(Fire(schedule.seq, format_schedule_next(following, ahead), timestamp, renamed))

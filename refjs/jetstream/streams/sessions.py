@@ -30,7 +30,7 @@ def write_sessions(host: StreamHost, writer: Writer) -> None:
         writer.text(pin.group)
         writer.i64(pin.since)
         writer.i64(pin.until - host.engine.now)  # The successor's clock may differ.
-    host.fast_batches.write_open(writer)
+    host.fast_batches.write_open_batches(writer)
 
 
 def adopt_sessions(host: StreamHost, reader: Reader) -> None:
@@ -43,7 +43,7 @@ def adopt_sessions(host: StreamHost, reader: Reader) -> None:
         if name in services:
             services[name].adopt_pin(pin)
             host.consumers[name].wake()
-    host.fast_batches.adopt_open(reader)
+    host.fast_batches.adopt_open_batches(reader)
 
 
 def _pull_services(host: StreamHost) -> dict[str, PullRequests]:

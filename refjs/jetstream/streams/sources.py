@@ -17,23 +17,23 @@ from typing import Final, final
 
 from refjs.account.account import Account
 from refjs.account.subscription import Receiver, Subscription
-from refjs.api_json.source_requests import CopyAnswer, CopyRequest, decode_copy_answer
+from refjs.api_json.source_requests import CopyAnswer, CopyRequest, decode_copy_response
 from refjs.engine.engine import Engine, Worker
 from refjs.engine.timers import Timer
 from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.jetstream.consumers.consumer_host import StreamGroup
-from refjs.jetstream.consumers.reply_subjects import read_delivered
-from refjs.jetstream.streams.direct_get import read_directly
+from refjs.jetstream.consumers.reply_subjects import parse_ack_subject
+from refjs.jetstream.streams.direct_get import direct_get_subscriptions
 from refjs.jetstream.streams.subject_mapping import make_transform
 from refjs.replica.outcomes import GroupOutcome
 from refjs.stream.copied import MIRROR, Copied, PassOver, Unexpected
 from refjs.stream.entries import Publish, Refused
-from refjs.stream.origins import as_copied, as_sourced, filters_of, source_key
+from refjs.stream.origins import filters_of, source_key, with_source_header, without_origin_headers
 from refjs.stream.sequence_limits import COPIED_TOO_FAR, LAST_COPIED
 from refjs.subject.account_hash import short_hash
 from refjs.types.config import StreamConfig, StreamSource
-from refjs.types.digits import read_u64
+from refjs.types.digits import parse_u64
 from refjs.types.log_line import Level
 from refjs.types.message import Message
 from refjs.types.profile import Profile
@@ -75,7 +75,7 @@ class SourcingGroup(StreamGroup):
         """Return the subject under which a message is stored, after applying the stream's subject transform."""
 
     @abstractmethod
-    def why_not_copied(self, message: Publish) -> ApiError | None:
+    def check_can_store(self, message: Publish) -> ApiError | None:
         """Return an error if the stream cannot currently store ``message``, and otherwise None."""
 
 
@@ -178,7 +178,7 @@ class SourceReader(Worker):
         self._early = []
         self._flow, self._stalls = b"", 0
         if self._unheard:
-            self._engine.stop_listening(self._unheard, self)
+            self._engine.unwatch_interest(self._unheard, self)
             self._unheard = b""
 
     def work(self) -> None:
@@ -206,7 +206,7 @@ class SourceReader(Worker):
             case _Phase.RETRY if (
                 self._held is not None
                 and self._engine.now < self._held_until
-                and self._group.why_not_copied(self._held) is not None
+                and self._group.check_can_store(self._held) is not None
             ):
                 self._wait_in_phase(_Phase.RETRY, _RETRY_FIRST)
             case _Phase.RETRY:
@@ -287,13 +287,13 @@ class SourceReader(Worker):
             subject = self._account.mappings.apply(subject, self._engine.rng)
         if reply and not self._unheard and not self._account.has_interest(subject):
             self._unheard = subject
-            self._engine.listen_for_interest(subject, self)
+            self._engine.watch_interest(subject, self)
         self._engine.router.post(self._account, subject, reply, len(block), block + body)
 
     def _on_consumer_response(self, message: Message) -> bool:
         if self._phase is not _Phase.ANSWER:
             return True
-        answer = decode_copy_answer(message.payload())
+        answer = decode_copy_response(message.payload())
         if answer.error is not None:
             self._refused(answer.error)
             return True
@@ -348,7 +348,7 @@ class SourceReader(Worker):
         if self._phase is not _Phase.MESSAGES:
             return True
         self._heard = self._engine.now
-        delivered = read_delivered(message.reply)
+        delivered = parse_ack_subject(message.reply)
         if delivered is None:
             self._control(message.reply, message.headers())
         elif delivered.consumer_seq != self._delivery + 1:
@@ -369,13 +369,13 @@ class SourceReader(Worker):
                 self._close_subscriptions()
                 self._refused(table.STREAM_STORE_FAILED.filled(COPIED_TOO_FAR))
                 return
-            header_size, body = as_copied(header_size, body)
+            header_size, body = without_origin_headers(header_size, body)
         else:
             ts = self._group.timestamp()
             reports_origin = subject if self._engine.profile.source_reports_subject else b""
-            header_size, body = as_sourced(self.key, seq, reports_origin, self._identity, header_size, body)
+            header_size, body = with_source_header(self.key, seq, reports_origin, self._identity, header_size, body)
         message = Publish(self._group.stored_as(self._transform_subject(subject)), header_size, body, ts)
-        refused = self._group.why_not_copied(message)
+        refused = self._group.check_can_store(message)
         if refused is not None:
             self._pause_copying(message, refused)
             return
@@ -412,7 +412,7 @@ class SourceReader(Worker):
 
     def _control(self, reply: Subject, block: bytes) -> None:
         """Handle a heartbeat or flow control request from the origin (CON-PSH-003, CON-PSH-004)."""
-        last = read_u64(headers.get(block, b"Nats-Last-Consumer") or b"")
+        last = parse_u64(headers.get(block, b"Nats-Last-Consumer") or b"")
         if last is not None and last > self._delivery:
             self._restart_after()
             return
@@ -476,7 +476,7 @@ class Sources:
             reader.stop(for_good=for_good)
         self._readers = {}
 
-    def stand_in(self, config: StreamConfig, receive: Receiver) -> list[Subscription]:
+    def mirror_direct_subscriptions(self, config: StreamConfig, receive: Receiver) -> list[Subscription]:
         """Return the subscriptions with which a mirror answers direct get requests for its origin (STR-MIR-012)."""
 
         def receive_where_current(message: Message) -> bool:
@@ -492,7 +492,7 @@ class Sources:
             or not _is_full_local_mirror(mirror)
         ):
             return []
-        return read_directly(mirror.name, receive_where_current)
+        return direct_get_subscriptions(mirror.name, receive_where_current)
 
     def show(self, info: StreamInfo) -> None:
         """Add the status of the mirror or sources to a stream info.

@@ -11,7 +11,7 @@ from refjs.account.subscription import Subscription
 from refjs.api_json import answers
 from refjs.consumer.consumer import Applied, Consumer
 from refjs.engine.engine import Engine
-from refjs.engine.observer import apply_observed
+from refjs.engine.observer import apply_and_notify
 from refjs.engine.request_info import FAST_BATCH, original_reply
 from refjs.engine.router import Router
 from refjs.errors.table import ApiError
@@ -20,20 +20,25 @@ from refjs.jetstream.consumers.acks import Answer
 from refjs.jetstream.consumers.advisories import Advisories
 from refjs.jetstream.consumers.consumer_host import ConsumerHost, PendingChanges
 from refjs.jetstream.streams import atomic_batches
-from refjs.jetstream.streams.admission import as_stored, check_unwanted, quota_error, size_error
+from refjs.jetstream.streams.admission import (
+    check_file_message_size,
+    check_storage_quota,
+    check_without_interest,
+    headers_to_store,
+)
 from refjs.jetstream.streams.atomic_batches import AtomicBatches
 from refjs.jetstream.streams.background_work import BackgroundWork
-from refjs.jetstream.streams.batch_entries import make_batch_entry, propose_fast
-from refjs.jetstream.streams.direct_get import DirectGet, read_directly
+from refjs.jetstream.streams.batch_entries import make_batch_entry, propose_fast_message
+from refjs.jetstream.streams.direct_get import DirectGet, direct_get_subscriptions
 from refjs.jetstream.streams.expiry_timer import ExpiryTimer
 from refjs.jetstream.streams.fast_batches import FastBatches
 from refjs.jetstream.streams.group_restore import GroupRestore, begin_restore
-from refjs.jetstream.streams.incremental import SweptStream, delete_consumer, prepare_update
+from refjs.jetstream.streams.incremental import SweptStream, delete_consumer, trim_before_update
 from refjs.jetstream.streams.leader_advisories import LeaderAdvisories
 from refjs.jetstream.streams.pending_answers import PendingAnswers
 from refjs.jetstream.streams.scheduler import Scheduler
 from refjs.jetstream.streams.sources import Sources
-from refjs.jetstream.streams.subject_mapping import map_subjects
+from refjs.jetstream.streams.subject_mapping import make_subject_mapping
 from refjs.replica.entries import (
     Adopt,
     CreateConsumer,
@@ -49,7 +54,7 @@ from refjs.replica.entries import (
 )
 from refjs.replica.locations import row_ends
 from refjs.replica.metadata_entries import AssignStream
-from refjs.replica.outcomes import BatchStored, ConsumerMade, GroupOutcome, PublishOutcomes, replaces_others
+from refjs.replica.outcomes import BatchStored, ConsumerMade, GroupOutcome, PublishOutcomes, is_rollup
 from refjs.storage.body_store import LostBodyError
 from refjs.storage.log import Log
 from refjs.stream import copying, counter
@@ -71,7 +76,7 @@ from refjs.stream.entries import (
     TrimPerSubject,
     TrimRange,
 )
-from refjs.stream.publish_headers import only_id
+from refjs.stream.publish_headers import msg_id_if_only_header
 from refjs.stream.store import stored_size
 from refjs.types.capability import Capability
 from refjs.types.config import Retention, StorageKind, StreamConfig
@@ -110,7 +115,7 @@ class StreamHost(SweptStream):
         self._background = BackgroundWork(self)
         self._subscriptions: list[Subscription] = []
         self._listening_to = config
-        self._mapping = map_subjects(engine, account, config)
+        self._mapping = make_subject_mapping(engine, account, config)
         self._acks = PubAcks(engine, account, config.name)
         self._buffer = PublishBuffer(engine.router, self._propose_messages, self._row_ends)
         self._answers: dict[int, Answer] = {}
@@ -124,19 +129,19 @@ class StreamHost(SweptStream):
         self._pending_answers.created(assignment.reply)
         self.log: Log[GroupEntry]
         self.log, self.replica = engine.logs.open_group(assignment, config, engine.profile)
-        engine.free(self.replica.stream.store.discarded)  # The replay may have purged the stream.
+        engine.free_discarded(self.replica.stream.store.discarded)  # The replay may have purged the stream.
         self._forgotten = [each.name for each in self.replica.consumers.values() if each.config.mem_storage]
         """The memory-storage consumers that existed before a server restart and must now be deleted (CON-CFG-024)."""
 
     # -- leadership ---------------------------------------------------------------------------------------------
 
-    def follow_log(self) -> None:
+    def process_log_changes(self) -> None:
         """Apply newly committed entries, and start or stop serving clients if leadership has changed.
 
         A deposed leader must stop serving before it applies new entries. A deposed leader could otherwise mistake an
         entry from the new leader for one of its own proposals.
         """
-        snapshot = self.log.take_snapshot()
+        snapshot = self.log.take_snapshot_to_restore()
         if snapshot is not None:
             self.stop_serving()
             self.replica = self.engine.logs.restore(self.assignment, snapshot, self.engine.profile)
@@ -152,11 +157,11 @@ class StreamHost(SweptStream):
             self.replica.finish_counts()
             self.leading = True
             self.restoring = begin_restore(self.engine, self.account, self.quota, self)
-            self.quota.note_change(self.name)
+            self.quota.mark_usage_stale(self.name)
             if self.restoring is None:
                 self._start_serving()
 
-    def restore_part(self, part: GroupEntry) -> None:
+    def apply_restore_part(self, part: GroupEntry) -> None:
         """Append and apply one entry of a restore, before the stream starts serving clients (STR-RST-003)."""
         self.log.propose(part)
         self.drain()
@@ -166,7 +171,7 @@ class StreamHost(SweptStream):
         self._background.cancel()
         self.engine.logs.drop_group(self.assignment)
         self.replica.stream.free_memory()
-        self.engine.free(self.replica.stream.store.discarded)
+        self.engine.free_discarded(self.replica.stream.store.discarded)
 
     def _start_serving(self) -> None:
         forgotten, self._forgotten = self._forgotten, []
@@ -180,12 +185,12 @@ class StreamHost(SweptStream):
         self._expiry.start()
         self._propose_config_if_stale()
         self._sources.follow(self.replica.stream.config)
-        self.leader_advisories().won()
+        self.leader_advisories().publish_leader_elected()
 
     def _propose_config_if_stale(self) -> None:
         """Propose the latest stream configuration from the metadata log if the replica has an older revision."""
         if self.replica.revision < self.assignment.revision:
-            prepare_update(self, decode_stream_config(self.assignment.config), self._propose_config)
+            trim_before_update(self, decode_stream_config(self.assignment.config), self._propose_config)
         else:
             self._pending_answers.flush(leading=self.leading)
 
@@ -195,8 +200,8 @@ class StreamHost(SweptStream):
     def stop_serving(self) -> None:
         """Stop serving clients, because this replica is no longer the leader or the stream was removed."""
         self.leading = False
-        self.quota.note_change(self.name)
-        self.replica.stream.store.finish_removals()
+        self.quota.mark_usage_stale(self.name)
+        self.replica.stream.store.finish_deleted_scans()
         if self.restoring is not None:
             self.restoring.stop()
             self.restoring = None
@@ -235,14 +240,14 @@ class StreamHost(SweptStream):
     def _listen(self) -> None:
         """Subscribe to the stream's configured subjects and direct get subjects."""
         config = self._listening_to = self.replica.stream.config
-        self._mapping = map_subjects(self.engine, self.account, config)
+        self._mapping = make_subject_mapping(self.engine, self.account, config)
         for subscription in self._subscriptions:
             self.account.unsubscribe(subscription)
         self._subscriptions = [Subscription(s.encode(), sink=self.receive, stores=True) for s in config.subjects]
         direct = DirectGet(self.engine, self.account, self.replica.stream, self.lose).receive
         if config.allow_direct:
-            self._subscriptions += read_directly(self.name, direct)
-        self._subscriptions += self._sources.stand_in(config, direct)
+            self._subscriptions += direct_get_subscriptions(self.name, direct)
+        self._subscriptions += self._sources.mirror_direct_subscriptions(config, direct)
         self.account.subscribe_all(self._subscriptions)
 
     def _serve_consumer(self, consumer: Consumer) -> None:
@@ -252,13 +257,13 @@ class StreamHost(SweptStream):
             self.consumers[consumer.name] = host
         host.start_serving()
 
-    def reassign(self, assignment: AssignStream, reply: Subject, kind: str) -> None:
+    def apply_assignment(self, assignment: AssignStream, reply: Subject, kind: str) -> None:
         """Handle a new assignment, which results from a stream update or a repeated create request (STR-CRT-003)."""
         self.assignment = assignment
         if kind:
             self._pending_answers.updated(reply, kind)
         else:
-            self._pending_answers.shown(reply)
+            self._pending_answers.already_existed(reply)
         if self.leading and self.restoring is None:
             self._propose_config_if_stale()
         elif self.replica.revision >= assignment.revision:
@@ -278,7 +283,7 @@ class StreamHost(SweptStream):
     def receive(self, message: Message) -> bool:
         """Store a published message, batching consecutive plain messages into one log entry (STR-PUB-001)."""
         router, reply = self.engine.router, message.reply
-        is_due = self.quota.is_watched and self.quota.is_due(len(message.body))
+        is_due = self.quota.is_watched and self.quota.count_bytes_and_precheck(len(message.body))
         is_plain = not (
             message.header_size
             or is_due
@@ -297,9 +302,9 @@ class StreamHost(SweptStream):
 
     def _row_ends(self, messages: list[Publish]) -> list[int]:
         size = sum([stored_size(StorageKind.FILE, each.subject, 0, each.body) for each in messages])
-        if not self.log.takes_row(len(messages), size):
+        if not self.log.can_accept_row(len(messages), size):
             return list(range(1, len(messages) + 1))
-        return row_ends(messages) if self.log.limits_rows() else [len(messages)]
+        return row_ends(messages) if self.log.must_keep_entries_small() else [len(messages)]
 
     def _propose_messages(self, entry: Publish | Publishes, publishers: list[Subject]) -> bool:
         """Propose published messages to the log, and return False if this replica is not the leader."""
@@ -309,17 +314,19 @@ class StreamHost(SweptStream):
         if not self.replica.stream.config.no_ack:
             self._acks.expect(index, publishers)
         if self.engine.router.trace is not None and isinstance(entry, Publish):
-            self._answers[index] = self.engine.router.trace.expect_outcome(self.name, entry.subject)
+            self._answers[index] = self.engine.router.trace.defer_until_stored(self.name, entry.subject)
         self.drain()
         return True
 
     def _receive_unbatched(self, published: Message, *, is_due: bool) -> None:
         """Store a message that needs individual handling, checking the storage limits first if ``is_due`` is true."""
         block = published.headers()
-        needs_care = len(block) > 0 and (only_id(block) is None or self.engine.router.trace is not None)
+        needs_care = len(block) > 0 and (msg_id_if_only_header(block) is None or self.engine.router.trace is not None)
         control = original_reply(published) if needs_care else published.reply
         if needs_care:
-            kept = as_stored(self._scheduler.with_known_zone(block), is_traced=self.engine.router.trace is not None)
+            kept = headers_to_store(
+                self._scheduler.without_unknown_zone(block), is_traced=self.engine.router.trace is not None
+            )
             published = published if kept == block else published.with_headers(kept)
         subject, reply = self.stored_as(published.subject), published.reply
         trace = self.engine.router.trace
@@ -328,7 +335,7 @@ class StreamHost(SweptStream):
             return
         message = Publish(subject, published.header_size, published.body, self.timestamp())
         config = self.replica.stream.config
-        refused = size_error(self.replica.stream.config.storage, message)
+        refused = check_file_message_size(self.replica.stream.config.storage, message)
         if refused is None and is_due and not config.sealed:
             refused = self._check_storage_limits([message])
         if refused is not None:
@@ -337,7 +344,7 @@ class StreamHost(SweptStream):
             self.fast_batches.receive(config, message, reply, control)
         elif needs_care and headers.get(published.headers(), atomic_batches.ID) and self.engine.profile.atomic_batches:
             self._batches.receive(config, message, b"" if config.no_ack else reply)
-        elif needs_care and (refused := check_unwanted(self.replica, message)) is not None:
+        elif needs_care and (refused := check_without_interest(self.replica, message)) is not None:
             self._refuse(reply, refused)
         else:
             self._propose_messages(message, [reply])
@@ -350,13 +357,16 @@ class StreamHost(SweptStream):
         """Return an error if storing the messages would exceed the account's or the server's storage limit."""
         config = self.replica.stream.config
         size = sum(stored_size(config.storage, each.subject, each.header_size, each.body) for each in messages)
-        return quota_error(self.engine, self.account, self.quota, config, size)
+        return check_storage_quota(self.engine, self.account, self.quota, config, size)
 
     def stored_as(self, subject: Subject) -> Subject:
         return subject if self._mapping is None else self._mapping.stored_as(subject)
 
-    def why_not_copied(self, message: Publish) -> ApiError | None:
-        due, stream = self.quota.is_watched and self.quota.is_due(len(message.body)), self.replica.stream
+    def check_can_store(self, message: Publish) -> ApiError | None:
+        due, stream = (
+            self.quota.is_watched and self.quota.count_bytes_and_precheck(len(message.body)),
+            self.replica.stream,
+        )
         over = due and self._check_storage_limits([message])
         return over or copying.refusal(stream, message, mirrored=stream.config.mirror is not None)
 
@@ -378,7 +388,7 @@ class StreamHost(SweptStream):
             self.engine.log(Level.ERROR, f"JetStream stream '{self.account.name} > {self.name}': {loss}")
             self.propose(MessageLost(loss.seq, self.timestamp()))
 
-    def replaces_index(self, error: LostBodyError) -> bool:
+    def try_replace_index(self, error: LostBodyError) -> bool:
         return self.engine.logs.replaces_index(self.assignment, str(error))
 
     def resume_reading(self) -> None:
@@ -423,15 +433,15 @@ class StreamHost(SweptStream):
         while committed:
             for index, entry in committed:
                 if self.quota.limits_bytes:
-                    self.quota.note_change(self.name)
+                    self.quota.mark_usage_stale(self.name)
                 before = self.replica.stream.store.last_seq
                 outcome = (
                     self.replica.apply(entry)
                     if observer is None
-                    else apply_observed(observer, self.assignment, index, self.replica, entry)
+                    else apply_and_notify(observer, self.assignment, index, self.replica, entry)
                 )
                 if self.log.has_journal:
-                    self.log.note_applied(index, before, self.replica.stream.store.last_seq)
+                    self.log.record_applied(index, before, self.replica.stream.store.last_seq)
                 if self.leading:
                     self._applied(index, entry, outcome)
                 else:
@@ -440,7 +450,7 @@ class StreamHost(SweptStream):
                 if isinstance(entry, Adopt):
                     self._on_config_applied(entry)
                 elif isinstance(entry, (Purge, PurgeRange, DeleteConsumer, ReleaseForConsumer)):
-                    self.engine.free(self.replica.stream.store.discarded)
+                    self.engine.free_discarded(self.replica.stream.store.discarded)
             committed = self.log.take_committed()
         while self.replica.erased:
             self.log.erase(self.replica.erased.pop())
@@ -459,7 +469,7 @@ class StreamHost(SweptStream):
             self._expiry.is_proposed or self._answers or self.pending_changes.busy() or self.consumers
         )
 
-    def is_counting(self) -> bool:
+    def is_counting_pending(self) -> bool:
         """Return whether a follower is still counting a consumer's ``num_pending`` in the background.
 
         Writing a checkpoint during a background count would force the count to finish in one long step.
@@ -471,7 +481,7 @@ class StreamHost(SweptStream):
         if self.restoring is not None:
             self.restoring.stop()
             self.restoring = None
-            self.quota.note_change(self.name)
+            self.quota.mark_usage_stale(self.name)
             self._start_serving()
         elif entry.revision >= self.assignment.revision:
             self._pending_answers.flush(leading=self.leading)
@@ -539,7 +549,7 @@ class StreamHost(SweptStream):
 
     def _consumer_created(self, consumer: Consumer) -> None:
         if consumer.name not in self.consumers:
-            self.leader_advisories().won_consumer(consumer)
+            self.leader_advisories().publish_consumer_leader(consumer)
             self.advisories.consumer_action(consumer.name, "create")
         self._serve_consumer(consumer)
 
@@ -570,7 +580,7 @@ class StreamHost(SweptStream):
         if self.replica.stream.schedules.fired:
             self._scheduler.stored(message)
         if self._mapping is not None:
-            self._mapping.publish_again(stored)
+            self._mapping.republish_message(stored)
 
     def _on_schedule_fired(self, seq: Seq, outcome: GroupOutcome) -> None:
         """Process the message that a schedule produced, and queue the schedule's next firing if there is one."""
@@ -581,15 +591,17 @@ class StreamHost(SweptStream):
             self._scheduler.stored(schedule)
 
     def _propose_fast(self, message: Publish, answer: Answer) -> None:
-        propose_fast(lambda: self.replica.stream, self.propose, message, answer, is_next=not self._answers)
+        propose_fast_message(lambda: self.replica.stream, self.propose, message, answer, is_next=not self._answers)
 
     def _commit_batch(self, batch_id: bytes, messages: list[Publish], reply: Subject) -> None:
         """Propose an atomic batch as one log entry, and reply after the entry is applied (STR-BAT-003)."""
-        is_due = self.quota.is_watched and self.quota.is_due(sum([len(each.body) for each in messages]))
+        is_due = self.quota.is_watched and self.quota.count_bytes_and_precheck(
+            sum([len(each.body) for each in messages])
+        )
         entry = make_batch_entry(self.replica.stream, messages, self.timestamp(), has_format_7=self._has_format_7())
         decided = (self._check_storage_limits(messages) if is_due else None) or entry
         if isinstance(decided, PublishBatch):
-            self.propose(decided, partial(self._acks.send_for_batch, reply, batch_id) if reply else None)
+            self.propose(decided, partial(self._acks.reply_to_batch_commit, reply, batch_id) if reply else None)
         elif reply:
             self._acks.refuse(reply, decided)
 
@@ -602,13 +614,13 @@ class StreamHost(SweptStream):
             for consumer in self.replica.interested(marker.message.subject):
                 self.engine.wake(self.consumers[consumer.name])
             if self._mapping is not None:
-                self._mapping.publish_again(marker)
+                self._mapping.republish_message(marker)
 
     def _notify_consumers(self, entry: RareEntry) -> None:
         """Update subscriptions, sources and the expiry timer after a message removal or a configuration change."""
         # Every configuration update also checks for expired messages (STR-LIM-010).
         if isinstance(entry, Configure | Adopt):
-            self._expiry.note_check()
+            self._expiry.note_expiry_check()
         if self.replica.stream.config != self._listening_to:
             self._listen()
             self._sources.follow(self._listening_to)
@@ -620,7 +632,7 @@ class StreamHost(SweptStream):
 
     def _publish_terminated(self, entry: GroupEntry, outcome: GroupOutcome) -> None:
         """Publish an advisory for each pending delivery whose message was removed, except by a purge (CON-PRG-004)."""
-        purged = isinstance(entry, (Purge, PurgeRange, DeleteConsumer, ReleaseForConsumer)) or replaces_others(outcome)
+        purged = isinstance(entry, (Purge, PurgeRange, DeleteConsumer, ReleaseForConsumer)) or is_rollup(outcome)
         for name, ended in self.replica.terminated:
             host = self.consumers.get(name)
             if host is not None:
@@ -646,7 +658,7 @@ class PublishBuffer:
     def add(self, message: Publish, publisher: Subject) -> None:
         """Buffer a message so that it is proposed together with the messages that immediately follow it."""
         if not self._messages:
-            self._router.defer(self._flush_messages)
+            self._router.defer_proposal(self._flush_messages)
         self._messages.append(message)
         self._publishers.append(publisher)
 
@@ -706,7 +718,7 @@ class PubAcks:
         """Send an ack or an error to one publisher."""
         if isinstance(outcome, Stored):
             message = outcome.message
-            total = b',"val":"%b"' % (counter.value_of(message) or b"") if is_counter else b""
+            total = b',"val":"%b"' % (counter.value_from_message(message) or b"") if is_counter else b""
             self.post(reply, b"%b%d%b}" % (self._prefix, message.seq, total))
         elif isinstance(outcome, Refused):
             self.refuse(reply, outcome.error)
@@ -717,9 +729,9 @@ class PubAcks:
 
     def refuse(self, reply: Subject, error: ApiError) -> None:
         """Send a publisher the error that explains why its message was not stored."""
-        self.post(reply, answers.pub_refusal(self._name, error))
+        self.post(reply, answers.pub_ack_error(self._name, error))
 
-    def send_for_batch(self, reply: Subject, batch_id: bytes, outcome: GroupOutcome) -> None:
+    def reply_to_batch_commit(self, reply: Subject, batch_id: bytes, outcome: GroupOutcome) -> None:
         """Reply to the publisher that committed an atomic batch (STR-BAT-003)."""
         if isinstance(outcome, Refused):
             self.refuse(reply, outcome.error)

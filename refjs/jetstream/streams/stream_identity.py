@@ -16,7 +16,7 @@ def identity_of(assignment: AssignStream) -> bytes:
     return assignment.group.rpartition("-")[2].encode()
 
 
-def asked(block: bytes) -> bool:
+def has_identity_header(block: bytes) -> bool:
     """Return whether a request has a ``Nats-Stream-Identity`` header."""
     return headers.has(block, _HEADER)
 

@@ -27,7 +27,7 @@ def make_transform(source: str, destination: str) -> Transform | None:
     return transform
 
 
-def map_subjects(engine: Engine, account: Account, config: StreamConfig) -> SubjectMapping | None:
+def make_subject_mapping(engine: Engine, account: Account, config: StreamConfig) -> SubjectMapping | None:
     """Return a stream's subject mapping, or None if the stream has neither a subject transform nor republishing."""
     if config.subject_transform is None and config.republish is None:
         return None
@@ -53,7 +53,7 @@ class SubjectMapping:
             return subject
         return self._stored.apply(subject, self._engine.rng) or subject
 
-    def publish_again(self, stored: Stored) -> None:
+    def republish_message(self, stored: Stored) -> None:
         """Republish a newly stored message if the stream is configured to republish (STR-RPB-001)."""
         if self._again is not None:
             self._republish_message(self._again, stored.message, stored.previous)

@@ -27,13 +27,15 @@ def read_options(flags: Values, path: str = "", parsed: dict[str, Value] | None 
     the caller has already parsed it. Raise ``ConfigError`` if the configuration is invalid.
     """
     path = path or flags.texts.get("config", "")
-    options = over(flags, top.read_config(path, flags.texts.get("store_dir", ""), parsed) if path else ServerOptions())
+    options = apply_flags(
+        flags, top.read_config(path, flags.texts.get("store_dir", ""), parsed) if path else ServerOptions()
+    )
     if options.not_served and flags.on("strict"):
         raise ConfigError(unsupported.refusal(options.not_served))
     return options
 
 
-def over(flags: Values, base: ServerOptions) -> ServerOptions:
+def apply_flags(flags: Values, base: ServerOptions) -> ServerOptions:
     """Return ``base`` with the flags applied (CFG-CLI-007). Raise ``ConfigError`` if a flag is invalid."""
     texts, numbers = flags.texts, flags.numbers
     if " " in texts.get("server_name", ""):

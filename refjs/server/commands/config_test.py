@@ -13,7 +13,7 @@ from refjs.server.commands.flags import Values
 from refjs.server.conf.values import ConfigError
 from refjs.server.listen import StartError
 from refjs.server.machine.crypto import LibraryCrypto
-from refjs.server.operators import trusting
+from refjs.server.operators import with_trusted_operators
 from refjs.server.options import ServerOptions
 from refjs.server.reload import changes
 from refjs.server.settings.check import check
@@ -50,7 +50,7 @@ def _validate_config(flags: Values, path: str) -> ServerOptions:
         raise ConfigError(options.config_warnings)
     check(options)
     try:
-        trusting(options, LibraryCrypto().signature_matches)
+        with_trusted_operators(options, LibraryCrypto().signature_matches)
     except StartError as error:
         raise ConfigError(str(error)) from error
     return options

@@ -97,17 +97,19 @@ def expected_addresses(flags: Values, parsed: dict[str, Value] | None) -> list[H
 def _configured_addresses(parsed: dict[str, Value]) -> dict[str, HostPort] | None:
     """Return the addresses in a configuration file, by listener. Return None if an address is invalid."""
     from refjs.server.conf.values import Value
-    from refjs.server.settings.addresses import host_and_port, leafnode_address, monitor_addresses
+    from refjs.server.settings.addresses import read_leafnode_address, read_listen_address, read_monitor_addresses
     from refjs.server.settings.block import Block, Notes
 
     notes = Notes()
     top = Block(Value(parsed), notes)
-    http, https = monitor_addresses(top)
-    found = {"client": host_and_port(top), "http": http, "https": https}
+    http, https = read_monitor_addresses(top)
+    found = {"client": read_listen_address(top), "http": http, "https": https}
     for names in (("leafnodes", "leaf"), ("cluster",), ("websocket", "ws")):
         value = top.take(*names)
         if value is not None and isinstance(value.content, dict):
-            found[names[0]] = (leafnode_address if names[0] == "leafnodes" else host_and_port)(Block(value, notes))
+            found[names[0]] = (read_leafnode_address if names[0] == "leafnodes" else read_listen_address)(
+                Block(value, notes)
+            )
     return None if notes else {name: (each.host or "", each.port) for name, each in found.items()}
 
 

@@ -13,7 +13,7 @@ from enum import Enum, unique
 from typing import Final, NamedTuple, final
 
 from refjs.server.ports import DEFAULT_PORT
-from refjs.types.digits import read_u64
+from refjs.types.digits import parse_u64
 
 
 @unique
@@ -171,7 +171,7 @@ class Values:
     def _put_number(self, name: str, spelling: str, value: str) -> str:
         if _INTEGER.fullmatch(value) is None:
             return f'invalid value "{value}" for flag -{spelling}: parse error'
-        size = read_u64(value.lstrip("+-").encode())
+        size = parse_u64(value.lstrip("+-").encode())
         number = _INT64_LIMIT if size is None else -size if value.startswith("-") else size
         if not -_INT64_LIMIT <= number < _INT64_LIMIT:
             return f'invalid value "{value}" for flag -{spelling}: value out of range'

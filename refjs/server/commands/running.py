@@ -26,7 +26,7 @@ from refjs.server.event_loop import NO_FILE
 from refjs.server.listen import Sockets, StartError
 from refjs.server.log.logs import Log
 from refjs.server.machine import memory
-from refjs.server.machine.descriptors import raise_limit
+from refjs.server.machine.descriptors import raise_open_file_limit
 from refjs.server.machine.loop import run_loop
 from refjs.server.options import ServerOptions
 from refjs.server.server import Server
@@ -100,7 +100,7 @@ def run_process(options: ServerOptions, main: Callable[[Log], Coroutine[None, No
     except OSError as error:
         sys.stderr.write(f"error opening file: {_go_open_error(options.log_file, error)}\n")
         return CANNOT_START
-    raise_limit()
+    raise_open_file_limit()
     gc.freeze()  # Exclude the imported modules from garbage collection.
     gc.set_threshold(*_COLLECTIONS)
     gc.enable()
@@ -157,7 +157,7 @@ def _on_first_client(server: Server) -> None:
     The allocator settings must be applied before client traffic makes the heap grow. ``MemoryTrimmer`` returns free
     memory to the OS after many clients have disconnected.
     """
-    memory.keep_between_turns()
+    memory.retain_freed_memory()
     asyncio.get_running_loop().call_later(_IDLE_SECONDS, _start_memory_trimmer, server)
 
 
@@ -188,7 +188,7 @@ def _trap_signals(server: Server, flags: Values) -> asyncio.Future[int]:
     server.reread = partial(_reload_config, server, flags, asyncio.Lock())
     signals = _Signals(server, loop)
     for number in _TRAPPED:
-        loop.add_signal_handler(number, signals.trapped, number)
+        loop.add_signal_handler(number, signals.handle_signal, number)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, _TRAPPED)  # Deliver the signals that arrived during startup.
     # On SIGQUIT, print the stack of every thread and then call the regular signal handler.
     faulthandler.register(signal.SIGQUIT, all_threads=True, chain=True)
@@ -207,7 +207,7 @@ class _Signals:
         self.ended: asyncio.Future[int] = loop.create_future()
         """A future that receives the exit code when the server should shut down."""
 
-    def trapped(self, number: signal.Signals) -> None:
+    def handle_signal(self, number: signal.Signals) -> None:
         """Handle the signal ``number``."""
         if number is signal.SIGTERM:
             # If SIGUSR2 (lame duck mode) and SIGTERM are pending together, SIGTERM can be delivered first. Defer the
@@ -268,11 +268,11 @@ async def _reload_config(server: Server, flags: Values, lock: asyncio.Lock) -> s
 
 
 def _reread_options(flags: Values, before: ServerOptions) -> ServerOptions:
-    from refjs.server.reload import with_known_records  # noqa: PLC0415 - most servers never reload
+    from refjs.server.reload import reuse_unchanged_records  # noqa: PLC0415 - most servers never reload
 
     options = read_options(flags)
     check(options)
-    return with_known_records(before, options)
+    return reuse_unchanged_records(before, options)
 
 
 def _apply_options(server: Server, options: ServerOptions) -> None:

@@ -11,7 +11,7 @@ import re
 from enum import Enum, unique
 from typing import Final, final
 
-from refjs.server.conf.scalars import EndError, FaultError, block, check_end, number, quoted, text_value
+from refjs.server.conf.scalars import EndError, FaultError, block, check_unterminated, number, quoted, read_string_value
 from refjs.server.conf.tokens import BLANKS, END, NEWLINES, SPACES, Kind, Text, Token, shown
 
 _SEPARATORS: Final = ":="
@@ -146,7 +146,7 @@ class _Lexer:
     def _skip_comment(self) -> bool:
         """Skip a comment if one starts at the current position. Return whether a comment was skipped."""
         text = self._text
-        if text.peek() == "#" or text.follows("//"):
+        if text.peek() == "#" or text.starts_with("//"):
             text.skip_line()
             return True
         return False
@@ -164,7 +164,7 @@ class _Lexer:
                 if text.peek() == END and self._stack[-1] is _In.MAP:
                     kind = "double quoted" if first == '"' else "quoted"
                     raise FaultError(f"Unexpected EOF processing {kind} map key.")
-                check_end(text, since)
+                check_unterminated(text, since)
                 text.next()
             self._emit_token(Kind.KEY, text.taken())
             text.next()
@@ -244,7 +244,7 @@ class _Lexer:
         elif first in "-0123456789":
             self._tokens.append(number(text))
         else:
-            self._tokens.append(text_value(text))
+            self._tokens.append(read_string_value(text))
         self._read_delimiter()
 
     def _close_braces(self) -> None:

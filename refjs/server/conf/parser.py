@@ -15,7 +15,7 @@ from typing import Final, NamedTuple, final
 from refjs.server.conf.lexer import tokenize
 from refjs.server.conf.tokens import Kind, Token
 from refjs.server.conf.values import ConfigError, Content, Date, Location, Value
-from refjs.types.saved_text import encoding_of
+from refjs.types.saved_text import detect_encoding
 
 _SUFFIXES: Final = "kmgtpe"
 _DIGITS: Final = re.compile("[0-9]+")
@@ -66,16 +66,16 @@ def _parse_file(path: str, environment: Mapping[str, str], outer: _Outer) -> dic
     try:
         return parser.parse(data.decode(errors="replace"))
     except ConfigError as error:
-        raise ConfigError(f"{error}{strange_encoding(data, path)}") from None
+        raise ConfigError(f"{error}{encoding_hint(data, path)}") from None
 
 
-def strange_encoding(data: bytes, path: str) -> str:
+def encoding_hint(data: bytes, path: str) -> str:
     """Return a hint for the user if a configuration file has a byte-order mark or is UTF-16 or UTF-32.
 
     Return an empty string if the file's encoding looks normal. Without the hint, the user would see a syntax error that
     does not mention the file's encoding.
     """
-    encoding = encoding_of(data)
+    encoding = detect_encoding(data)
     if encoding == "utf-8-sig":
         return f"\n{path} starts with a byte-order mark, which corrupts the first key: save it as UTF-8 without one"
     if encoding.startswith(("utf-16", "utf-32")):

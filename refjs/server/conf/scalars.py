@@ -40,7 +40,7 @@ class EndError(Exception):
         self.escaped = escaped
 
 
-def check_end(text: Text, since: int, escaped: int = 0) -> None:
+def check_unterminated(text: Text, since: int, escaped: int = 0) -> None:
     """Raise an error if the file ends inside a string.
 
     ``since`` is the position just after the opening quote or the last escape sequence.
@@ -57,7 +57,7 @@ def quoted(text: Text) -> Token:
     text.begin()
     since = text.position
     while text.peek() != "'":
-        check_end(text, since)
+        check_unterminated(text, since)
         text.next()
     token = text.token(Kind.STRING, text.taken())
     text.next()
@@ -76,7 +76,7 @@ def block(text: Text) -> Token:
             return text.token(Kind.STRING, text.taken()[:-1])
 
 
-def text_value(text: Text) -> Token:
+def read_string_value(text: Text) -> Token:
     """Read a double-quoted or unquoted string. An unquoted string may turn out to be a boolean or a variable."""
     in_quotes = text.peek() == '"'
     if in_quotes:
@@ -96,7 +96,7 @@ def _read_rest_of_string(text: Text, *, in_quotes: bool) -> Token:
         if in_quotes:
             if character == '"':
                 break
-            check_end(text, since, escaped)
+            check_unterminated(text, since, escaped)
         elif character in _END_OF_STRING:
             break
         text.next()

@@ -88,7 +88,7 @@ class Text:
         """Return the last ``count`` characters that were consumed."""
         return self._text[self.position - count : self.position]
 
-    def follows(self, word: str) -> bool:
+    def starts_with(self, word: str) -> bool:
         """Return whether the remaining text starts with ``word``."""
         return self._text.startswith(word, self.position)
 

@@ -57,7 +57,7 @@ class RequestReader:
                 return
 
     @property
-    def is_withheld(self) -> bool:
+    def is_awaiting_continue(self) -> bool:
         """Whether the client is waiting for ``100 Continue`` before it sends the request body."""
         return self._connection.they_are_waiting_for_100_continue
 

@@ -1,7 +1,7 @@
 """Client-side TLS for outbound connections to leaf node hubs and cluster peers.
 
-An outbound connection is unencrypted until ``secure`` performs the TLS handshake. OpenSSL reads and writes memory
-buffers instead of the socket, as it does in ``tls_layer``. Memory buffers work with any event loop, and let a
+An outbound connection is unencrypted until ``perform_handshake`` performs the TLS handshake. OpenSSL reads and writes
+memory buffers instead of the socket, as it does in ``tls_layer``. Memory buffers work with any event loop, and let a
 connection close without waiting for the peer's TLS shutdown.
 """
 
@@ -36,7 +36,7 @@ class TlsClientLayer(Layer):
         self.state: TlsState | None = None
         self.failure = ""
 
-    async def secure(self, context: ssl.SSLContext, host: str) -> None:
+    async def perform_handshake(self, context: ssl.SSLContext, host: str) -> None:
         """Perform the TLS handshake with the server ``host``. Raise ``ssl.SSLError`` or ``OSError`` on failure."""
         self._session = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host)
         self._handshake_done = asyncio.get_running_loop().create_future()

@@ -94,7 +94,7 @@ class Layer(asyncio.Protocol):
     def write(self, data: bytes) -> None:
         """Encode ``data`` for this layer and write the result."""
 
-    def closing(self, reason: str) -> None:
+    def prepare_close(self, reason: str) -> None:
         """Prepare to close the connection, for example by sending a WebSocket close frame with ``reason``."""
 
     def get_write_buffer_size(self) -> int:
@@ -126,6 +126,6 @@ class Layer(asyncio.Protocol):
         self.lower.write(data)
         self._put += len(data)
 
-    def handed_over(self) -> int:
+    def bytes_written(self) -> int:
         """Return the total number of bytes written to the socket, measured after TLS and WebSocket encoding."""
-        return self.lower.handed_over() if isinstance(self.lower, Layer) else self._put
+        return self.lower.bytes_written() if isinstance(self.lower, Layer) else self._put

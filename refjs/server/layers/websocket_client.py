@@ -90,7 +90,7 @@ class WebSocketClientLayer(Layer):
         """Close the connection after the write buffer is flushed."""
         self.lower.close()
 
-    def closing(self, reason: str) -> None:
+    def prepare_close(self, reason: str) -> None:
         """Send a close frame if the WebSocket upgrade has completed."""
         if self._accepted:
             try:

@@ -118,7 +118,7 @@ class Frames:
         protocol = self._deflated if self._compressed and len(data) > _NOT_WORTH_DEFLATING else self._plain
         return bytes(protocol.send_data(data))
 
-    def closing(self, reason: str) -> bytes:
+    def close_frame(self, reason: str) -> bytes:
         """Return the close frame for a close reason, or empty bytes if that reason has no close frame."""
         status = _STATUS.get(reason)
         return _build_close_frame(status, reason) if status is not None else b""

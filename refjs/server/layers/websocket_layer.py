@@ -17,7 +17,13 @@ from refjs.account.connection_kind import Cookies, TlsState
 from refjs.server.layers.http_requests import TOO_LARGE, RequestReader
 from refjs.server.layers.transport import Layer, Transport, Upper
 from refjs.server.layers.websocket_frames import Frames
-from refjs.server.layers.websocket_upgrade import Rejected, Upgraded, check_upgrade, malformed, rejection
+from refjs.server.layers.websocket_upgrade import (
+    Rejected,
+    Upgraded,
+    check_upgrade,
+    malformed_request_response,
+    rejection_response,
+)
 from refjs.server.listen import at
 from refjs.server.log.logs import Log
 from refjs.server.options import WebSocketConfig
@@ -93,10 +99,10 @@ class WebSocketLayer(Layer):
         if self._upper is not None:
             self._upper.connection_lost(exc)
 
-    def closing(self, reason: str) -> None:
+    def prepare_close(self, reason: str) -> None:
         """Send the client a close frame that contains the close reason."""
         if self._frames is not None and not self._closed:
-            close_reply = self._frames.closing(reason)
+            close_reply = self._frames.close_frame(reason)
             if close_reply:
                 self.put(close_reply)
             self._closed = True
@@ -168,7 +174,7 @@ class WebSocketLayer(Layer):
         match verdict:
             case Rejected():
                 self._fail(verdict.reason)
-                self.put(rejection(verdict.status, head=request.method == b"HEAD"))
+                self.put(rejection_response(verdict.status, head=request.method == b"HEAD"))
                 return False
             case Upgraded():
                 if early:
@@ -195,11 +201,11 @@ class WebSocketLayer(Layer):
 
     def _refuse_malformed(self, error: h11.RemoteProtocolError) -> None:
         if error.error_status_hint == TOO_LARGE:
-            self.put(malformed(HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE))
+            self.put(malformed_request_response(HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE))
         elif str(error) == _NO_HOST:
-            self.put(malformed(HTTPStatus.BAD_REQUEST, ": missing required Host header"))
+            self.put(malformed_request_response(HTTPStatus.BAD_REQUEST, ": missing required Host header"))
         else:
-            self.put(malformed(HTTPStatus.BAD_REQUEST))
+            self.put(malformed_request_response(HTTPStatus.BAD_REQUEST))
         self.close()
 
     # -- helpers ------------------------------------------------------------------------------------------------

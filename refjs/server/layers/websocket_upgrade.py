@@ -74,7 +74,7 @@ def check_upgrade(request: h11.Request, config: WebSocketConfig) -> Verdict:
     return Upgraded(response, compressed, path.endswith(_LEAF_PATH), _read_auth_cookies(headers, config))
 
 
-def rejection(status: HTTPStatus, *, head: bool = False) -> bytes:
+def rejection_response(status: HTTPStatus, *, head: bool = False) -> bytes:
     """Return the HTTP response for a rejected upgrade. The client may retry on the same connection.
 
     The response to a HEAD request has no body.
@@ -90,7 +90,7 @@ def rejection(status: HTTPStatus, *, head: bool = False) -> bytes:
     ).encode()
 
 
-def malformed(status: HTTPStatus, detail: str = "") -> bytes:
+def malformed_request_response(status: HTTPStatus, detail: str = "") -> bytes:
     """Return the HTTP response for a malformed request. The connection is closed after this response."""
     words = f"{status} {status.phrase}{detail}"
     return f"HTTP/1.1 {words}\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n{words}".encode()

@@ -36,7 +36,7 @@ def _is_address(host: str) -> bool:
     return True
 
 
-async def with_any_name(names: list[str], connect: Callable[[str], Awaitable[_T]]) -> _T:
+async def try_each_tls_name(names: list[str], connect: Callable[[str], Awaitable[_T]]) -> _T:
     """Call ``connect`` with each TLS server name in turn, until the server's certificate matches one."""
     for name in names[:-1]:
         try:
@@ -47,7 +47,7 @@ async def with_any_name(names: list[str], connect: Callable[[str], Awaitable[_T]
     return await connect(names[-1])
 
 
-def why_not_reached(host: str, where: str, error: Exception) -> str:
+def describe_dial_failure(host: str, where: str, error: Exception) -> str:
     """Return the log text for a failed attempt to connect to ``host`` at the address ``where``."""
     if isinstance(error, socket.gaierror):
         return f"lookup for host {go_quote(host)}: no such host"

@@ -36,7 +36,7 @@ class LeafConnection(SocketConnection):
         operations = self._parser.feed(data) if not self._closing else []
         if operations:
             if self._host.tracer is not None:
-                self._host.tracer.incoming_of_leaf(self._name, operations)
+                self._host.tracer.trace_leaf_incoming(self._name, operations)
             self._host.turn(LeafReceived(self._conn, operations))
 
 
@@ -85,7 +85,7 @@ class HubConnection(SocketConnection):
         if not operations:
             return
         if self._host.tracer is not None:
-            self._host.tracer.incoming_of_leaf(self._name, operations)
+            self._host.tracer.trace_leaf_incoming(self._name, operations)
         if self._joined:
             if data.find(b"INFO ") >= 0:  # Searching the raw bytes for INFO is faster than checking each operation.
                 self._process_info_updates(operations)

@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import Final, TypeAlias
 
 from refjs.account.config import GLOBAL
-from refjs.server.log.go_text import go_flag, go_seconds
+from refjs.server.log.go_text import go_bool, go_seconds
 from refjs.server.options import LeafConfig, LeafRemote, TlsConfig
 from refjs.server.settings.urls import redacted
 from refjs.types.time_text import format_duration
@@ -21,7 +21,7 @@ RemoteKey: TypeAlias = "tuple[tuple[str, ...], str, str]"
 """The identity of a leaf node remote, which consists of its URLs, its local account and its credentials file."""
 
 
-def key_of(remote: LeafRemote) -> RemoteKey:
+def remote_key(remote: LeafRemote) -> RemoteKey:
     """Return the key that identifies a leaf node remote across configuration reloads."""
     return remote.urls, remote.account or GLOBAL, remote.credentials
 
@@ -38,23 +38,23 @@ _FIXED: Final[tuple[tuple[str, Callable[[LeafConfig], str]], ...]] = (
     ("Account", lambda c: c.account),
     ("AuthTimeout", lambda c: go_seconds(c.auth_timeout)),
     ("Advertise", lambda c: c.advertise),
-    ("NoAdvertise", lambda c: go_flag(c.no_advertise)),
+    ("NoAdvertise", lambda c: go_bool(c.no_advertise)),
     ("ReconnectInterval", lambda c: format_duration(c.reconnect)),
     ("MinVersion", lambda c: c.min_version),
-    ("IsolateLeafnodeInterest", lambda c: go_flag(c.isolate_leafnode_interest)),
+    ("IsolateLeafnodeInterest", lambda c: go_bool(c.isolate_leafnode_interest)),
     ("PingInterval", lambda c: format_duration(c.ping_interval)),
     ("MaxPingsOut", lambda c: str(c.ping_max)),
 )
 _FIXED_OF_REMOTES: Final[tuple[tuple[str, Callable[[LeafRemote], str]], ...]] = (
     ("TLSTimeout", lambda r: go_seconds((r.tls or TlsConfig()).timeout)),
-    ("Hub", lambda r: go_flag(r.hub)),
+    ("Hub", lambda r: go_bool(r.hub)),
     ("DenyImports", lambda r: _format_subjects(r.deny_imports)),
     ("DenyExports", lambda r: _format_subjects(r.deny_exports)),
-    ("NoRandomize", lambda r: go_flag(r.no_randomize)),
+    ("NoRandomize", lambda r: go_bool(r.no_randomize)),
 )
 
 
-def refusals(old: LeafConfig | None, new: LeafConfig | None) -> Iterator[str]:
+def unsupported_changes(old: LeafConfig | None, new: LeafConfig | None) -> Iterator[str]:
     """Yield an error message for each change from ``old`` to ``new`` that a reload cannot apply."""
     before, after = old or LeafConfig(), new or LeafConfig()
     logged = False
@@ -62,9 +62,9 @@ def refusals(old: LeafConfig | None, new: LeafConfig | None) -> Iterator[str]:
         if value(before) != value(after):
             logged = True
             yield f'{_UNSUPPORTED} field "{name}": old={value(before)}, new={value(after)}'
-    known = {key_of(remote): remote for remote in before.remotes}
+    known = {remote_key(remote): remote for remote in before.remotes}
     for remote in after.remotes:
-        was = known.get(key_of(remote))
+        was = known.get(remote_key(remote))
         for name, of_remote in _FIXED_OF_REMOTES if was is not None else ():
             if was is not None and of_remote(was) != of_remote(remote):
                 logged = True
@@ -76,9 +76,9 @@ def refusals(old: LeafConfig | None, new: LeafConfig | None) -> Iterator[str]:
 
 def _has_unreloadable_change(before: LeafConfig, after: LeafConfig) -> bool:
     """Return whether two leaf node configurations differ in a setting that cannot be reloaded."""
-    known = {key_of(remote): remote for remote in before.remotes}
+    known = {remote_key(remote): remote for remote in before.remotes}
     same = all(
-        _fixed_remote_settings(known.get(key_of(remote), remote)) == _fixed_remote_settings(remote)
+        _fixed_remote_settings(known.get(remote_key(remote), remote)) == _fixed_remote_settings(remote)
         for remote in after.remotes
     )
     return not same or _fixed_leaf_settings(before) != _fixed_leaf_settings(after)
@@ -101,13 +101,13 @@ def _fixed_tls_settings(tls: TlsConfig | None) -> TlsConfig | None:
 def changes(old: LeafConfig | None, new: LeafConfig | None) -> Iterator[str]:
     """Yield the log lines for leaf node remotes that a reload enabled, disabled or removed."""
     before, after = old or LeafConfig(), new or LeafConfig()
-    wanted = {key_of(remote): remote for remote in after.remotes}
+    wanted = {remote_key(remote): remote for remote in after.remotes}
     for remote in before.remotes:
-        now = wanted.get(key_of(remote))
+        now = wanted.get(remote_key(remote))
         if now is not None and now.disabled != remote.disabled:
-            yield f"Reloaded: LeafNode {_describe_remote(remote)} Disabled value is: {go_flag(now.disabled)}"
+            yield f"Reloaded: LeafNode {_describe_remote(remote)} Disabled value is: {go_bool(now.disabled)}"
     for remote in before.remotes:
-        if key_of(remote) not in wanted:
+        if remote_key(remote) not in wanted:
             yield f"Reloaded: LeafNode {_describe_remote(remote)} removed"
 
 

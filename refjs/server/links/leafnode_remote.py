@@ -14,7 +14,7 @@ from typing import Final, final
 
 from nacl.signing import SigningKey
 
-from refjs.account.claims.nkey import NkeyError, Role, decode_seed, encode_public
+from refjs.account.claims.nkey import NkeyError, Role, decode_seed, encode_public_key
 from refjs.account.config import GLOBAL
 from refjs.engine.cluster_state import RemoteView
 from refjs.engine.leaf_options import LeafRemoteOptions
@@ -23,12 +23,12 @@ from refjs.server.layers import websocket_client
 from refjs.server.layers.tls import TlsConfigError, client_context
 from refjs.server.layers.tls_client import TlsClientLayer
 from refjs.server.layers.transport import Upper
-from refjs.server.links.dialing import tls_names, why_not_reached, with_any_name
+from refjs.server.links.dialing import describe_dial_failure, tls_names, try_each_tls_name
 from refjs.server.links.leafnode_connection import HubConnection
 from refjs.server.listen import StartError, at, split_address
 from refjs.server.options import LeafRemote, TlsConfig
 from refjs.server.ports import DEFAULT_LEAF_PORT
-from refjs.server.settings.urls import Url, redacted, server_url
+from refjs.server.settings.urls import Url, read_server_url, redacted
 from refjs.types.log_line import Level
 from refjs.types.saved_text import as_utf8
 from refjs.types.units import SECOND, Nanos
@@ -72,7 +72,7 @@ class Credentials:
             is_hub=remote.hub,
             isolate=remote.isolate,
             request_isolation=remote.request_isolation,
-            address=where(url),
+            address=host_port_of(url),
             user=user,
             password=password,
             token=user if user and url.password is None else "",
@@ -101,7 +101,7 @@ def _sign_nonce(seed: str, nonce: str) -> tuple[str, str]:
         raise CredentialsError(str(error)) from error
     key = SigningKey(raw)
     signature = base64.urlsafe_b64encode(key.sign(nonce.encode()).signature).decode().rstrip("=")
-    return encode_public(Role.USER, bytes(key.verify_key)), signature
+    return encode_public_key(Role.USER, bytes(key.verify_key)), signature
 
 
 @final
@@ -122,11 +122,11 @@ class Urls:
         self._last = (self._last + 1) % len(self._known)
         return self._known[self._last]
 
-    def learn_from(self, info: LeafInfo) -> None:
+    def update_from_info(self, info: LeafInfo) -> None:
         """Learn the hub's WebSocket addresses if this remote uses WebSocket, and otherwise its leaf node ports."""
-        self.learn(info.ws_urls if self.configured[0].scheme in _WEB else info.urls)
+        self.set_discovered(info.ws_urls if self.configured[0].scheme in _WEB else info.urls)
 
-    def learn(self, addresses: list[str]) -> None:
+    def set_discovered(self, addresses: list[str]) -> None:
         """Replace the discovered URLs with the addresses that the hub now advertises.
 
         A discovered URL has the scheme and the credentials of a configured URL.
@@ -134,7 +134,7 @@ class Urls:
         if self._ignores_discovered or not addresses:
             return
         current = self._known[self._last] if self._last >= 0 else None
-        known = {where(url) for url in self.configured}
+        known = {host_port_of(url) for url in self.configured}
         discovered: list[Url] = []
         for address in dict.fromkeys(addresses):
             host, port = split_address(address, DEFAULT_LEAF_PORT)
@@ -147,13 +147,13 @@ class Urls:
 
 def _parse_hub_url(text: str) -> Url:
     """Parse the URL of a hub. Any scheme except ``ws`` and ``wss`` selects TCP instead of WebSocket."""
-    url = server_url(text)
+    url = read_server_url(text)
     if url is None:
         raise StartError(f'error parsing leafnode url ["{redacted(text)}"]')
     return url
 
 
-def where(url: Url) -> str:
+def host_port_of(url: Url) -> str:
     """Return ``host:port`` of a URL."""
     return at(url.host, _port_or_default(url))
 
@@ -195,7 +195,7 @@ class HubRemote:
         if self._connection is not None:
             self._connection.close("Client Closed")
 
-    def view(self) -> RemoteView:
+    def monitoring_view(self) -> RemoteView:
         """Return the monitoring data for this leaf node remote."""
         is_connected = self._connection is not None and not self._connection.over.done()
         urls = tuple(_PASSWORD.sub("//\\1:xxxxx@", url) for url in self._remote.urls)
@@ -205,11 +205,13 @@ class HubRemote:
         """Connect to the hub in an endless loop, waiting after each failure or disconnect."""
         while True:
             url = self._urls.next()
-            self._node.log.write(Level.DEBUG, f'Trying to connect as leafnode to remote server on "{where(url)}"')
+            self._node.log.write(
+                Level.DEBUG, f'Trying to connect as leafnode to remote server on "{host_port_of(url)}"'
+            )
             retry_after: Nanos = 0
             try:
                 names = tls_names(url.host, [each.host for each in self._urls.configured])
-                self._connection = await with_any_name(names, partial(self._connect, url))
+                self._connection = await try_each_tls_name(names, partial(self._connect, url))
                 retry_after = await self._connection.over
             except (TimeoutError, OSError, OverflowError, CredentialsError, TlsConfigError) as error:
                 self._log_connect_failure(url, error)
@@ -222,7 +224,7 @@ class HubRemote:
         upper: Upper = connection
         if url.scheme in _WEB:
             upper = websocket_client.WebSocketClientLayer(
-                connection, where(url), compressed=self._remote.websocket_compression
+                connection, host_port_of(url), compressed=self._remote.websocket_compression
             )
         layer = TlsClientLayer(upper)
         async with asyncio.timeout(self._remote.dial_timeout / SECOND or None):
@@ -246,13 +248,13 @@ class HubRemote:
         if layer.state is None and self._wants_tls(url, info):
             await self._upgrade_to_tls(layer, tls_name)
         self._attempts = 0
-        self._urls.learn_from(info)
-        connection.learn = self._urls.learn_from
+        self._urls.update_from_info(info)
+        connection.learn = self._urls.update_from_info
         connection.join(options, info, layer.state)
 
     async def _upgrade_to_tls(self, layer: TlsClientLayer, tls_name: str) -> None:
         config = self._remote.tls if self._remote.tls is not None else TlsConfig()
-        await asyncio.wait_for(layer.secure(client_context(config), tls_name), config.timeout / SECOND)
+        await asyncio.wait_for(layer.perform_handshake(client_context(config), tls_name), config.timeout / SECOND)
 
     def _is_tls_first(self, url: Url) -> bool:
         config = self._remote.tls
@@ -269,7 +271,7 @@ class HubRemote:
         """
         self._attempts += 1
         level = Level.ERROR if self._attempts == 1 or self._attempts % _REPORTED_EVERY == 0 else Level.DEBUG
-        text = f'Error trying to connect as leafnode to remote server "{where(url)}"'
+        text = f'Error trying to connect as leafnode to remote server "{host_port_of(url)}"'
         self._node.log.write(
-            level, f"{text} (attempt {self._attempts}): {why_not_reached(url.host, where(url), error)}"
+            level, f"{text} (attempt {self._attempts}): {describe_dial_failure(url.host, host_port_of(url), error)}"
         )

@@ -11,7 +11,7 @@ from refjs.engine.leaf_options import LeafOptions
 from refjs.server.event_loop import EventLoop
 from refjs.server.layers import tls, tls_layer
 from refjs.server.links import leafnode_connection, leafnode_remote
-from refjs.server.links.leafnode_reload import RemoteKey, key_of
+from refjs.server.links.leafnode_reload import RemoteKey, remote_key
 from refjs.server.listen import BACKLOG, ListenError, Sockets, StartError, addresses, at, bound_port, split_address
 from refjs.server.log.logs import Log
 from refjs.server.machine.descriptors import RejectedConnection
@@ -110,7 +110,7 @@ class LeafNodes:
         self._reconcile_remotes(node)
 
     def _reconcile_remotes(self, node: EventLoop) -> None:
-        wanted = {key_of(remote): remote for remote in self._config.remotes if not remote.disabled}
+        wanted = {remote_key(remote): remote for remote in self._config.remotes if not remote.disabled}
         for key in [key for key in self._running if key not in wanted]:
             self._running.pop(key).stop()
         for key, remote in wanted.items():
@@ -120,9 +120,9 @@ class LeafNodes:
             else:
                 self._running[key].reload(remote)
 
-    def views(self) -> list[RemoteView]:
+    def monitoring_views(self) -> list[RemoteView]:
         """Return the monitoring data for the leaf node remotes."""
-        return [remote.view() for remote in self._running.values()]
+        return [remote.monitoring_view() for remote in self._running.values()]
 
     def close(self) -> None:
         """Stop accepting and dialing connections. Existing connections stay open."""

@@ -90,7 +90,7 @@ class RouteConnection(SocketConnection):
         self.in_msgs = self.out_msgs = self.in_bytes = self.out_bytes = 0
 
     @property
-    def number(self) -> int:
+    def connection_id(self) -> int:
         """The connection ID."""
         return self._conn
 
@@ -99,7 +99,7 @@ class RouteConnection(SocketConnection):
         """Whether the connection is closing or closed."""
         return bool(self._closing)
 
-    def view(self) -> RouteView:
+    def monitoring_view(self) -> RouteView:
         """Return the monitoring data for this route."""
         theirs = self.theirs
         return RouteView(
@@ -150,13 +150,13 @@ class RouteConnection(SocketConnection):
                     self.theirs = operation.hello
                     self._cluster.on_hello_update(self)
             case Greeted() | Answered() | Welcomed():
-                self.meet(operation)
+                self.handle_handshake(operation)
             case RouteRefused():
                 self._log_error(f"Route Error '{operation.reason}'")
                 self.refused(operation.reason)
                 self.close("Client Closed")
             case RouteViolation():
-                self.violate(operation.reason)
+                self.close_for_violation(operation.reason)
             case _:
                 assert_never(operation)
 
@@ -165,7 +165,7 @@ class RouteConnection(SocketConnection):
         theirs = self.theirs.name if self.theirs is not None else ""
         stray = strays(batch.messages, theirs, self._cluster.hello().name)
         if stray:
-            self.violate(f"received a message {stray} on the route to {theirs}")
+            self.close_for_violation(f"received a message {stray} on the route to {theirs}")
             return
         self.in_msgs += len(batch.messages)
         self.in_bytes += batch.size
@@ -175,13 +175,13 @@ class RouteConnection(SocketConnection):
         self.log(self._cluster.urgency(self._peer[0], text), text)
 
     @abstractmethod
-    def meet(self, operation: Greeted | Answered | Welcomed) -> None:
+    def handle_handshake(self, operation: Greeted | Answered | Welcomed) -> None:
         """Handle a message of the route handshake."""
 
     def refused(self, reason: str) -> None:
         """Handle the peer's rejection of this route."""
 
-    def violate(self, reason: str) -> None:
+    def close_for_violation(self, reason: str) -> None:
         """Log a protocol violation and close the connection."""
         self.log(Level.ERROR, f"Protocol violation: {reason}")
         self.close("Protocol Violation")
@@ -200,7 +200,7 @@ class RouteConnection(SocketConnection):
         self.pinged = self._cluster.now()
         self.send(frames.PING)
 
-    def is_acknowledged(self) -> bool:
+    def is_peer_acking_tcp(self) -> bool:
         """Return whether the peer's operating system is known to acknowledge what it is sent. Only Linux tells."""
         sock: socket.socket | None = self._transport.get_extra_info("socket", None)
         if sys.platform == "linux":
@@ -235,7 +235,7 @@ class AcceptedRoute(RouteConnection):
 
     def greet(self, tls: TlsState | None) -> None:
         """Send this server's ``Hello`` to the peer."""
-        self.send(frames.greeting(self._cluster.hello()))
+        self.send(frames.encode_initial_info(self._cluster.hello()))
         asyncio.get_running_loop().call_later(_ANSWER_SECONDS, self._on_handshake_timeout)
 
     def _on_handshake_timeout(self) -> None:
@@ -243,14 +243,14 @@ class AcceptedRoute(RouteConnection):
         if self.theirs is None and not self._closing:
             self.close("Authentication Timeout")
 
-    def meet(self, operation: Greeted | Answered | Welcomed) -> None:
+    def handle_handshake(self, operation: Greeted | Answered | Welcomed) -> None:
         if not isinstance(operation, Answered) or self.theirs is not None:
-            self.violate("invalid route handshake")
+            self.close_for_violation("invalid route handshake")
             return
         self.theirs = operation.hello
         self._cluster.check_peer(self)
 
-    def welcome(self) -> None:
+    def accept_route(self) -> None:
         """Accept the route and notify the peer."""
         self.joined = True
         self.send(frames.WELCOME)
@@ -283,7 +283,7 @@ class DialedRoute(RouteConnection):
     def greet(self, tls: TlsState | None) -> None:
         """Do nothing, because the server that accepts a route sends the first message."""
 
-    def meet(self, operation: Greeted | Answered | Welcomed) -> None:
+    def handle_handshake(self, operation: Greeted | Answered | Welcomed) -> None:
         if isinstance(operation, Greeted) and not self.greeting.done():
             self.greeting.set_result(operation.hello)
         elif isinstance(operation, Welcomed) and self.theirs is not None and not self.welcome.done():
@@ -291,7 +291,7 @@ class DialedRoute(RouteConnection):
             self.joined = self._cluster.join(self)
             self.welcome.set_result("" if self.joined else DUPLICATE)
         else:
-            self.violate("invalid route handshake")
+            self.close_for_violation("invalid route handshake")
 
     def answer(self, ours: Hello, theirs: Hello) -> None:
         """Record the peer's ``Hello`` and reply with this server's ``Hello``."""

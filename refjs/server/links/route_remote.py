@@ -8,15 +8,15 @@ from dataclasses import replace
 from typing import Final, Protocol, final
 
 from refjs.cluster.frames import refusal
-from refjs.cluster.hello import NOT_REFJS_TEXT, Hello, why_not
+from refjs.cluster.hello import NOT_REFJS_TEXT, Hello, incompatibility_reason
 from refjs.server.layers.tls import TlsConfigError, client_context
 from refjs.server.layers.tls_client import TlsClientLayer
-from refjs.server.links.dialing import tls_names, why_not_reached, with_any_name
+from refjs.server.links.dialing import describe_dial_failure, tls_names, try_each_tls_name
 from refjs.server.links.route_connection import DUPLICATE, DialedRoute, RouteCluster
 from refjs.server.listen import at
 from refjs.server.options import ClusterConfig, TlsConfig
 from refjs.server.ports import DEFAULT_ROUTE_PORT
-from refjs.server.settings.urls import Url, redacted, server_url
+from refjs.server.settings.urls import Url, read_server_url, redacted
 from refjs.types.log_line import Level
 from refjs.types.units import SECOND, Nanos
 
@@ -48,12 +48,12 @@ class RouteKeeper(RouteCluster, Protocol):
         """Handle the end of a connection attempt."""
 
 
-def read_route(text: str) -> Url:
+def parse_route_url(text: str) -> Url:
     """Parse a route URL or an address advertised by a peer. Invalid text yields a URL that cannot be dialed."""
-    return server_url(text) or Url("", redacted(text))
+    return read_server_url(text) or Url("", redacted(text))
 
 
-def where(url: Url) -> str:
+def host_port_of(url: Url) -> str:
     """Return ``host:port`` of a URL."""
     return at(url.host, url.port or DEFAULT_ROUTE_PORT)
 
@@ -76,7 +76,7 @@ class RouteRemote:
         self.given_up = False
 
     @property
-    def is_tried(self) -> bool:
+    def was_attempted(self) -> bool:
         """Whether the address is connected, leads to this server, or has failed an attempt."""
         peer = "" if self.theirs is None else self.theirs.server_id
         return self._attempts > 0 or peer == self._keeper.hello().server_id or self._keeper.linked(peer)
@@ -108,10 +108,10 @@ class RouteRemote:
 
     async def _try_connect(self) -> None:
         """Make one connection attempt, and return when the attempt fails or the connection closes."""
-        self._keeper.log.write(Level.DEBUG, f"Trying to connect to route on {where(self.url)}")
-        names = tls_names(self.url.host, [read_route(text).host for text in self.config.routes])
+        self._keeper.log.write(Level.DEBUG, f"Trying to connect to route on {host_port_of(self.url)}")
+        names = tls_names(self.url.host, [parse_route_url(text).host for text in self.config.routes])
         try:
-            await with_any_name(names, self._run_route)
+            await try_each_tls_name(names, self._run_route)
         except (TimeoutError, OSError, OverflowError, TlsConfigError) as error:
             self._log_connect_failure(error)
             self._keeper.attempted()
@@ -120,13 +120,13 @@ class RouteRemote:
         """Open a route, and return when it is rejected as a duplicate or closes."""
         route = DialedRoute(self._keeper)
         route.configured = self.configured
-        route.address = where(self.url)
+        route.address = host_port_of(self.url)
         try:
             if await self._connect(route, tls_name):
                 self._attempts = 0
                 await route.over
         finally:
-            if route.number and not route.joined:  # An accepted route stays open even if this task is cancelled.
+            if route.connection_id and not route.joined:  # An accepted route stays open even if this task is cancelled.
                 route.close("Client Closed")
 
     async def _connect(self, route: DialedRoute, tls_name: str) -> bool:
@@ -138,11 +138,11 @@ class RouteRemote:
         )
         theirs = await asyncio.wait_for(route.greeting, _GREETING_SECONDS)
         ours = self._keeper.hello()
-        self.learn(theirs)
+        self.record_peer_identity(theirs)
         if theirs.server_id == ours.server_id:
-            self._keeper.log.write(Level.DEBUG, f"Detected route to self, ignoring {where(self.url)}")
+            self._keeper.log.write(Level.DEBUG, f"Detected route to self, ignoring {host_port_of(self.url)}")
             return False
-        reason = why_not(ours, theirs)
+        reason = incompatibility_reason(ours, theirs)
         if reason:
             route.send(refusal(reason))
             raise ConnectionRefusedError(reason + _OR_FOR_CLIENTS if reason == NOT_REFJS_TEXT else reason)
@@ -150,7 +150,7 @@ class RouteRemote:
             return False
         if theirs.tls_required:
             config = self.config.tls or TlsConfig()
-            await asyncio.wait_for(layer.secure(client_context(config), tls_name), config.timeout / SECOND)
+            await asyncio.wait_for(layer.perform_handshake(client_context(config), tls_name), config.timeout / SECOND)
         user, password = self.url.user, self.url.password or ""
         mine = (user, password) if user else (self.config.user, self.config.password)
         route.answer(replace(ours, user=mine[0], password=mine[1]), theirs)
@@ -162,7 +162,7 @@ class RouteRemote:
             raise ConnectionRefusedError(refused)
         return not refused
 
-    def learn(self, theirs: Hello) -> None:
+    def record_peer_identity(self, theirs: Hello) -> None:
         """Record the identity of the server that responded at the route address."""
         known, self.theirs = self.theirs, theirs
         if known is None or known.server_id != theirs.server_id:
@@ -180,6 +180,6 @@ class RouteRemote:
         text = f"Error trying to connect to route (attempt {self._attempts})"
         self._keeper.log.write(
             Level.ERROR if often else Level.DEBUG,
-            f"{text}: {why_not_reached(self.url.host, where(self.url), error)}",
+            f"{text}: {describe_dial_failure(self.url.host, host_port_of(self.url), error)}",
         )
         self.given_up = not self.configured and self._attempts > self.config.connect_retries

@@ -13,11 +13,11 @@ from dataclasses import replace
 from functools import partial
 from typing import Final, NamedTuple, Protocol, final
 
-from refjs.broker.clients.static_users import is_hashed
+from refjs.broker.clients.static_users import is_bcrypt_hash
 from refjs.cluster import frames
 from refjs.cluster.bootstrap import Bootstrap
 from refjs.cluster.events import ClusterBootstrapped, NodeEffect, PeerFound, PeerLost, PeersReceived
-from refjs.cluster.hello import Hello, named_alike, why_not
+from refjs.cluster.hello import Hello, duplicate_name_error, incompatibility_reason
 from refjs.cluster.messages import PeerMessage
 from refjs.engine.cluster_state import RouteView
 from refjs.engine.events import Effect, Event
@@ -28,15 +28,15 @@ from refjs.server.layers.tls import TlsSettings
 from refjs.server.layers.tls_layer import TlsLayer, TlsStart
 from refjs.server.links.leafnodes import UNCOMPRESSED
 from refjs.server.links.route_connection import DUPLICATE, AcceptedRoute, DialedRoute, RouteConnection
-from refjs.server.links.route_remote import RouteRemote, read_route, where
+from refjs.server.links.route_remote import RouteRemote, host_port_of, parse_route_url
 from refjs.server.listen import (
     BACKLOG,
     ListenError,
     Sockets,
     StartError,
+    advertised_addresses,
     at,
     bound_port,
-    reachable,
     split_address,
 )
 from refjs.server.log.protocol_trace import Tracer
@@ -129,7 +129,7 @@ class Routes:
         host, port = self._config.host, self.port
         if self._config.advertise:
             return at(*split_address(self._config.advertise, port))
-        return reachable(host, port)[0]
+        return advertised_addresses(host, port)[0]
 
     async def open(self, node: EventLoop) -> None:
         """Start accepting routes and dialing the configured routes."""
@@ -150,7 +150,7 @@ class Routes:
         self._ping_peers()
         self._refresh_cluster_state()
 
-    async def wait_until_tried(self) -> None:
+    async def wait_for_first_attempts(self) -> None:
         """Wait until each known route has connected or failed once, but for at most half a second (PRO-INF-009).
 
         After this wait, the first INFO that a client receives lists the other servers of the cluster.
@@ -199,17 +199,17 @@ class Routes:
         if hello != self._hello:
             self._hello = hello
             for route in self._links.values():
-                route.send(frames.hello_update(hello))
+                route.send(frames.encode_hello_update(hello))
 
     def _dial_configured_routes(self) -> None:
-        for url in map(read_route, self._config.routes):
-            known = self._remotes.get(where(url))
+        for url in map(parse_route_url, self._config.routes):
+            known = self._remotes.get(host_port_of(url))
             if known is not None and known.url == url and not known.given_up:
                 known.configured = True
                 continue
             if known is not None:
                 known.stop()
-            self._remotes[where(url)] = remote = RouteRemote(url, self._config, self, configured=True)
+            self._remotes[host_port_of(url)] = remote = RouteRemote(url, self._config, self, configured=True)
             remote.start()
 
     def _accept_connection(self) -> asyncio.Protocol:
@@ -257,15 +257,15 @@ class Routes:
         if self._server is not None:
             self._server.close()
         for route in self._links.values():
-            route.send(frames.hello_update(self._hello))
+            route.send(frames.encode_hello_update(self._hello))
         self._announced = self._endpoints()
         return self._announced
 
-    def views(self) -> list[RouteView]:
+    def monitoring_views(self) -> list[RouteView]:
         """Return the monitoring data for the active routes."""
         # As in nats-server, a route to a configured server counts as solicited, even if that server dialed first.
         configured = {each.theirs.server_id for each in self._remotes.values() if each.configured and each.theirs}
-        views = [route.view() for route in self._links.values()]
+        views = [route.monitoring_view() for route in self._links.values()]
         return [
             replace(each, solicited=True, configured=True) if each.server_id in configured else each for each in views
         ]
@@ -301,12 +301,12 @@ class Routes:
     def leave(self, conn: ConnId, reason: str) -> None:
         """Handle a closed connection. If the connection was an active route, report the peer as lost."""
         for name, route in list(self._links.items()):
-            if route.number == conn:
+            if route.connection_id == conn:
                 del self._links[name]
                 address = route.address or (route.theirs.route if route.theirs is not None else "")
                 host = f", Host: {address}" if address else ""
                 route.log(Level.INFO, f"Router connection closed: {reason} - Remote: {name}{host}")
-                self._node.hear(PeerLost(ServerId(name)))
+                self._node.handle_cluster_event(PeerLost(ServerId(name)))
                 self._refresh_cluster_state()
 
     # -- called by routes (``refjs.server.links.route_remote.RouteKeeper``) ----------------------------------------
@@ -332,13 +332,13 @@ class Routes:
         self._refresh_cluster_state()
 
     def attempted(self) -> None:
-        """End ``wait_until_tried`` if the first attempt of every route has finished."""
-        if not self._all_tried.is_set() and all(remote.is_tried for remote in self._remotes.values()):
+        """End ``wait_for_first_attempts`` if the first attempt of every route has finished."""
+        if not self._all_tried.is_set() and all(remote.was_attempted for remote in self._remotes.values()):
             self._all_tried.set()
 
     def on_messages(self, _route: RouteConnection, messages: list[PeerMessage]) -> None:
         """Handle messages received from a peer."""
-        self._node.hear(PeersReceived(messages))
+        self._node.handle_cluster_event(PeersReceived(messages))
 
     def on_hello_update(self, route: RouteConnection) -> None:
         """Handle a ``Hello`` message in which a connected peer updates its details."""
@@ -350,7 +350,7 @@ class Routes:
         theirs = route.theirs
         assert theirs is not None, "the peer must have sent its Hello"
         route.credentials = theirs.user, theirs.password
-        reason = why_not(self._hello, theirs)
+        reason = incompatibility_reason(self._hello, theirs)
         if reason:
             route.refuse(reason)
         else:
@@ -364,11 +364,11 @@ class Routes:
         config, (user, password) = self._config, route.credentials
         if not config.user and not config.password:
             decide(matches=True)
-        elif not is_hashed(config.password):
+        elif not is_bcrypt_hash(config.password):
             decide(matches=(user, password) == (config.user, config.password))
         else:
             given = password.encode("utf-8", "surrogateescape")
-            done = self._node.passwords.matches(config.password.encode(), given)
+            done = self._node.passwords.verify_password(config.password.encode(), given)
             done.add_done_callback(
                 lambda checked: decide(matches=not checked.cancelled() and checked.result() and user == config.user)
             )
@@ -382,9 +382,9 @@ class Routes:
             route.refuse("Server Shutdown" if self._closed else "Authorization Violation")
         elif not self._should_use_route(route, theirs):
             other = self._server_with_same_name(theirs)
-            route.refuse(DUPLICATE if other is None else named_alike(other, theirs))
+            route.refuse(DUPLICATE if other is None else duplicate_name_error(other, theirs))
         else:
-            route.welcome()
+            route.accept_route()
             self._activate_route(route, theirs)
 
     def join(self, route: DialedRoute) -> bool:
@@ -441,9 +441,9 @@ class Routes:
             known.close(DUPLICATE)
         where = f" ({route.address})" if route.address else ""
         route.log(Level.INFO, f"Route connection created{where} - Remote: {theirs.name}")
-        self._node.hear(PeerFound(ServerId(theirs.name), theirs.capabilities))
+        self._node.handle_cluster_event(PeerFound(ServerId(theirs.name), theirs.capabilities))
         self._dial_discovered_peers(route)
-        route.send(frames.hello_update(self._hello))
+        route.send(frames.encode_hello_update(self._hello))
         self._refresh_cluster_state()
 
     def _dial_discovered_peers(self, route: RouteConnection) -> None:
@@ -453,10 +453,10 @@ class Routes:
         for address in (theirs.route, *theirs.routes):
             remote = self._remotes.get(address)
             if remote is not None and address == theirs.route:
-                remote.learn(theirs)
+                remote.record_peer_identity(theirs)
             if not address or address == self._hello.route or (remote is not None and not remote.given_up):
                 continue
-            remote = RouteRemote(read_route(address), self._config, self, configured=False)
+            remote = RouteRemote(parse_route_url(address), self._config, self, configured=False)
             if address == theirs.route:
                 remote.theirs = theirs
             self._remotes[address] = remote
@@ -467,17 +467,17 @@ class Routes:
         if self._closed:
             return
         theirs = [route.theirs for route in self._links.values() if route.theirs is not None]
-        bootstrapped = self._node.bootstrapped
+        bootstrapped = self._node.was_cluster_member
         if self._hello.jetstream and not bootstrapped and not self._agreed:
             positions = [remote.theirs for remote in self._remotes.values() if remote.configured]
             waited = self._bootstrap.waits_for_peers
-            members = self._bootstrap.consider(theirs, positions)
+            members = self._bootstrap.choose_initial_members(theirs, positions)
             if self._bootstrap.waits_for_peers and not waited:
                 self.log.note("JetStream is waiting for another server: all configured routes point to this server")
             self._agreed = bool(members)
             if members:
                 self.log.note(f"JetStream cluster is bootstrapping with {', '.join(members)}")
-                self._node.hear(ClusterBootstrapped(tuple(ServerId(name) for name in members)))
+                self._node.handle_cluster_event(ClusterBootstrapped(tuple(ServerId(name) for name in members)))
         cluster, dynamic = self._hello.cluster, self._hello.dynamic
         if dynamic:
             dynamic, cluster = min([(each.dynamic, each.cluster) for each in (self._hello, *theirs)])
@@ -527,7 +527,7 @@ class Routes:
         is_default = not (self._config.ping_interval or self._config.ping_max)
         for route in list(self._links.values()):
             silence = self.now() - route.heard
-            if silence > allowed and not (is_default and silence <= _STANDSTILL_MAX and route.is_acknowledged()):
+            if silence > allowed and not (is_default and silence <= _STANDSTILL_MAX and route.is_peer_acking_tcp()):
                 route.log(Level.INFO, "Stale Client Connection - Closing")
                 route.cut("Stale Connection")
             else:

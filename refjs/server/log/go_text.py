@@ -5,7 +5,7 @@ from __future__ import annotations
 from refjs.types.units import SECOND, Nanos
 
 
-def go_flag(value: bool) -> str:  # noqa: FBT001 - a value, not a mode
+def go_bool(value: bool) -> str:  # noqa: FBT001 - a value, not a mode
     """Return ``true`` or ``false``."""
     return "true" if value else "false"
 

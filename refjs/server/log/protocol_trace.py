@@ -47,7 +47,7 @@ class Tracer:
         self._shown_max = shown_max
         self._headers_only = headers_only
 
-    def incoming(self, name: str, operations: list[Operation]) -> None:
+    def trace_incoming(self, name: str, operations: list[Operation]) -> None:
         """Trace the operations received from a client, with secrets redacted."""
         for operation in operations:
             line = _client_control_line(operation)
@@ -58,7 +58,7 @@ class Tracer:
             elif isinstance(operation, Message):
                 self._trace_payload(name, "<<-", operation.body, operation.header_size)
 
-    def outgoing(self, name: str, data: bytes) -> None:
+    def trace_outgoing(self, name: str, data: bytes) -> None:
         """Trace the outgoing operations in ``data``, which must contain only complete operations."""
         position = 0
         while position < len(data):
@@ -78,7 +78,7 @@ class Tracer:
                 self._trace_payload(name, "->>", data[position : position + size], header_size)
                 position += size + len(_CRLF)
 
-    def incoming_of_leaf(self, name: str, operations: list[LeafOperation]) -> None:
+    def trace_leaf_incoming(self, name: str, operations: list[LeafOperation]) -> None:
         """Trace the operations received on a leaf node connection."""
         for operation in operations:
             self._write_line(name, f"<<- [{_decode_utf8(_leaf_control_line(operation))}]")
@@ -128,11 +128,11 @@ def _leaf_control_line(operation: LeafOperation) -> bytes:
     """Reconstruct the control line of a leaf node operation."""
     match operation:
         case LeafMessage():
-            return leaf.message_line(operation)
+            return leaf.message_control_line(operation)
         case InterestBegan():
-            return leaf.interest_began(operation.subject, operation.queue, operation.weight).rstrip()
+            return leaf.encode_subscribe(operation.subject, operation.queue, operation.weight).rstrip()
         case InterestEnded():
-            return leaf.interest_ended(operation.subject, operation.queue).rstrip()
+            return leaf.encode_unsubscribe(operation.subject, operation.queue).rstrip()
         case Connect():
             return _connect_line(operation.options)
         case InfoGiven():

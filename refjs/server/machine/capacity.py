@@ -35,7 +35,7 @@ class Capacity:
         """Return JetStream's storage limit, which is the configured value or the default."""
         return self.storage if js.max_storage < 0 else js.max_storage
 
-    def bounds(self, js: JetStreamConfig) -> JetStreamBounds:
+    def jetstream_bounds(self, js: JetStreamConfig) -> JetStreamBounds:
         """Return JetStream's memory and storage limits as a ``JetStreamBounds`` object for the broker."""
         return JetStreamBounds(
             max_memory=max(js.max_memory, NO_LIMIT),
@@ -51,7 +51,7 @@ class Capacity:
         )
 
 
-def capacity_of(directory: Path) -> Capacity:
+def measure_capacity(directory: Path) -> Capacity:
     """Return JetStream's default limits for this machine.
 
     The storage limit is based on the file system that contains ``directory``, which need not exist yet.

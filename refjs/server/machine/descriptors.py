@@ -19,7 +19,7 @@ store caches up to 256 open files, but closes them if the process runs out of de
 """
 
 
-def raise_limit() -> int:
+def raise_open_file_limit() -> int:
     """Raise the soft limit on open files to the hard limit, and return the resulting limit."""
     import resource  # noqa: PLC0415 - not available on Windows
 
@@ -30,7 +30,7 @@ def raise_limit() -> int:
     return soft
 
 
-def room_for_connections() -> int:
+def connection_capacity() -> int:
     """Return the number of connections that the file descriptor limit allows, which is at least 1."""
     try:
         import resource  # noqa: PLC0415 - not available on Windows

@@ -26,8 +26,8 @@ from refjs.server.machine.syncs import (
     StoreSyncs,
     copy_file,
     open_file,
+    replacement_file,
     reported,
-    temporary_for,
     write_all,
 )
 from refjs.storage.disk import DiskError, NotAllowed
@@ -194,7 +194,7 @@ class FileDisk:
         """
         path = self._resolve_path(name)
         self._close_descriptors(name)
-        with reported("write", path), temporary_for(path) as temporary:
+        with reported("write", path), replacement_file(path) as temporary:
             self._make_directory(path.parent)
             descriptor = self._open_descriptor(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
             try:

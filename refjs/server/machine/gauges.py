@@ -18,7 +18,7 @@ _SAMPLE_SECONDS: Final = 1.0
 _KILOBYTE: Final = 1024
 
 
-def runtime() -> str:
+def runtime_version() -> str:
     """Return the Python implementation and version, which monitoring reports instead of the Go version."""
     return f"{sys.implementation.name}{sys.version.split()[0]}"
 

@@ -37,7 +37,7 @@ SELDOM: Final = (
 )
 
 
-def defer(names: tuple[str, ...] = SELDOM) -> None:
+def defer_imports(names: tuple[str, ...] = SELDOM) -> None:
     """Defer loading the named modules until their first use. Skip modules that are already loaded or missing."""
     for name in names:
         spec = None if name in sys.modules else _find_module_spec(name)

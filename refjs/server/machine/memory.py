@@ -49,7 +49,7 @@ running time.
 _SHARE_MAX: Final = 10_000
 
 
-def keep_between_turns() -> None:
+def retain_freed_memory() -> None:
     """Configure glibc to keep freed memory for reuse instead of returning it to the OS after each event.
 
     Consecutive events usually need a similar amount of memory. If freed memory went back to the OS after each event,

@@ -22,7 +22,7 @@ class PasswordPool:
     def __init__(self) -> None:
         self._pool = ThreadPoolExecutor(os.cpu_count(), "passwords", initializer=_lower_thread_priority)
 
-    def matches(self, digest: bytes, password: bytes) -> asyncio.Future[bool]:
+    def verify_password(self, digest: bytes, password: bytes) -> asyncio.Future[bool]:
         """Return a future for whether ``password`` matches ``digest``. Shutdown cancels pending checks."""
         loop = asyncio.get_running_loop()
         return loop.run_in_executor(self._pool, LibraryCrypto().password_matches, digest, password)

@@ -98,7 +98,7 @@ def _open_for_sync(path: Path) -> int:
 
 
 @contextmanager
-def temporary_for(path: Path) -> Iterator[Path]:
+def replacement_file(path: Path) -> Iterator[Path]:
     """Yield the path of the file that will replace ``path``. If the block fails, remove that file."""
     temporary = path.with_name(path.name + TEMPORARY)
     try:
@@ -115,7 +115,7 @@ def copy_file(path: Path, target: Path) -> None:
     Raise ``Unreadable`` if ``path`` cannot be read. To make the replacement durable, the caller must fsync the
     directory that contains ``target``.
     """
-    with temporary_for(target) as temporary:
+    with replacement_file(target) as temporary:
         copy = open_file(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
         try:
             with path.open("rb") as file:
@@ -165,7 +165,7 @@ class StoreSyncs:
             self.failure = self.failure or f"sync {path}: {os.strerror(error.errno or 0).lower()}"
             self._record_failed_sync(path)
 
-    def sync_remains(self) -> None:
+    def sync_existing_files(self) -> None:
         """Fsync all existing files of the store once, because a killed process may have left unsynced data.
 
         The store's parent directories are fsynced too, because this process or a killed one may have created them.
@@ -267,7 +267,7 @@ class PendingSync:
             finally:
                 for descriptor, _ in self._descriptors:
                     os.close(descriptor)
-            self._syncs.sync_remains()  # This needs the descriptors that were just closed.
+            self._syncs.sync_existing_files()  # This needs the descriptors that were just closed.
             for path in self._later:
                 self._syncs.sync_written(path)
             self._syncs.check()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.account.claims.nkey import Role, is_public
+from refjs.account.claims.nkey import Role, is_public_key
 from refjs.account.config import NO_LIMIT, AccountConfig, AccountLimits, JetStreamLimits
 from refjs.server.conf.values import Value
 from refjs.server.settings.block import Block, Notes, entries, go_type, go_value
@@ -61,7 +61,7 @@ def _parse_account(name: str, value: Value, notes: Notes) -> AccountConfig:
     offered, wanted = exports(block.take("exports"), notes), imports(block.take("imports"), notes)
     key = block.take("nkey")
     nkey = key.content if key is not None and isinstance(key.content, str) else ""
-    if key is not None and not is_public(nkey, Role.ACCOUNT):
+    if key is not None and not is_public_key(nkey, Role.ACCOUNT):
         shown = go_quote(nkey) if isinstance(key.content, str) else go_value(key.content)
         block.note(key, f"Not a valid public nkey for an account: {shown}")
     account = AccountConfig(
@@ -74,7 +74,7 @@ def _parse_account(name: str, value: Value, notes: Notes) -> AccountConfig:
         tuple(wanted.services),
         mappings(block.take("mappings", "maps"), notes, name),
         _parse_limits(block.take("limits"), notes),
-        jetstream_limits(block.take("jetstream"), notes),
+        read_jetstream_limits(block.take("jetstream"), notes),
         (),
         default,
         *_parse_msg_trace(block),
@@ -100,7 +100,7 @@ def _parse_limits(value: Value | None, notes: Notes) -> AccountLimits:
     return limits
 
 
-def jetstream_limits(value: Value | None, notes: Notes) -> JetStreamLimits | None:
+def read_jetstream_limits(value: Value | None, notes: Notes) -> JetStreamLimits | None:
     """Parse an account's JetStream limits, or return None if the account has no JetStream (CFG-JS-003)."""
     if value is None:
         return None
@@ -111,13 +111,13 @@ def jetstream_limits(value: Value | None, notes: Notes) -> JetStreamLimits | Non
             word = value.content.lower()
             if word not in ("enabled", "enable", "disabled", "disable"):
                 wanted = "Expected 'enabled' or 'disabled' for string value"
-                notes.add_bare(value.location, f"{wanted}, got '{value.content}'")
+                notes.add_without_location(value.location, f"{wanted}, got '{value.content}'")
             return JetStreamLimits() if word.startswith("enable") else None
         case dict():
             return _parse_jetstream_limits(value, notes)
         case _:
             kind = go_type(value.content)
-            notes.add_bare(value.location, f"Expected map, bool or string to define JetStream, got {kind}")
+            notes.add_without_location(value.location, f"Expected map, bool or string to define JetStream, got {kind}")
             return None
 
 

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 from refjs.server.ports import DEFAULT_LEAF_PORT
 from refjs.server.settings.block import Block, go_type
-from refjs.types.digits import read_u64
+from refjs.types.digits import parse_u64
 from refjs.types.quoting import go_quote
 
 _HOST: Final = re.compile(r"\[[^\[\]]*\]|[^\[\]:]*")
@@ -38,7 +38,7 @@ def address(block: Block, name: str) -> Address | None:
             if not colon or _HOST.fullmatch(host) is None:
                 block.note(value, f"could not parse address string {go_quote(value.content)}")
                 return None
-            number = read_u64((port[1:] if port[:1] in ("+", "-") else port).encode())
+            number = parse_u64((port[1:] if port[:1] in ("+", "-") else port).encode())
             if number is None:
                 block.note(value, f"could not parse port {go_quote(port)}")
                 return None
@@ -49,7 +49,7 @@ def address(block: Block, name: str) -> Address | None:
     return None
 
 
-def host_and_port(block: Block) -> Address:
+def read_listen_address(block: Block) -> Address:
     """Parse the ``host``, ``port`` and ``listen`` fields. ``listen`` overrides ``host`` and ``port``."""
     host, port = block.text("host", "net"), block.integer("port")
     listen = address(block, "listen")
@@ -58,14 +58,14 @@ def host_and_port(block: Block) -> Address:
     return Address(listen.host if listen.host is not None else host or None, listen.port)
 
 
-def leafnode_address(block: Block) -> Address:
+def read_leafnode_address(block: Block) -> Address:
     """Parse the address of the ``leafnodes`` block. A host without a port uses the default leaf node port."""
     named = block.has("host", "net", "listen", "port", "authorization", "tls")
-    where = host_and_port(block)
+    where = read_listen_address(block)
     return where._replace(port=DEFAULT_LEAF_PORT) if named and not where.port and where.host else where
 
 
-def monitor_addresses(block: Block) -> tuple[Address, Address]:
+def read_monitor_addresses(block: Block) -> tuple[Address, Address]:
     """Parse the addresses of the HTTP and HTTPS monitoring listeners. A disabled listener has port 0."""
     port, tls_port = block.integer("http_port", "monitor_port"), block.integer("https_port")
     return address(block, "http") or Address(None, port), address(block, "https") or Address(None, tls_port)

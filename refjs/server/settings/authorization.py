@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final, final
 
-from refjs.account.claims.nkey import Role, is_public
+from refjs.account.claims.nkey import Role, is_public_key
 from refjs.account.config import CalloutConfig, Permissions, UserConfig
 from refjs.lazy_dataclass import dataclass
 from refjs.server.conf.values import Value
-from refjs.server.settings.block import MAP, Block, Notes, conversion, go_value
+from refjs.server.settings.block import MAP, Block, Notes, go_value, wrong_type_message
 from refjs.server.settings.rights import permissions
 from refjs.server.settings.users import users
 from refjs.types.quoting import go_quote
@@ -42,7 +42,7 @@ def authorization(value: Value | None, notes: Notes) -> Authorization:
     if value is None:
         return Authorization()
     if not isinstance(value.content, dict):
-        notes.add(value.location, conversion(value, MAP))
+        notes.add(value.location, wrong_type_message(value, MAP))
         return Authorization()
     block = Block(value, notes)
     limit, timeout_said = timeout(block, "authorization")
@@ -78,7 +78,7 @@ def timeout(block: Block, where: str) -> tuple[Nanos, bool]:
     return limit, value is not None
 
 
-def check_choice(auth: Authorization, value: Value, notes: Notes, *, accounts: bool) -> None:
+def check_method_conflicts(auth: Authorization, value: Value, notes: Notes, *, accounts: bool) -> None:
     """Report conflicting authentication methods. ``accounts`` is true if any account also defines users."""
     if auth.user and auth.token:
         notes.add(value.location, "Cannot have a user/pass and token")
@@ -93,7 +93,7 @@ def _parse_callout(value: Value, notes: Notes) -> CalloutConfig | None:
         notes.add(value.location, f"Expected authorization callout to be a map/struct, got {go_value(value.content)}")
         return None
     block = Block(value, notes, "Unknown field {} parsing authorization callout")
-    anywhere = block.first_location()
+    anywhere = block.first_unparsed_location()
     account = block.text("account", "acc")
     issuer = _parse_public_key(block, ("issuer",), Role.ACCOUNT, "user to be a valid public account nkey")
     xkey = _parse_public_key(block, ("key", "xkey"), Role.CURVE, "xkey to be a valid public xkey")
@@ -116,9 +116,9 @@ def _parse_public_key(block: Block, names: tuple[str, ...], role: Role, what: st
     if value is None:
         return None
     if not isinstance(value.content, str):
-        block.note(value, conversion(value, "string"))
+        block.note(value, wrong_type_message(value, "string"))
         return ""
-    if not is_public(value.content, role):
+    if not is_public_key(value.content, role):
         block.note(value, f"Expected callout {what}, got {go_quote(value.content)}")
     return value.content
 
@@ -129,4 +129,4 @@ def _parse_name_list(block: Block, names: tuple[str, ...], what: str) -> tuple[s
         block.take(*names)
         block.note(value, f"Expected {what} field to be an array, got *conf.token")
         return ()
-    return tuple(name for name, _ in block.plain_texts(*names) or ())
+    return tuple(name for name, _ in block.texts_with_locations(*names) or ())

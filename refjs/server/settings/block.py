@@ -42,7 +42,7 @@ class Notes:
         """Record an error at ``location``."""
         self._found.append((location, f"{location}: {text}"))
 
-    def add_bare(self, location: Location, text: str) -> None:
+    def add_without_location(self, location: Location, text: str) -> None:
         """Record an error that nats-server reports without a location."""
         self._found.append((location, text))
 
@@ -50,7 +50,7 @@ class Notes:
         """Record a warning, which does not prevent the server from starting."""
         self._warnings.append((location, f"{location}: {text}"))
 
-    def lack(self, location: Location, name: str) -> None:
+    def add_unsupported(self, location: Location, name: str) -> None:
         """Record a setting that refjs does not support. An unsupported setting is not an error."""
         self._not_served.append((location, name))
 
@@ -66,7 +66,7 @@ class Notes:
         self._warnings += other._warnings
         self._not_served += other._not_served
 
-    def lines(self) -> str:
+    def format_report(self) -> str:
         """Return all errors and warnings, one per line, sorted by location."""
         found = sorted(self._warnings + self._found, key=lambda found: found[0])
         return "\n".join(dict.fromkeys(text for _, text in found))
@@ -97,7 +97,7 @@ class Block:
         """Whether no error has been found in this block so far."""
         return len(self.notes) == self.before
 
-    def first_location(self) -> Location:
+    def first_unparsed_location(self) -> Location:
         """Return the location of the first field that has not been parsed yet, or else the location of the block."""
         return min((field.location for _, field in self._fields.values()), default=self.location)
 
@@ -109,7 +109,7 @@ class Block:
         """Return the location of the first field in ``names`` that is present, or else the location of the block."""
         return next((self._fields[name][1].location for name in names if name in self._fields), self.location)
 
-    def last_location_of(self, name: str) -> Location:
+    def last_element_location(self, name: str) -> Location:
         """Return the location of the last element of the array field ``name``.
 
         If the field is not an array, return the location of the field itself.
@@ -141,9 +141,9 @@ class Block:
         """Record an error at the location of ``value``."""
         self.notes.add(value.location, text)
 
-    def note_type(self, value: Value, wanted: str) -> None:
+    def note_wrong_type(self, value: Value, wanted: str) -> None:
         """Record an error for a value of the wrong type."""
-        self.notes.add(self.types_at or value.location, conversion(value, wanted))
+        self.notes.add(self.types_at or value.location, wrong_type_message(value, wanted))
 
     def finish(self) -> None:
         """Report each field that was never parsed as an unknown field, unless it is referenced as a ``$variable``."""
@@ -158,7 +158,7 @@ class Block:
         value = self.take(*names)
         if value is None or isinstance(value.content, str):
             return default if value is None else str(value.content)
-        self.note_type(value, "string")
+        self.note_wrong_type(value, "string")
         return default
 
     def path(self, *names: str) -> str:
@@ -176,7 +176,7 @@ class Block:
             return default
         if isinstance(value.content, int) and not isinstance(value.content, bool):
             return value.content
-        self.note_type(value, "int64")
+        self.note_wrong_type(value, "int64")
         return default
 
     def flag(self, *names: str, default: bool = False) -> bool:
@@ -186,7 +186,7 @@ class Block:
             return default
         if isinstance(value.content, bool):
             return value.content
-        self.note_type(value, "bool")
+        self.note_wrong_type(value, "bool")
         return default
 
     def duration(self, *names: str, default: Nanos = 0, called: str = "") -> Nanos:
@@ -203,12 +203,12 @@ class Block:
             duration = _parse_duration(value.content)
             if duration is not None:
                 return duration
-            self.note(value, f"error parsing {name}: {bad_duration(value.content)}")
+            self.note(value, f"error parsing {name}: {invalid_duration_message(value.content)}")
             return default
         self.notes.warn(value.location, f'invalid use of field "{name}": {name} should be converted to a duration')
         if isinstance(value.content, int) and not isinstance(value.content, bool):
             return value.content * SECOND
-        self.note_type(value, "int64")
+        self.note_wrong_type(value, "int64")
         return default
 
     def interval(self, *names: str, default: Nanos, called: str = "") -> Nanos:
@@ -238,7 +238,9 @@ class Block:
             case str():
                 duration = _parse_duration(value.content)
                 if duration is None:
-                    self.note(value, f"error parsing {where} config, '{name}' {bad_duration(value.content)}")
+                    self.note(
+                        value, f"error parsing {where} config, '{name}' {invalid_duration_message(value.content)}"
+                    )
                     return default, None
                 return duration, value
             case _:
@@ -280,20 +282,20 @@ class Block:
             self.note(value, f"error parsing {of}: unsupported type *conf.token where string is expected")
         return found
 
-    def plain_texts(self, *names: str) -> tuple[tuple[str, Location], ...] | None:
+    def texts_with_locations(self, *names: str) -> tuple[tuple[str, Location], ...] | None:
         """Return the strings of an array field with their locations, or ``None`` if the field is missing."""
         value = self.take(*names)
         if value is None:
             return None
         if not isinstance(value.content, list):
-            self.note(value, conversion(value, ARRAY))
+            self.note(value, wrong_type_message(value, ARRAY))
             return None
         found: list[tuple[str, Location]] = []
         for item in value.content:
             if isinstance(item.content, str):
                 found.append((item.content, item.location))
             else:
-                self.note(item, conversion(item, "string"))
+                self.note(item, wrong_type_message(item, "string"))
         return tuple(found)
 
 
@@ -303,7 +305,7 @@ def entries(value: Value) -> Iterator[tuple[str, Value]]:
         yield from value.content.items()
 
 
-def conversion(value: Value, wanted: str) -> str:
+def wrong_type_message(value: Value, wanted: str) -> str:
     """Return the error message for a value of the wrong type. ``wanted`` is the Go name of the expected type."""
     return f"interface conversion: interface {{}} is {go_type(value.content)}, not {wanted}"
 
@@ -344,7 +346,7 @@ def go_value(content: Content) -> str:
             return str(content)
 
 
-def bad_duration(text: str) -> str:
+def invalid_duration_message(text: str) -> str:
     """Return Go's error message for an invalid duration string."""
     position = 0
     while position < len(text):

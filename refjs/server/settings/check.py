@@ -78,7 +78,7 @@ def _find_domain_errors(domain: str) -> Iterator[str]:
         yield f"invalid domain name: derived {go_quote(subject)} is not a valid subject"
 
 
-def wants_extension(options: ServerOptions) -> bool:
+def extends_hub_domain(options: ServerOptions) -> bool:
     """Return whether a leaf node is configured to join its hub's JetStream domain (CLU-DOM-003).
 
     refjs does not support extending a hub's JetStream domain across a leaf node connection.

@@ -8,7 +8,7 @@ from refjs.account.config import Permissions
 from refjs.server.conf.values import Value
 from refjs.server.options import ClusterConfig
 from refjs.server.ports import ANY_HOST
-from refjs.server.settings.addresses import host_and_port
+from refjs.server.settings.addresses import read_listen_address
 from refjs.server.settings.authorization import Authorization, authorization
 from refjs.server.settings.block import Block, Notes, entries, go_type
 from refjs.server.settings.rights import permissions
@@ -27,9 +27,9 @@ def cluster(value: Value | None, notes: Notes) -> ClusterConfig | None:
         notes.add(value.location, f"Expected map to define cluster, got {go_type(value.content)}")
         return None
     block = Block(value, notes)
-    where = host_and_port(block)
+    where = read_listen_address(block)
     auth, rights = _parse_authorization(block), block.take("permissions")
-    routes = block.plain_texts("routes") or ()
+    routes = block.texts_with_locations("routes") or ()
     for url, location in routes:
         if read_url(url) is None:
             notes.add(location, f'error parsing route url ["{redacted(url)}"]')

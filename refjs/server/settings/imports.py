@@ -8,14 +8,14 @@ from __future__ import annotations
 from dataclasses import replace
 
 from refjs.account.config import AccountConfig
-from refjs.account.sharing_rules import find_sharing_faults
+from refjs.account.sharing_rules import find_sharing_errors
 from refjs.server.conf.values import Location
 from refjs.server.settings.block import Notes
 from refjs.subject.account_hash import EXPORTER, OWN, AccountHashError, with_hashes
 from refjs.types.quoting import go_quote
 
 
-def with_account_hashes(account: AccountConfig, location: Location, notes: Notes) -> AccountConfig:
+def expand_account_hashes(account: AccountConfig, location: Location, notes: Notes) -> AccountConfig:
     """Return ``account`` with the account hash placeholders in its imports and exports expanded (PRO-ACC-017)."""
 
     def fill(subject: str, about: str, exporter: str = "") -> str:
@@ -53,7 +53,7 @@ def with_account_hashes(account: AccountConfig, location: Location, notes: Notes
     )
 
 
-def check_sharing(accounts: tuple[AccountConfig, ...], location: Location, notes: Notes) -> None:
+def check_imports_and_exports(accounts: tuple[AccountConfig, ...], location: Location, notes: Notes) -> None:
     """Report each import or export that names an unknown account, and each invalid import."""
-    for fault in find_sharing_faults(accounts):
+    for fault in find_sharing_errors(accounts):
         notes.add(location, fault)

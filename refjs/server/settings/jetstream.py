@@ -10,7 +10,7 @@ from refjs.lazy_dataclass import dataclass
 from refjs.server.conf.values import Location, Value
 from refjs.server.options import JetStreamConfig
 from refjs.server.settings.accounts import size
-from refjs.server.settings.block import Block, Notes, bad_duration, go_type, go_value
+from refjs.server.settings.block import Block, Notes, go_type, go_value, invalid_duration_message
 from refjs.subject.functions import parse_integer
 from refjs.types.quoting import go_quote
 from refjs.types.time_text import parse_duration
@@ -209,5 +209,5 @@ def _parse_duration_field(block: Block, name: str) -> Nanos:
         return 0
     duration = parse_duration(text)
     if duration is None:
-        block.notes.add_bare(location, bad_duration(text))
+        block.notes.add_without_location(location, invalid_duration_message(text))
     return duration or 0

@@ -6,14 +6,14 @@ import os
 import re
 from typing import Final
 
-from refjs.account.claims.nkey import NkeyError, Role, decode_seed, is_public
+from refjs.account.claims.nkey import NkeyError, Role, decode_seed, is_public_key
 from refjs.account.config import UserConfig
 from refjs.server.conf.values import Location, Value
 from refjs.server.options import LeafConfig, LeafRemote, LeafUser
 from refjs.server.ports import ANY_HOST
-from refjs.server.settings.addresses import leafnode_address
+from refjs.server.settings.addresses import read_leafnode_address
 from refjs.server.settings.authorization import timeout
-from refjs.server.settings.block import MAP, Block, Notes, conversion, go_type, go_value
+from refjs.server.settings.block import MAP, Block, Notes, go_type, go_value, wrong_type_message
 from refjs.server.settings.cluster import compression, write_timeout
 from refjs.server.settings.rights import subjects
 from refjs.server.settings.tls import tls
@@ -33,7 +33,7 @@ def leafnodes(value: Value | None, notes: Notes) -> LeafConfig | None:
         notes.add(value.location, f"Expected map to define a leafnode, got {go_type(value.content)}")
         return None
     block = Block(value, notes)
-    where = leafnode_address(block)
+    where = read_leafnode_address(block)
     auth = _parse_authorization(block.take("authorization"), notes)
     remotes = block.take("remotes")
     dial_timeout = block.interval("dial_timeout", default=0)
@@ -85,7 +85,7 @@ def _parse_authorization(value: Value | None, notes: Notes) -> LeafConfig:
     if value is None:
         return LeafConfig()
     if not isinstance(value.content, dict):
-        notes.add(value.location, conversion(value, MAP))
+        notes.add(value.location, wrong_type_message(value, MAP))
         return LeafConfig()
     block = Block(value, notes)
     listed, key_at = block.take("users"), block.location_of("nkey")
@@ -100,7 +100,7 @@ def _parse_authorization(value: Value | None, notes: Notes) -> LeafConfig:
     if block.flag("proxy_required"):
         notes.add(value.location, "proxy_required is not supported by refjs")
     block.finish()
-    if auth.nkey and not is_public(auth.nkey, Role.USER):
+    if auth.nkey and not is_public_key(auth.nkey, Role.USER):
         notes.add(key_at, "Not a valid public nkey for leafnode authorization")
     if auth.user and auth.users:
         notes.add(value.location, "can not have a single user/pass and a users array")
@@ -192,7 +192,7 @@ def _parse_urls(block: Block) -> tuple[str, ...]:
         if value is None:
             continue
         if isinstance(value.content, list):
-            urls += block.plain_texts(name) or ()
+            urls += block.texts_with_locations(name) or ()
             continue
         block.take(name)
         if isinstance(value.content, str):
@@ -211,7 +211,7 @@ def _parse_nkey_seed(block: Block) -> str:
     if value is None:
         return ""
     if not isinstance(value.content, str):
-        block.note(value, conversion(value, "string"))
+        block.note(value, wrong_type_message(value, "string"))
         return ""
     try:
         decode_seed(value.content)
@@ -229,7 +229,9 @@ def _check_cluster_migrate(block: Block) -> None:
     value = block.take("jetstream_cluster_migrate", "js_cluster_migrate")
     if value is not None and not isinstance(value.content, bool | dict):
         kind = go_type(value.content)
-        block.notes.add_bare(value.location, f"Expected boolean or map for jetstream_cluster_migrate, got {kind}")
+        block.notes.add_without_location(
+            value.location, f"Expected boolean or map for jetstream_cluster_migrate, got {kind}"
+        )
 
 
 def _needs_proxy(block: Block) -> bool:
@@ -242,6 +244,6 @@ def _needs_proxy(block: Block) -> bool:
     if value is not None and not isinstance(value.content, dict):
         block.note(value, f"Expected proxy to be a map, got {go_type(value.content)}")
     elif value is not None and value.content:
-        block.notes.lack(value.location, "a leafnode remote behind a proxy")
+        block.notes.add_unsupported(value.location, "a leafnode remote behind a proxy")
         return True
     return False

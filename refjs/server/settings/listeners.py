@@ -7,8 +7,16 @@ from typing import Final, NamedTuple
 from refjs.server.conf.values import Value
 from refjs.server.options import MonitorConfig, WebSocketConfig
 from refjs.server.ports import ANY_HOST
-from refjs.server.settings.addresses import host_and_port, monitor_addresses
-from refjs.server.settings.block import MAP, Block, Notes, bad_duration, conversion, entries, go_type
+from refjs.server.settings.addresses import read_listen_address, read_monitor_addresses
+from refjs.server.settings.block import (
+    MAP,
+    Block,
+    Notes,
+    entries,
+    go_type,
+    invalid_duration_message,
+    wrong_type_message,
+)
 from refjs.server.settings.tls import tls
 from refjs.types.time_text import parse_duration
 from refjs.types.units import SECOND, Nanos
@@ -19,7 +27,7 @@ _ORIGINS: Final = ("allowed_origins", "allowed_origin", "allow_origins", "allow_
 
 def monitor(block: Block) -> MonitorConfig:
     """Parse the settings of the monitoring listeners."""
-    plain, secured = monitor_addresses(block)
+    plain, secured = read_monitor_addresses(block)
     base_path = _normalize_base_path(block.text("http_base_path"))
     return MonitorConfig(plain.host or "", plain.port, secured.host or "", secured.port, base_path)
 
@@ -36,7 +44,7 @@ def websocket(value: Value | None, notes: Notes) -> tuple[WebSocketConfig | None
         notes.add(value.location, f"Expected websocket to be a map, got {go_type(value.content)}")
         return None, False
     block = Block(value, notes)
-    where = host_and_port(block)
+    where = read_listen_address(block)
     credentials = _parse_credentials(block)
     no_tls = block.flag("no_tls")
     config = WebSocketConfig(
@@ -76,7 +84,7 @@ def _parse_credentials(outer: Block) -> _Credentials:
     if value is None:
         return _Credentials()
     if not isinstance(value.content, dict):
-        outer.note(value, conversion(value, MAP))
+        outer.note(value, wrong_type_message(value, MAP))
         return _Credentials()
     block = Block(value, outer.notes)
     limit = block.take("timeout")
@@ -100,7 +108,7 @@ def _parse_handshake_timeout(block: Block) -> Nanos:
         case str():
             duration = parse_duration(value.content)
             if duration is None:
-                block.note(value, bad_duration(value.content))
+                block.note(value, invalid_duration_message(value.content))
             return max(duration or 0, 0) or _HANDSHAKE_TIMEOUT
         case _:
             pass

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 from refjs.account.config import GLOBAL, MappingConfig, MapTarget
-from refjs.account.mapping import find_mapping_fault
+from refjs.account.mapping import find_mapping_error
 from refjs.server.conf.values import Value
-from refjs.server.settings.block import MAP, Block, Notes, conversion, entries, go_value
+from refjs.server.settings.block import MAP, Block, Notes, entries, go_value, wrong_type_message
 from refjs.subject.account_hash import OWN, AccountHashError, with_hashes
 from refjs.subject.functions import parse_integer
 from refjs.subject.grammar import is_valid_pattern
@@ -23,7 +23,7 @@ def mappings(value: Value | None, notes: Notes, account: str = GLOBAL) -> tuple[
     if value is None:
         return ()
     if not isinstance(value.content, dict):
-        notes.add(value.location, conversion(value, MAP))
+        notes.add(value.location, wrong_type_message(value, MAP))
         return ()
     found: list[MappingConfig] = []
     for source, target in entries(value):
@@ -85,7 +85,7 @@ def _parse_destinations(source: str, value: Value, notes: Notes) -> tuple[MapTar
 
 
 def _check_mapping(config: MappingConfig, value: Value, notes: Notes, to: str = "") -> None:
-    fault = "" if notes else find_mapping_fault(config)
+    fault = "" if notes else find_mapping_error(config)
     if fault:
         notes.add(value.location, f"Error adding mapping for {go_quote(config.source)}{to} : {fault}")
 

@@ -8,12 +8,12 @@ from pathlib import Path
 from typing import Final
 
 from refjs.account.claims.claim_fields import ClaimsError
-from refjs.account.claims.jwt import ALGORITHMS, Verify, read_token
-from refjs.account.claims.nkey import Role, is_public
-from refjs.server.claim_files import token_in
+from refjs.account.claims.jwt import ALGORITHMS, Verify, decode_jwt
+from refjs.account.claims.nkey import Role, is_public_key
+from refjs.server.claim_files import read_jwt_file
 from refjs.server.conf.values import Location, Value
 from refjs.server.options import ResolverConfig, ResolverKind
-from refjs.server.settings.block import Block, Notes, bad_duration, entries, go_type
+from refjs.server.settings.block import Block, Notes, entries, go_type, invalid_duration_message
 from refjs.server.settings.tls import tls
 from refjs.types.quoting import go_quote
 from refjs.types.time_text import parse_duration
@@ -60,7 +60,7 @@ def allowed_algorithms(block: Block) -> tuple[str, ...]:
     elif set(found) == {_POST_QUANTUM}:
         block.notes.add(location, _ONLY_POST_QUANTUM)
     elif _POST_QUANTUM in found:
-        block.notes.lack(location, f"allowed_algorithms: {_POST_QUANTUM}")
+        block.notes.add_unsupported(location, f"allowed_algorithms: {_POST_QUANTUM}")
     return tuple(found)
 
 
@@ -74,8 +74,8 @@ def _parse_operators(block: Block) -> tuple[str, ...]:
 
 def _load_operator_jwt(name: str, value: Value, notes: Notes) -> str:
     try:
-        token = name if name.startswith(_JWT_HEAD) else token_in(Path(name))
-        read_token(token, _load_verifier())
+        token = name if name.startswith(_JWT_HEAD) else read_jwt_file(Path(name))
+        decode_jwt(token, _load_verifier())
     except OSError as error:
         reason = (error.strerror or str(error)).lower()
         notes.add(value.location, f"error parsing operator JWT: open {name}: {reason}")
@@ -90,9 +90,9 @@ def _parse_trusted_keys(block: Block) -> tuple[str, ...]:
     names = ("trusted_keys", "trusted")
     found: list[str] = []
     for name in names:
-        location = block.last_location_of(name)
+        location = block.last_element_location(name)
         for key in block.texts(name, of="trusted") or ():
-            if not is_public(key, Role.OPERATOR):
+            if not is_public_key(key, Role.OPERATOR):
                 block.notes.add(location, f"trust key {go_quote(key)} required to be a valid public operator nkey")
             found.append(key)
     return tuple(found)
@@ -111,7 +111,7 @@ def _parse_resolver_preload(block: Block) -> tuple[tuple[str, str], ...]:
             block.note(entry, "preload map value should be a string JWT")
             continue
         try:
-            read_token(entry.content, _load_verifier())
+            decode_jwt(entry.content, _load_verifier())
         except (ClaimsError, ValueError):
             block.note(entry, "invalid account JWT")
         found.append((key, entry.content))
@@ -188,7 +188,7 @@ def _parse_duration_field(block: Block, name: str) -> Nanos:
         return 0
     duration = parse_duration(text)
     if duration is None:
-        block.notes.add(block.location, bad_duration(text))
+        block.notes.add(block.location, invalid_duration_message(text))
     return max(duration or 0, 0)
 
 

@@ -6,7 +6,7 @@ from typing import Final
 
 from refjs.account.config import Permissions, ResponseRule, SubjectRule
 from refjs.server.conf.values import Value
-from refjs.server.settings.block import Block, Notes, bad_duration, go_type, go_value
+from refjs.server.settings.block import Block, Notes, go_type, go_value, invalid_duration_message
 from refjs.subject.grammar import is_valid_pattern
 from refjs.types.quoting import go_quote
 from refjs.types.time_text import parse_duration
@@ -21,7 +21,7 @@ def permissions(value: Value, notes: Notes, *, bare: bool = False) -> Permission
     If ``bare`` is true and the value is not a map, the error is reported without a file location.
     """
     if not isinstance(value.content, dict):
-        note = notes.add_bare if bare else notes.add
+        note = notes.add_without_location if bare else notes.add
         note(value.location, f"Expected permissions to be a map/struct, got {go_value(value.content)}")
         return Permissions()
     block = Block(value, notes, "Unknown field {} parsing permissions")
@@ -52,7 +52,7 @@ def _parse_subject_rule(value: Value | None, notes: Notes, *, queues: bool) -> S
 
 def subjects(value: Value, notes: Notes, *, queues: bool = False, bare: bool = False) -> tuple[str, ...]:
     """Parse a subject or a list of subjects. With ``queues``, each subject may be followed by a queue group name."""
-    note = notes.add_bare if bare else notes.add
+    note = notes.add_without_location if bare else notes.add
     found: list[str] = []
     match value.content:
         case str():
@@ -109,7 +109,7 @@ def _parse_response_rule(value: Value, notes: Notes) -> ResponseRule:
         else:
             duration = parse_duration(limit.content)
             if duration is None:
-                block.note(limit, f"error parsing expires: {bad_duration(limit.content)}")
+                block.note(limit, f"error parsing expires: {invalid_duration_message(limit.content)}")
             else:
                 expires = duration or expires
     block.finish()

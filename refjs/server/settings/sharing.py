@@ -16,7 +16,7 @@ from refjs.account.config import (
 from refjs.lazy_dataclass import dataclass
 from refjs.server.conf.values import Value
 from refjs.server.settings.block import Block, Notes, go_type
-from refjs.types.digits import read_u64
+from refjs.types.digits import parse_u64
 from refjs.types.quoting import go_quote
 from refjs.types.time_text import parse_duration
 from refjs.types.units import MINUTE, Nanos
@@ -95,7 +95,7 @@ def _parse_export(value: Value, notes: Notes, found: Exports) -> None:
     block = Block(value, notes)
     stream, service = block.take("stream"), block.take("service")
     only = _parse_service_options(block, is_stream=stream is not None)
-    listed = block.plain_texts("accounts")
+    listed = block.texts_with_locations("accounts")
     accounts = None if listed is None else tuple(name for name, _ in listed)
     position = block.integer("account_token_position")
     block.finish()
@@ -192,7 +192,7 @@ def _parse_sampling(value: Value, notes: Notes) -> int:
     if isinstance(content, str):
         if content.strip().lower() == "headers":
             return 0
-        percent = read_u64(content.strip().removesuffix("%").encode())
+        percent = parse_u64(content.strip().removesuffix("%").encode())
         if percent is None:
             wrong = go_quote(content.strip().removesuffix("%"))
             notes.add(value.location, f"Failed to parse latency sample: strconv.Atoi: parsing {wrong}: invalid syntax")

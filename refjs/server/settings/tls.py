@@ -9,7 +9,7 @@ from refjs.server.conf.values import Value
 from refjs.server.layers import tls as contexts
 from refjs.server.layers import tls_files
 from refjs.server.options import TlsConfig
-from refjs.server.settings.block import MAP, Block, Notes, conversion, go_type, go_value
+from refjs.server.settings.block import MAP, Block, Notes, go_type, go_value, wrong_type_message
 from refjs.types.quoting import go_quote
 from refjs.types.time_text import parse_duration
 from refjs.types.units import MILLISECOND, SECOND, Nanos
@@ -86,7 +86,7 @@ def tls(value: Value | None, notes: Notes, *, outgoing: bool = False, of_routes:
     if value is None:
         return None
     if not isinstance(value.content, dict):
-        notes.add(value.location, conversion(value, MAP))
+        notes.add(value.location, wrong_type_message(value, MAP))
         return None
     inner = Notes()
     config = _parse_block(Block(value, inner, _UNKNOWN), of_routes=of_routes)
@@ -212,7 +212,7 @@ def _parse_certificates(block: Block) -> tuple[tuple[str, str], ...]:
             block.note(wrong[0], f"{unsupported} {go_type(wrong[0].content)}")
             break
         pair = Block(item, block.notes, "error parsing tls certs config, unknown field {}")
-        anywhere = pair.first_location()
+        anywhere = pair.first_unparsed_location()
         cert_file, key_file = pair.path("cert_file"), pair.path("key_file")
         pair.finish()
         if pair.is_valid and (not cert_file or not key_file):
@@ -226,7 +226,7 @@ def _parse_known_names(block: Block, name: str, known: tuple[str, ...], what: st
     if not block.has(name):
         return ()
     location, before = block.location_of(name), len(block.notes)
-    texts = block.plain_texts(name)
+    texts = block.texts_with_locations(name)
     if texts is None or len(block.notes) > before:
         return ()
     if not texts:
@@ -250,7 +250,7 @@ def _parse_cipher_suites(block: Block, *, allow_insecure: bool) -> tuple[str, ..
         return suites  # refjs supports none of the configured cipher suites.
     for suite in suites:
         if suite not in spoken:
-            block.notes.lack(location, suite)
+            block.notes.add_unsupported(location, suite)
     return spoken
 
 
@@ -263,7 +263,7 @@ def _parse_curves(block: Block) -> tuple[str, ...]:
     curves = _parse_known_names(block, "curve_preferences", CURVES, "curve preference")
     if contexts.knows_curves(curves):
         return curves
-    block.notes.lack(location, f"curve_preferences [{' '.join(curves)}]")
+    block.notes.add_unsupported(location, f"curve_preferences [{' '.join(curves)}]")
     return ()
 
 
@@ -294,7 +294,7 @@ def _parse_pinned_certs(block: Block) -> frozenset[str]:
     pins: set[str] = set()
     for item in value.content:
         if not isinstance(item.content, str):
-            block.note(item, conversion(item, "string"))
+            block.note(item, wrong_type_message(item, "string"))
         elif _PIN.fullmatch(item.content) is None:
             block.note(
                 item, f"error parsing tls config, 'pinned_certs' key {item.content.lower()} does not look like {what}"

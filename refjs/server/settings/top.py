@@ -17,7 +17,7 @@ from refjs.account.config import (
     UserConfig,
 )
 from refjs.server.conf.digest import digest
-from refjs.server.conf.parser import parse_file, strange_encoding
+from refjs.server.conf.parser import encoding_hint, parse_file
 from refjs.server.conf.values import ConfigError, Location, Value
 from refjs.server.options import (
     MAX_CONTROL_LINE,
@@ -28,12 +28,12 @@ from refjs.server.options import (
 )
 from refjs.server.ports import ANY_HOST, DEFAULT_PORT
 from refjs.server.settings.accounts import accounts
-from refjs.server.settings.addresses import host_and_port
-from refjs.server.settings.authorization import Authorization, authorization, check_choice
-from refjs.server.settings.block import Block, Notes, conversion, entries, go_type
-from refjs.server.settings.check import wants_extension
+from refjs.server.settings.addresses import read_listen_address
+from refjs.server.settings.authorization import Authorization, authorization, check_method_conflicts
+from refjs.server.settings.block import Block, Notes, entries, go_type, wrong_type_message
+from refjs.server.settings.check import extends_hub_domain
 from refjs.server.settings.cluster import cluster, write_timeout
-from refjs.server.settings.imports import check_sharing, with_account_hashes
+from refjs.server.settings.imports import check_imports_and_exports, expand_account_hashes
 from refjs.server.settings.jetstream import JetStreamBlock, jetstream
 from refjs.server.settings.leafnodes import leafnodes
 from refjs.server.settings.listeners import monitor, websocket
@@ -71,16 +71,16 @@ def read_config(path: str, store_dir: str = "", parsed: dict[str, Value] | None 
     if store_dir and options.store_dir:
         notes.add(_location_of_store(values), _JETSTREAM_TWICE)
     if notes:
-        raise ConfigError(f"{notes.lines()}{strange_encoding(Path(path).read_bytes(), path)}")
-    if options.jetstream and wants_extension(options):
-        notes.lack(_location_of(values, "jetstream"), "extension_hint: will_extend")
-    warnings = notes.lines() if values else f"{path}: {EMPTY}"
+        raise ConfigError(f"{notes.format_report()}{encoding_hint(Path(path).read_bytes(), path)}")
+    if options.jetstream and extends_hub_domain(options):
+        notes.add_unsupported(_location_of(values, "jetstream"), "extension_hint: will_extend")
+    warnings = notes.format_report() if values else f"{path}: {EMPTY}"
     return replace(options, config_warnings=warnings, not_served=notes.not_served())
 
 
 def _options(values: dict[str, Value], path: str, notes: Notes) -> ServerOptions:
     block = Block(Value(values), notes)
-    where = host_and_port(block)
+    where = read_listen_address(block)
     auth_at = block.take("authorization")
     auth = authorization(auth_at, notes)
     secured = tls(block.take("tls"), notes)
@@ -153,16 +153,16 @@ def _parse_security(block: Block, auth_at: Value | None, auth: Authorization) ->
     found = accounts(accounts_at, notes)
     in_accounts = any(account.users for account in found)
     if auth_at is not None:
-        check_choice(auth, auth_at, notes, accounts=in_accounts)
+        check_method_conflicts(auth, auth_at, notes, accounts=in_accounts)
     if accounts_at is not None:
         if auth.token and in_accounts:
             notes.add(accounts_at.location, "Can not have a token and accounts")
-        found = tuple([with_account_hashes(account, accounts_at.location, notes) for account in found])
-        check_sharing(found, accounts_at.location, notes)
+        found = tuple([expand_account_hashes(account, accounts_at.location, notes) for account in found])
+        check_imports_and_exports(found, accounts_at.location, notes)
     for name in () if auth.callout is None else auth.callout.allowed_accounts:
         if name != "*" and name not in {account.name for account in found}:
             missing = f"auth_callout allowed account {go_quote(name)} not found in configured accounts"
-            notes.add_bare(block.location, missing)
+            notes.add_without_location(block.location, missing)
     location = (
         accounts_at.location
         if accounts_at is not None and in_accounts
@@ -271,7 +271,7 @@ def _parse_string_map(block: Block, name: str, what: str) -> tuple[tuple[str, st
         if isinstance(entry.content, str):
             found.append((key, entry.content))
         else:
-            block.note(entry if name == "server_metadata" else value, conversion(entry, "string"))
+            block.note(entry if name == "server_metadata" else value, wrong_type_message(entry, "string"))
     return tuple(found)
 
 
@@ -285,7 +285,7 @@ def _parse_feature_flags(block: Block) -> tuple[tuple[str, bool], ...]:
     found: list[tuple[str, bool]] = []
     for key, entry in entries(value):
         if isinstance(entry.content, bool) and entry.content and key in _FLAGS_NOT_DONE:
-            block.notes.lack(entry.location, key)
+            block.notes.add_unsupported(entry.location, key)
         elif isinstance(entry.content, bool):
             found.append((key, entry.content))
         else:
@@ -345,7 +345,7 @@ def _parse_duration_string(block: Block, name: str, default: Nanos) -> Nanos:
     value = block.peek(name)
     if value is not None and not isinstance(value.content, str):
         block.take(name)
-        block.note_type(value, "string")
+        block.note_wrong_type(value, "string")
         return default
     return block.duration(name, default=default)
 

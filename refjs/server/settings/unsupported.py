@@ -43,24 +43,24 @@ def note_unsupported(block: Block) -> None:
         if value is not None and not isinstance(value.content, dict):
             block.note(value, f"{error_text} {go_type(value.content)}")
         elif value is not None:
-            block.notes.lack(value.location, name)
+            block.notes.add_unsupported(value.location, name)
     for names in _SWITCHES:
         location = block.location_of(*names)
         if block.flag(*names):
-            block.notes.lack(location, names[0])
+            block.notes.add_unsupported(location, names[0])
     for name in ("ocsp", "ocsp_cache"):
         value = block.take(name)
         if value is not None and not isinstance(value.content, bool | dict):
             what = "parsing ocsp config" if name == "ocsp" else "parsing tags"
             block.note(value, f"error {what}: unsupported type {go_type(value.content)}")
         elif value is not None and value.content:
-            block.notes.lack(value.location, name)
+            block.notes.add_unsupported(value.location, name)
     location = block.location_of("remote_syslog")
     if block.text("remote_syslog"):
-        block.notes.lack(location, "remote_syslog")
+        block.notes.add_unsupported(location, "remote_syslog")
     location = block.location_of("prof_port")
     if block.integer("prof_port"):
-        block.notes.lack(location, "prof_port")
+        block.notes.add_unsupported(location, "prof_port")
     for name in _WITHOUT_EFFECT:
         block.integer(name)
     block.flag("disable_sublist_cache", "no_sublist_cache")

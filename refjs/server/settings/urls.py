@@ -53,7 +53,7 @@ def read_url(text: str) -> Url | None:
     return Url(scheme, *where, user=unquote(name), password=unquote(password) if at and colon else None)
 
 
-def server_url(text: str) -> Url | None:
+def read_server_url(text: str) -> Url | None:
     """Parse a server URL. An address without a scheme defaults to ``nats://``."""
     return read_url(text if "://" in text else f"nats://{text}")
 

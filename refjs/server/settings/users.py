@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from refjs.account.claims.nkey import Role, is_public
+from refjs.account.claims.nkey import Role, is_public_key
 from refjs.account.config import ConnectionType, Permissions, UserConfig
 from refjs.server.conf.values import Value
 from refjs.server.settings.block import Block, Notes, go_value
@@ -20,7 +20,7 @@ def users(value: Value, notes: Notes, *, bare: bool = False) -> tuple[UserConfig
     If ``bare`` is true and the value is not an array, the error is reported without a file location.
     """
     if not isinstance(value.content, list):
-        note = notes.add_bare if bare else notes.add
+        note = notes.add_without_location if bare else notes.add
         note(value.location, f"Expected users field to be an array, got {go_value(value.content)}")
         return ()
     found: list[UserConfig] = []
@@ -36,7 +36,7 @@ def users(value: Value, notes: Notes, *, bare: bool = False) -> tuple[UserConfig
 
 def _parse_user(value: Value, notes: Notes) -> UserConfig:
     block = Block(value, notes)
-    anywhere = block.first_location()
+    anywhere = block.first_unparsed_location()
     name, password = block.text("user", "username"), block.text("pass", "password")
     key_at = block.location_of("nkey")
     nkey = block.text("nkey")
@@ -54,7 +54,7 @@ def _parse_user(value: Value, notes: Notes) -> UserConfig:
     block.finish()
     if not well_typed:
         return user
-    if nkey and not is_public(nkey, Role.USER):
+    if nkey and not is_public_key(nkey, Role.USER):
         notes.add(key_at, "Not a valid public nkey for a user")
     elif nkey and (name or password):
         notes.add(anywhere, "Nkey users do not take usernames or passwords")

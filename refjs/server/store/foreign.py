@@ -19,7 +19,7 @@ _HOW_TO_MIGRATE: Final = (
 )
 
 
-def check_foreign(root: Path) -> str:
+def foreign_data_warning(root: Path) -> str:
     """Return a warning if ``root`` holds data of both servers, or an empty string if it has none of nats-server's.
 
     Raise ``StartError`` if it holds only nats-server's data, because refjs would look like an empty server.

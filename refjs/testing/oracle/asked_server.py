@@ -8,7 +8,7 @@ from __future__ import annotations
 import base64
 from typing import Final, final
 
-from refjs.conform.frames import headers_of, status_of, text_of
+from refjs.conform.frames import decode_text, parse_headers, parse_status
 from refjs.engine.options import BrokerOptions
 from refjs.engine.timers import FAR
 from refjs.testing.oracle.question import Json, Question, QuestionError
@@ -220,13 +220,13 @@ def _check_clock(time: Nanos) -> None:
 
 
 def _message_json(message: MsgReceived, sub: str) -> dict[str, Json]:
-    reported: dict[str, Json] = {"sub": sub, "subject": text_of(message.subject)}
+    reported: dict[str, Json] = {"sub": sub, "subject": decode_text(message.subject)}
     if message.reply:
-        reported["reply"] = text_of(message.reply)
-    status = status_of(message.headers)
+        reported["reply"] = decode_text(message.reply)
+    status = parse_status(message.headers)
     if status is not None:
         reported["status"], reported["description"] = status
-    found = headers_of(message.headers)
+    found = parse_headers(message.headers)
     if found:
         reported["headers"] = found
     return reported | _payload_json(message.payload)

@@ -148,7 +148,7 @@ class Ledger:
         if self._is_whole:
             self._committed.extend(entries)
 
-    def lacks(self, name: str, seq: Seq) -> bool:
+    def is_ack_missing(self, name: str, seq: Seq) -> bool:
         """Return whether the log lacks an ack of sequence ``seq`` for the consumer ``name``."""
         while self._committed:
             self._read(self._committed.popleft())

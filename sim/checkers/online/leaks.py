@@ -65,7 +65,7 @@ def check_leaks(history: History, server: str, disk: SimDisk, core: Broker | Nod
     found = [*_find_leaked_files(disk, folders), *_find_leaked_objects(core, hosts)]
     found += [what for host in hosts for what in _find_wasted_space(disk, host)]
     erased = [each.text for each in history.of(Erased)]
-    found += find_erased(disk.files(""), keys, erased) if erased else []
+    found += find_unerased_texts(disk.files(""), keys, erased) if erased else []
     history.add(LeaksChecked(history.now, server, tuple(found)))
 
 
@@ -78,7 +78,7 @@ def _find_leaked_files(disk: SimDisk, folders: list[str]) -> list[str]:
     ][:1]
 
 
-def find_erased(files: Mapping[str, bytes], keys: Keyring | None, texts: list[str]) -> list[str]:
+def find_unerased_texts(files: Mapping[str, bytes], keys: Keyring | None, texts: list[str]) -> list[str]:
     """Describe each of ``texts`` that a file still holds, even in compressed or encrypted form."""
     plain = read_plain(files, keys)
     return [f"the erased {text!r} in {name}" for text in texts for name in plain if text.encode() in plain[name]]
@@ -95,7 +95,7 @@ def _find_wasted_space(disk: SimDisk, host: StreamHost) -> Iterator[str]:
     if not segments.number:
         return
     for location, size in store.locations():
-        counted.claim(location, size)
+        counted.mark_in_use(location, size)
     believed, used = segments.usage.used(), counted.segments.usage.used()
     for number in sorted({*believed, *used}):
         kept, needed = believed.get(number, 0), used.get(number, 0)

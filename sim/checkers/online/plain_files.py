@@ -15,7 +15,7 @@ from typing import Final
 from refjs.storage.cipher import Cipher, Keyring, WrongKey
 from refjs.storage.codec import CorruptData, Reader
 from refjs.storage.compressed_disk import CONTEXT, SUFFIX
-from refjs.storage.parity import guard_size
+from refjs.storage.parity import parity_size
 from refjs.storage.records import FRAME_SIZE, OVERHEAD
 from refjs.storage.salvage import find_records
 from refjs.storage.segments import VERSION
@@ -91,7 +91,7 @@ def _find_checkpoint(data: bytes) -> bytes:
             return data[max(begin, end - _TRAILER.unpack_from(data, end)[0]) : end]
     elif data.startswith(b"rjwl") and len(data) >= _LOG_HEADER.size:
         size = _LOG_HEADER.unpack_from(data)[1]
-        begin = _LOG_HEADER.size + guard_size(size)
+        begin = _LOG_HEADER.size + parity_size(size)
     else:
         return b""
     return data[begin : begin + size]

@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias, final
 from zlib import crc32
 
-from refjs.cluster.group_bodies import GroupBodies, bodies_of, log_of
+from refjs.cluster.group_bodies import GroupBodies, open_group_bodies, open_raft_log_file
 from refjs.cluster.logs import META
 from refjs.consumer.consumer import Consumer
 from refjs.jetstream.api.jetstream import JetStream
@@ -64,7 +64,7 @@ class Promises(NamedTuple):
     acknowledged: Nanos
 
 
-def promises_of(replica: Replica) -> Promises:
+def required_durable_state(replica: Replica) -> Promises:
     """Return the state that a server with ``sync_interval: always`` must have on disk before it replies."""
     heard = [consumer.ack_floor.last_active for consumer in replica.consumers.values()]
     return Promises(replica.stream.store.last_seq, max([0, *heard]))
@@ -97,10 +97,10 @@ class Auditor:
             self._ledgers[group] = Ledger()
         self._ledgers[group].commit(entries)
 
-    def read_disk(self, store: Store, group: str, raft: Raft, live: Replica | None) -> None:
+    def check_group_recovery(self, store: Store, group: str, raft: Raft, live: Replica | None) -> None:
         """Compare a group's log, hard state and replica with the state that the server would recover from disk now."""
-        copy, server, state = disk_of(store.disk.files(f"{group}/")), store.server, raft.state
-        position = log_of(copy, group, store.keys).open_with_current_key()
+        copy, server, state = copy_to_memory_disk(store.disk.files(f"{group}/")), store.server, raft.state
+        position = open_raft_log_file(copy, group, store.keys).open_with_current_key()
         found, log = DiskStore(copy, group, position, state_elsewhere=group != META).recover(), state.memory_log
         stored = {entry.index: _entry_fields(entry) for entry in found.entries}
         first = log.base_index + 1 if found.snapshot is None else max(log.base_index, found.snapshot.index) + 1
@@ -110,11 +110,11 @@ class Auditor:
         there["log"] = tuple([(index, facts) for index, facts in stored.items() if index >= first])
         self._compare(server, group, log.last_index, here, "its disk", there)
         if live is not None and here["log"] == there["log"] and not found.damage:
-            replica = _rebuild_from_log(bodies_of(copy, group, *position), found, live, state.applied)
+            replica = _rebuild_from_log(open_group_bodies(copy, group, *position), found, live, state.applied)
             whole = _fields_with_bodies(live), "its disk", _fields_with_bodies(replica)
             self._compare(server, group, state.applied, *whole)
 
-    def read_files(self, store: Store, host: StreamHost) -> None:
+    def check_standalone_recovery(self, store: Store, host: StreamHost) -> None:
         """Compare a standalone server's stream with the state that the server would recover from disk now."""
         whole = (
             _fields_with_bodies(host.replica),
@@ -123,23 +123,26 @@ class Auditor:
         )
         self._compare(store.server, host.assignment.group, host.replica.stream.store.last_seq, *whole)
 
-    def read_durable(self, store: Store, host: StreamHost) -> None:
+    def check_durability(self, store: Store, host: StreamHost) -> None:
         """Record a violation if a power failure would lose messages or acks that a standalone server has confirmed."""
-        reported, stored = promises_of(host.replica), promises_of(_recover_from_files(store, host, durable=True))
+        reported, stored = (
+            required_durable_state(host.replica),
+            required_durable_state(_recover_from_files(store, host, durable=True)),
+        )
         who = self._history.now, store.server, host.assignment.group
         if stored.last_seq < reported.last_seq:
             self._history.add(Promised(*who, "stream", reported.last_seq, stored.last_seq))
         elif stored.acknowledged < reported.acknowledged:
             self._history.add(Promised(*who, "ack", reported.acknowledged, stored.acknowledged))
 
-    def confirm(self) -> None:
+    def check_confirmed_acks(self) -> None:
         """Record each ack that a server confirmed but that is missing from the stream's Raft log."""
         by_stream: dict[str, list[Ledger]] = {}
         for settled in list(self._history.of(AckConfirmed)):
             stream, _, name = settled.consumer.partition("/")
             if stream not in by_stream:
                 by_stream[stream] = [each for group, each in self._ledgers.items() if f"/{stream}-" in group]
-            if by_stream[stream] and all(each.lacks(name, settled.seq) for each in by_stream[stream]):
+            if by_stream[stream] and all(each.is_ack_missing(name, settled.seq) for each in by_stream[stream]):
                 self._history.add(
                     Unlogged(self._history.now, settled.client, settled.consumer, settled.seq, settled.at)
                 )
@@ -163,11 +166,11 @@ class Auditor:
             reported = _format_difference(here, there)
             self._history.add(Unequal(self._history.now, server, group, index, field, *reported, "its log"))
 
-    def look(self, server: str, group: str, index: int, state: Replica | JetStream) -> None:
+    def compare_replica_states(self, server: str, group: str, index: int, state: Replica | JetStream) -> None:
         """Compare a server's state at the applied index ``index`` with the state of other servers at that index."""
         if isinstance(state, Replica):
             self.follow(server, group, index, state)
-        facts = facts_of(state)
+        facts = comparable_fields(state)
         known = self._first.get(group)
         if known is None or known[0] < index:
             self._first[group] = index, server, facts
@@ -176,19 +179,19 @@ class Auditor:
         looks = self._looks[group] = self._looks.get(group, 0) + 1
         if looks >= self._due.get(group, 1):
             self._due[group] = 2 * looks
-            self.read_back(server, group, index, state)
+            self.check_snapshot_restore(server, group, index, state)
             if isinstance(state, Replica) and not state.late_counts.tallies:
                 state.check_invariants()
 
-    def read_back(self, server: str, group: str, index: int, state: Replica | JetStream) -> None:
+    def check_snapshot_restore(self, server: str, group: str, index: int, state: Replica | JetStream) -> None:
         """Check that restoring a snapshot of ``state`` gives the same state, unless a message is unreadable."""
         if isinstance(state, JetStream):
             restored = _fields_by_stream(read_assignments(state.snapshot()))
         elif any(message.find_loss() is not None for message in state.stream.store.messages()):
             return
         else:
-            restored = facts_of(Replica.restore(state.snapshot(), state.profile))
-        self._compare(server, group, index, facts_of(state), "", restored)
+            restored = comparable_fields(Replica.restore(state.snapshot(), state.profile))
+        self._compare(server, group, index, comparable_fields(state), "", restored)
 
     def _compare(self, server: str, group: str, index: int, here: Facts, other: str, there: Facts) -> None:
         for field in {**here, **there}:
@@ -198,7 +201,7 @@ class Auditor:
                 self._history.add(Unequal(self._history.now, server, group, index, field, *reported, other))
 
 
-def disk_of(files: Mapping[str, bytes]) -> MemoryDisk:
+def copy_to_memory_disk(files: Mapping[str, bytes]) -> MemoryDisk:
     """Return a new in-memory disk with copies of ``files``, because recovery may modify the files that it reads."""
     disk = MemoryDisk()
     for name, data in files.items():
@@ -211,7 +214,10 @@ def _recover_from_files(store: Store, host: StreamHost, *, durable: bool) -> Rep
 
     If ``durable`` is true, recovery uses only the data that has been fsynced.
     """
-    copy, live = disk_of(store.disk.files(f"streams/{host.assignment.group}", durable=durable)), host.replica
+    copy, live = (
+        copy_to_memory_disk(store.disk.files(f"streams/{host.assignment.group}", durable=durable)),
+        host.replica,
+    )
     return StreamFiles(copy, store.keys, host.assignment).open(live.stream.config, live.profile, set).replica
 
 
@@ -230,10 +236,10 @@ def _rebuild_from_log(body_store: GroupBodies, found: Recovered, live: Replica, 
 
 def _fields_with_bodies(replica: Replica) -> Facts:
     bodies = tuple([(message.seq, message.ts, crc32(message.body)) for message in replica.stream.store.messages()])
-    return {**facts_of(replica), "contents": bodies}
+    return {**comparable_fields(replica), "contents": bodies}
 
 
-def facts_of(state: Replica | JetStream) -> Facts:
+def comparable_fields(state: Replica | JetStream) -> Facts:
     """Return the fields of a replica or of the metadata, without the messages, which the state digests cover."""
     if isinstance(state, JetStream):
         return _fields_by_stream(state.assignments())

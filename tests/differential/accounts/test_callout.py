@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import pytest
 
-from refjs.account.claims.jwt import decode_part
+from refjs.account.claims.jwt import decode_base64url
 from refjs.account.config import AccountConfig, CalloutConfig, SecurityConfig, UserConfig
 from refjs.account.external_services import ExternalServices
 from refjs.engine.options import BrokerOptions
@@ -132,7 +132,7 @@ def ask(site: Site, service: End, line: bytes, answer: Answer, xkey: str) -> tup
         opened = SERVICE.unseal(body, sender)
         assert opened is not None
         body = opened
-    request: Body = json.loads(decode_part(body.decode().split(".")[1]))
+    request: Body = json.loads(decode_base64url(body.decode().split(".")[1]))
     reply = answer(request)
     service.exchange(b"PUB %b %d\r\n%b\r\n" % (words[3], len(reply), reply))
     if isinstance(client, Real):

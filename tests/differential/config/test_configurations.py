@@ -94,9 +94,9 @@ def our_consumer(
     refused = refused or SingleServer().check_replicas(request.config.num_replicas)
     if refused is not None:
         return refused
-    sourcing.adapt(request.config, stream, SUFFIX)
+    sourcing.adapt_to_retention(request.config, stream, SUFFIX)
     if known is not None:
-        sourcing.keep_start(request.config, known)
+        sourcing.copy_start_position(request.config, known)
     config = consumer_config.with_defaults(request.config, stream, followed(), pedantic=request.pedantic)
     return config if isinstance(config, ApiError) else consumer_config.check(config, stream, followed()) or config
 
@@ -270,7 +270,7 @@ def test_random_consumer_update_is_validated_like_nats_server(
     body: Fields = {"stream_name": "A", "config": {**merged, "durable_name": "C"}, "action": action.value}
     ours = our_consumer(json.dumps(body).encode(), stream, FORMS[0], old)
     if isinstance(ours, ConsumerConfig) and action is Action.CREATE:
-        ours = old if consumer_config.is_same(ours, old) else CONSUMER_ALREADY_EXISTS  # Nothing changes.
+        ours = old if consumer_config.is_same_config(ours, old) else CONSUMER_ALREADY_EXISTS  # Nothing changes.
     elif isinstance(ours, ConsumerConfig):
         ours = consumer_config.check_update(old, ours) or ours
     assert shown(server.ask("CONSUMER.CREATE.A.C", body)) == outcome(ours)

@@ -9,7 +9,7 @@ import threading
 from collections.abc import Iterable
 from typing import Final, final
 
-from refjs.account.claims.jwt import decode_part
+from refjs.account.claims.jwt import decode_base64url
 from refjs.account.claims.nkey import Role
 from refjs.account.config import CALLOUT_REQUESTS, SecurityConfig
 from refjs.testing.identities import token
@@ -75,7 +75,7 @@ class CalloutService:
                 self._client.publish(reply, "", self._answer(request))
 
     def _answer(self, request: str) -> str:
-        about = json.loads(decode_part(request.split(".")[1]))["nats"]
+        about = json.loads(decode_base64url(request.split(".")[1]))["nats"]
         login = about["connect_opts"]
         found = find_user(self._security, login.get("user", ""), login.get("pass", ""))
         body: dict[str, object] = {"claims": {"aud": about["server_id"]["id"]}}

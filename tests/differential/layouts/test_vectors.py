@@ -10,7 +10,7 @@ import pytest
 from refjs.conform import corpus
 from refjs.conform.check_server import link_factory
 from refjs.conform.interpreter import Failure, VectorRun
-from refjs.conform.run import token_of
+from refjs.conform.run import name_prefix_for
 from tests.differential.layouts.deployment import Deployment
 from tests.differential.layouts.pool import Servers
 from tests.released_server import followed
@@ -20,7 +20,7 @@ ENTRIES: Final = [entry for entry in corpus.read() if entry.vector.need is None]
 
 def _failures(deployment: Deployment, entry: corpus.Entry) -> list[Failure]:
     link = link_factory(deployment.url)()
-    run = VectorRun(link, {"u": token_of(entry.path)})
+    run = VectorRun(link, {"u": name_prefix_for(entry.path)})
     try:
         run.run(entry.vector)
     finally:

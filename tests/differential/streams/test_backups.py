@@ -9,7 +9,7 @@ from typing import Final
 import pytest
 
 from refjs.storage import archive, s2
-from refjs.storage.archive import write_record
+from refjs.storage.archive import encode_record
 from refjs.testing.peer import RealServer, ServerProcess
 from refjs.wire import headers
 from tests.differential.following import FollowingServer
@@ -94,7 +94,7 @@ def _broken() -> list[tuple[str, bytes]]:
     """Return invalid backups, each with the name of its stream."""
 
     def record(name: bytes, seq: int, data: bytes) -> bytes:
-        return write_record(name, 1, seq, 0, data)
+        return encode_record(name, 1, seq, 0, data)
 
     def framed(*parts: bytes) -> bytes:
         return s2.MARK + s2.block(b"".join([archive.MAGIC, *parts]))

@@ -13,11 +13,11 @@ from typing import Final
 import pytest
 
 from refjs.conform.generator.generate import ANY_SERVER, random_trace
-from refjs.conform.hunting.check import check, shrink_all
+from refjs.conform.hunting.check import check, shrink_findings
 from refjs.conform.hunting.comparisons import UNSTRETCHED, Target
 from refjs.conform.hunting.trace_command import describe
 from refjs.conform.traces import trace
-from refjs.conform.traces.run import play_here
+from refjs.conform.traces.run import play_on_refjs
 from refjs.conform.traces.trace import Trace
 from refjs.testing.peer import RealServer
 
@@ -37,7 +37,7 @@ def _assert_same(target: Target, traces: Mapping[str, Trace]) -> None:
     findings = check(target, traces)
     confirmed = {name: finding for name, finding in findings.items() if not finding.inconclusive}
     if confirmed:
-        (smallest,) = shrink_all(target, [min(confirmed.values(), key=lambda each: len(each.trace.steps))])
+        (smallest,) = shrink_findings(target, [min(confirmed.values(), key=lambda each: len(each.trace.steps))])
         pytest.fail(f"These traces differ: {', '.join(confirmed)}\n{describe(smallest)}", pytrace=False)
     if len(findings) >= len(traces) / 2:
         pytest.skip(f"this machine is too busy: {len(findings)} of {len(traces)} traces were inconclusive")
@@ -65,4 +65,4 @@ def test_trace_round_trips_through_json() -> None:
     for written in (random_trace(1, number, ANY_SERVER) for number in range(30)):
         read = trace.decode(trace.encode(written))
         assert read == written
-        assert play_here(read) == play_here(written)
+        assert play_on_refjs(read) == play_on_refjs(written)

@@ -17,7 +17,7 @@ from nats.errors import NoRespondersError
 from nats.errors import TimeoutError as NatsTimeoutError
 from nats.js.api import ConsumerConfig
 
-from refjs.account.claims.jwt import decode_part
+from refjs.account.claims.jwt import decode_base64url
 from refjs.testing.identities import user_key
 from tests.e2e.test_operator_mode import Realm
 from tests.support.certificates import Authority
@@ -372,7 +372,7 @@ def test_auth_callout_assigns_a_leaf_to_an_account(kinds: tuple[Kind, Kind]) -> 
         ):
 
             async def decide(message: Msg) -> None:
-                request = json.loads(decode_part(message.data.decode().split(".")[1]))
+                request = json.loads(decode_base64url(message.data.decode().split(".")[1]))
                 await message.respond(response(request, jwt=user_of(request)))
 
             await service.subscribe("$SYS.REQ.USER.AUTH", cb=decide)

@@ -11,11 +11,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from refjs.account.claims.account_errors import faults
-from refjs.account.claims.callout_claims import read_response
+from refjs.account.claims.callout_claims import read_callout_response
 from refjs.account.claims.claim_fields import ClaimsError
-from refjs.account.claims.claim_token import read_account, read_activation, read_operator, read_user
-from refjs.account.claims.claimed_config import account_config
-from refjs.account.claims.jwt import encode_part, write_token
+from refjs.account.claims.claim_token import read_account_jwt, read_activation_jwt, read_operator_jwt, read_user_jwt
+from refjs.account.claims.claimed_config import config_from_claims
+from refjs.account.claims.jwt import encode_base64url, encode_jwt
 from refjs.account.config import SecurityConfig, TrustConfig
 from refjs.account.external_services import ExternalServices, MemoryClaims
 from refjs.engine.options import BrokerOptions
@@ -73,7 +73,7 @@ SUBJECTS = st.one_of(
 def signed(kind: object, body: dict[str, object], **claims: object) -> str:
     """Return a JWT with an arbitrary body, signed by the account."""
     payload = {"iss": ACCOUNT.public, "sub": USER.public, "nats": {"type": kind, "version": 2, **body}, **claims}
-    return write_token(json.dumps(payload).encode(), ACCOUNT.sign)
+    return encode_jwt(json.dumps(payload).encode(), ACCOUNT.sign)
 
 
 @settings(max_examples=150)
@@ -82,24 +82,26 @@ def signed(kind: object, body: dict[str, object], **claims: object) -> str:
 def test_arbitrary_signed_claims_are_parsed_or_refused(kind: str, body: dict[str, object]) -> None:
     """Each reader either parses a signed JWT or raises ``ClaimsError``."""
     text = signed(kind, body)
-    for read in (read_user, read_activation, read_operator, read_response):
+    for read in (read_user_jwt, read_activation_jwt, read_operator_jwt, read_callout_response):
         with contextlib.suppress(ClaimsError):
             read(text, VERIFY)
     with contextlib.suppress(ClaimsError):
-        claims = read_account(text, VERIFY)
-        account_config(claims)
+        claims = read_account_jwt(text, VERIFY)
+        config_from_claims(claims)
         faults(claims, VERIFY)
 
 
 @given(
     st.one_of(
-        st.text(), st.lists(st.text(max_size=20), min_size=3, max_size=3).map(".".join), st.binary().map(encode_part)
+        st.text(),
+        st.lists(st.text(max_size=20), min_size=3, max_size=3).map(".".join),
+        st.binary().map(encode_base64url),
     )
 )
 def test_arbitrary_text_is_parsed_as_a_jwt_or_refused(text: str) -> None:
     """Any text is either parsed as a JWT or refused with ``ClaimsError``."""
     with contextlib.suppress(ClaimsError):
-        read_user(text, VERIFY)
+        read_user_jwt(text, VERIFY)
 
 
 EXPORTS = st.fixed_dictionaries(

@@ -7,7 +7,7 @@ from hypothesis import HealthCheck, assume, given, settings
 from hypothesis import strategies as st
 
 from refjs.subject.grammar import collides, matches
-from refjs.subject.import_transform import as_pattern, interest_there, parse_service_import, parse_stream_import
+from refjs.subject.import_transform import as_pattern, exporter_subject, parse_service_import, parse_stream_import
 from refjs.subject.transform import Transform
 from refjs.types.rng import Rng
 from tests.properties.subjects import literals, patterns
@@ -49,7 +49,7 @@ def test_mapped_interest_matches_exactly_the_wanted_messages(
     assume(matches(subject, literal) and collides(as_pattern(to), wanted))
     there = _named(subject, to).rewrite(literal, Rng(0))
 
-    assert matches(interest_there(subject, to, wanted), literal) == matches(wanted, there)
+    assert matches(exporter_subject(subject, to, wanted), literal) == matches(wanted, there)
 
 
 @pytest.mark.req("PRO-ACC-003")

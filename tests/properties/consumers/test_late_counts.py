@@ -13,7 +13,7 @@ from refjs.consumer.entries import Deliver, Reset
 from refjs.replica.entries import CreateConsumer, DeleteConsumer, ForConsumer, GroupEntry
 from refjs.replica.replica import Replica
 from refjs.stream.entries import DeleteMessage, Publish, Purge
-from refjs.stream.search import begin_tally, next_matching
+from refjs.stream.search import next_matching, start_registered_tally
 from refjs.types.config import AckPolicy, ConsumerConfig, DeliverPolicy, StorageKind, StreamConfig
 from refjs.types.plain import encode_config
 from refjs.types.profile import DEFAULT
@@ -99,7 +99,7 @@ def test_inspecting_a_replica_does_not_change_it(method: str) -> None:
     replica.apply(_delivery(replica))
     consumer = replica.consumers["C"]
     for seq in (3 * _STEP, consumer.next_seq):  # These are the starts of the counts that an inspection makes.
-        begin_tally(replica.stream.store, consumer.filters, seq)
+        start_registered_tally(replica.stream.store, consumer.filters, seq)
     assert consumer.num_pending == -1
     before = _progress(replica)
 

@@ -12,7 +12,7 @@ from refjs.consumer.entries import Deliver, Nak, Requeue
 from refjs.consumer.request_queue import UNBOUNDED, PriorityOptions, PullRequest
 from refjs.jetstream.consumers.delivery import Changes, Decision
 from refjs.jetstream.consumers.delivery_order import DeliveryOrder
-from refjs.jetstream.consumers.pull_plan import Waiting, plan, without_payload
+from refjs.jetstream.consumers.pull_plan import Waiting, as_headers_only, plan
 from refjs.stream.store import MessageStore
 from refjs.types.config import AckPolicy, ConsumerConfig, PriorityPolicy, StorageKind
 from refjs.types.message import StoredMessage
@@ -89,7 +89,7 @@ def test_pulls_are_served_in_turn_within_batch_and_max_bytes(seed: int, *, heade
     consumer = Consumer("C", config, 0, Start(1, len(messages), []))
     sizes = []
     for seq, message in enumerate(messages, 1):
-        body = without_payload(message)[1] if headers_only else message.body
+        body = as_headers_only(message)[1] if headers_only else message.body
         sizes.append(2 + PREFIX + len(b"1.%d.%d.7.%d" % (seq, seq, len(messages) - seq)) + len(body))
     exact = sizes[0]
     asked = [
@@ -143,10 +143,10 @@ def test_batch_stops_at_max_ack_pending(start: Start) -> None:
 def test_headers_only_keeps_headers_and_adds_the_payload_size() -> None:
     """A message without its payload keeps its headers and reports the size of the payload."""
     block = build(b"", [(b"Kept", b"yes")])
-    size, body = without_payload(StoredMessage(1, 0, b"a", len(block), block + b"12345"))
+    size, body = as_headers_only(StoredMessage(1, 0, b"a", len(block), block + b"12345"))
     assert size == len(body)
     assert [*parse(body)] == [(b"Kept", b"yes"), (b"Nats-Msg-Size", b"5")]
-    assert get(without_payload(StoredMessage(1, 0, b"a", 0, b""))[1], b"Nats-Msg-Size") == b"0"
+    assert get(as_headers_only(StoredMessage(1, 0, b"a", 0, b""))[1], b"Nats-Msg-Size") == b"0"
 
 
 def impatient(batch: int) -> PullRequest:

@@ -100,7 +100,7 @@ def state_of(consumer: Consumer, before: int) -> object:
     ]
     pending = [(seq - before, each.consumer_seq, each.deadline) for seq, each in consumer.pending.items()]
     due = [seq - before for seq in consumer.pending.due()]
-    outstanding = [seq - before for seq in consumer.outstanding()]
+    outstanding = [seq - before for seq in consumer.unacked_seqs()]
     return counts, pending, due, outstanding, consumer.num_pending, consumer.next_seq - before, consumer.next_deadline()
 
 
@@ -115,7 +115,7 @@ def test_consumer_behaviour_is_independent_of_the_first_sequence(policy: AckPoli
     for _ in range(120):
         now += rng.choice([0, SECOND, 4 * SECOND])
         if rng.random() < 0.1:
-            seq = rng.choice([*low.outstanding(), low.next_seq, low.next_seq + 1])
+            seq = rng.choice([*low.unacked_seqs(), low.next_seq, low.next_seq + 1])
             gone = [
                 consumer.removed(StoredMessage(seq + before, 0, b"a", 0, b""), now)
                 for consumer, before in ((low, 0), (high, SHIFT))
@@ -202,9 +202,9 @@ def test_deleted_and_purged_messages_are_no_longer_pending() -> None:
             stored.discard(seq)
         consumer.stored(StoredMessage(11, 0, b"a", 0, b""))
         owed.add(11)
-        assert [seq for seq in [*sorted(stored), 11] if consumer.owes(StoredMessage(seq, 0, b"a", 0, b""))] == sorted(
-            owed
-        )
+        assert [
+            seq for seq in [*sorted(stored), 11] if consumer.needs_message(StoredMessage(seq, 0, b"a", 0, b""))
+        ] == sorted(owed)
         assert consumer.num_pending == len(owed - {*delivered})
         consumer.check_invariants()
         for seq in [*owed]:

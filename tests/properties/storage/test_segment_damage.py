@@ -78,26 +78,26 @@ def older_files() -> tuple[MemoryDisk, Segments, dict[int, int]]:
         for data in (b"one", b"", b"three"):
             segments.usage.claim(segments.put(data), 1)
     segments.flush()
-    return disk, segments, dict(segments.usage.in_use())
+    return disk, segments, dict(segments.usage.live_segments())
 
 
 def test_truncated_older_segment_is_reported() -> None:
     """A truncated file is reported with its remaining size. An unreadable file does not hide a truncated one."""
     whole, segments, sizes = older_files()
     assert [*sizes] == [1, 2]
-    assert (segments.shortened(), segments.check()) == ([], "")
+    assert (segments.find_truncated(), segments.check()) == ([], "")
     for number, size in sizes.items():
         for left in range(size):
             disk = FailingDisk(whole.fork())
             again = Segments(disk, "s")
             again.open()
             disk.truncate(again.name(number), left)
-            (found,) = again.shortened()
+            (found,) = again.find_truncated()
             said = f"has {left} of its {size} bytes" if left else "is missing or empty"
             assert found == (number, f"{again.name(number)} {said}")
             assert again.name(number) in again.check()
             disk.broken = again.name(3 - number)
-            assert again.shortened() == [found]
+            assert again.find_truncated() == [found]
 
 
 def test_corrupt_byte_in_an_older_segment_is_located() -> None:

@@ -94,7 +94,7 @@ class FilesAreInUse(RuleBasedStateMachine):
     @rule(back=st.integers(0, 3))
     def bury(self, back: int) -> None:
         """Drop unused files at once, because their contents have moved elsewhere."""
-        self.usage.drop_unused(self.newest - back)
+        self.usage.mark_unused_dead(self.newest - back)
         for number in self.unused():
             if number != self.newest - back:
                 self.gone.append(number)
@@ -121,12 +121,12 @@ class FilesAreInUse(RuleBasedStateMachine):
         """The usage and the model agree on which files exist, are deletable, are in use or are worth compacting."""
         usage, files = self.usage, self.files
         assert [number for number in range(self.newest + 9) if number in usage] == sorted(files)
-        assert usage.in_use() == [(n, file.size) for n, file in files.items() if file.size and file.pieces]
-        assert (usage.dead(), usage.has_dead()) == (self.gone, bool(self.gone))
+        assert usage.live_segments() == [(n, file.size) for n, file in files.items() if file.size and file.pieces]
+        assert (usage.dead_segments(), usage.has_dead()) == (self.gone, bool(self.gone))
         sparse = [
             n for n, file in files.items() if file.pieces and not file.is_kept and 2 * sum(file.pieces) < file.size
         ]
-        assert usage.sparse() == (sparse[0] if sparse else 0)
+        assert usage.next_sparse_segment() == (sparse[0] if sparse else 0)
 
 
 TestFiles = FilesAreInUse.TestCase
@@ -136,6 +136,6 @@ def test_a_segment_that_is_marked_for_deletion_keeps_its_number() -> None:
     """A checkpoint can list a segment whose file is gone. Its deletion must not hit a new file with the same number."""
     usage = SegmentUsage()
     usage.complete(1, 100)
-    usage.drop_unused(kept=0)
-    assert usage.dead() == [1]
+    usage.mark_unused_dead(kept=0)
+    assert usage.dead_segments() == [1]
     assert SegmentNames("d").allocate(usage) == 2

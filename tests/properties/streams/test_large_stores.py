@@ -15,7 +15,7 @@ from refjs.storage.memory import MemoryDisk
 from refjs.storage.segments import Segments
 from refjs.stream import compaction, incremental, paging
 from refjs.stream.message_index import ROWS
-from refjs.stream.search import begin_tally, count_from
+from refjs.stream.search import count_from, start_registered_tally
 from refjs.stream.store import MessageStore, stored_size
 from refjs.subject.grammar import matches
 from refjs.types.config import StorageKind
@@ -96,10 +96,10 @@ class Stores:
         paging.spill_to_disk(self.store, self.rng.choice([0, 2, 500]))
         if self.bodies is not None:
             self.segments.roll(b"")
-            sparse = self.segments.usage.sparse()
+            sparse = self.segments.usage.next_sparse_segment()
             if sparse:
                 compaction.empty_segment(self.store, sparse)
-            self.segments.clean()
+            self.segments.remove_dead()
 
     def start_again(self) -> None:
         """Reload the store from disk."""
@@ -115,7 +115,7 @@ class Stores:
         store, held = self.store, self.held
         seqs = sorted(held)
         pages = sorted({seq // ROWS for seq in seqs})
-        assert [seq for number in pages for seq in incremental.stored_in(store, number)] == seqs
+        assert [seq for number in pages for seq in incremental.seqs_in_page(store, number)] == seqs
         assert (len(store), store.last_seq, store.last_ts) == (len(seqs), self.last, self.last_ts)
         assert store.first_seq == (seqs[0] if seqs else self.last + 1)
         assert store.first_ts == (held[seqs[0]].ts if seqs else None)
@@ -151,10 +151,12 @@ class Stores:
         after = [seq for seq in seqs if seq >= start]
         found = store.next_from(start)
         assert (found.seq if found else 0) == (after[0] if after else 0)
-        found = store.next_wanted(start, wanted.__contains__)
+        found = store.next_matching(start, wanted.__contains__)
         assert (found.seq if found else 0) == next((seq for seq in after if subjects[seq] in wanted), 0)
         inside = [seq for seq in after if seq < end]
-        assert [chain.subject for chain in store.chains_of(start, end)] == [subjects[seq] for seq in inside]
+        assert [chain.subject for chain in store.subject_chains_between(start, end)] == [
+            subjects[seq] for seq in inside
+        ]
         between = store.between(start, end, wanted.__contains__)
         assert [each.seq for each in between] == [seq for seq in inside if subjects[seq] in wanted]
         assert store.count_from(start) == len(after)
@@ -215,8 +217,8 @@ def test_incremental_count_is_exact_despite_concurrent_changes(seed: int, kind: 
         run.append()
     run.settle()
     patterns, seq = run.rng.choice([[b"often"], [b"a", b"b"], [b"only.*"]]), run.rng.choice([2, 700, 2_500])
-    begin_tally(run.store, [b"b"], 1)  # This tally is for another consumer.
-    tally = begin_tally(run.store, patterns, seq)
+    start_registered_tally(run.store, [b"b"], 1)  # This tally is for another consumer.
+    tally = start_registered_tally(run.store, patterns, seq)
     changes = [run.append, run.append, run.remove, run.settle, run.skip]
     for _ in range(run.rng.randint(0, 6)):
         incremental.count_step(run.store, tally)
@@ -271,7 +273,7 @@ def test_compacted_segment_file_is_deleted() -> None:
     for _ in range(3):
         paging.write_index(run.store, Writer())
         run.segments.roll(b"")
-        run.segments.clean()
+        run.segments.remove_dead()
     assert run.segments.name(1) not in run.disk.list("s/")
     run.agree()
 
@@ -286,5 +288,5 @@ def test_segment_file_is_deleted_with_its_last_message() -> None:
         run.store.remove(run.store.must_get(seq))
     for _ in range(3):
         run.segments.roll(b"")
-        run.segments.clean()
+        run.segments.remove_dead()
     assert run.segments.name(1) not in run.disk.list("s/")

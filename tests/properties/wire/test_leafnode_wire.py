@@ -60,9 +60,9 @@ def frames(draw: st.DrawFn) -> tuple[bytes, tuple[object, ...]]:
         return leaf.message(subject, reply, queues, size, body), ("LMSG", subject, reply, queues, size, body)
     if kind == "began":
         weight = draw(st.integers(1, 9)) if queue else 1
-        return leaf.interest_began(subject, queue, weight), ("LS+", subject, queue, weight)
+        return leaf.encode_subscribe(subject, queue, weight), ("LS+", subject, queue, weight)
     if kind == "ended":
-        return leaf.interest_ended(subject, queue), ("LS-", subject, queue)
+        return leaf.encode_unsubscribe(subject, queue), ("LS-", subject, queue)
     if kind == "info":
         return encode.info(b'{"a":1}'), ("INFO", b'{"a":1}')
     return (encode.PING, ("Ping",)) if kind == "ping" else (encode.err("Some Error"), ("-ERR", "Some Error"))

@@ -199,7 +199,7 @@ def test_route_traffic_parses_the_same_in_any_chunks(
         frames.answer(hello)
         + b"".join([frames.frame(each) for each in sent])
         + frames.PING
-        + frames.hello_update(hello)
+        + frames.encode_hello_update(hello)
     )
     parser, operations = RouteParser(), []
     for piece in data.draw(pieces(whole)):

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from refjs.cluster.logs import META
 from sim.checkers.catalogue import PROPERTY_IDS, check_history
-from sim.checkers.uptimes import overtaken_and_back
+from sim.checkers.uptimes import deposed_leader_intervals
 from sim.checkers.verdict import Exit, Kind, Verdict
 from sim.histories.records import (
     CONNECTION_BROKE,
@@ -172,7 +172,7 @@ class TestNothingLost:
 
     def test_loss_is_not_checked_without_final_server_state(self) -> None:
         """If the servers' final contents were not recorded, P3 is reported as not checked."""
-        assert verdict("P3", acked(1, 1, 0, 1)).word == "not checked"
+        assert verdict("P3", acked(1, 1, 0, 1)).label == "not checked"
 
     def test_an_unacknowledged_publish_may_be_lost(self) -> None:
         """A publish with an unknown outcome has no guarantee."""
@@ -385,7 +385,7 @@ class TestLeaders:
         """If publishes are acknowledged but no leader is recorded, L1 is not checked, however long the run was."""
         short = verdict("L1", acked(1, 1, 0, 1), quiet(10, SECOND))
 
-        assert (short.word, short.note) == ("not checked", "leadership changes were not recorded")
+        assert (short.label, short.note) == ("not checked", "leadership changes were not recorded")
 
     def test_unacked_publish_after_the_heal_is_flagged(self) -> None:
         """A publish that starts after the heal and the bound violates L3 if it is not acknowledged."""
@@ -547,6 +547,6 @@ def test_double_store_window_exists_only_if_the_old_leader_returns() -> None:
     ]
     again = Marked(24 * SECOND, Mark.LED, "n1", group, 3)
 
-    assert overtaken_and_back([*marks, again], "S", SECOND) == [(19 * SECOND, 24 * SECOND)]
-    assert overtaken_and_back([*marks, again], "T", SECOND) == []
-    assert overtaken_and_back([*marks, replace(again, server="n2")], "S", SECOND) == []
+    assert deposed_leader_intervals([*marks, again], "S", SECOND) == [(19 * SECOND, 24 * SECOND)]
+    assert deposed_leader_intervals([*marks, again], "T", SECOND) == []
+    assert deposed_leader_intervals([*marks, replace(again, server="n2")], "S", SECOND) == []

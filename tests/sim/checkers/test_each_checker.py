@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from sim.checkers.catalogue import PROPERTY_IDS, check_history
-from sim.checkers.determinism import one_history
+from sim.checkers.determinism import check_same_history
 from sim.checkers.evidence import Bounds
 from sim.checkers.verdict import Kind
 from sim.histories.records import (
@@ -612,5 +612,5 @@ def test_determinism_checker_shows_the_first_differing_record() -> None:
     """The first record that differs is shown."""
     one, other = history(acked(1, 1, 0, 1)), history(acked(1, 2, 0, 1))
 
-    assert one_history(one, one).ok
-    assert "record 3 of the second run" in one_history(one, other).findings[0]
+    assert check_same_history(one, one).ok
+    assert "record 3 of the second run" in check_same_history(one, other).findings[0]

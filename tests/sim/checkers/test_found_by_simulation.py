@@ -143,11 +143,11 @@ class Watched(Net):
     def take(self, name: ServerId) -> None:
         if name not in self.seen:
             self.seen[name] = self.witness.join(name, "g")
-        self.witness.look(self.seen[name], self.rafts[name])
+        self.witness.record_changes(self.seen[name], self.rafts[name])
         if self.sync:
             self.witness.syncing(name, lambda: None)()
         super().take(name)
-        self.witness.look(self.seen[name], self.rafts[name])
+        self.witness.record_changes(self.seen[name], self.rafts[name])
 
     def change(self, name: str, members: str) -> None:
         """Let the leader propose a new membership."""

@@ -6,7 +6,7 @@ from hypothesis import event, given, settings
 from hypothesis import strategies as st
 
 from sim.checkers.evidence import Evidence, Publish
-from sim.checkers.publish_acks import linearizable
+from sim.checkers.publish_acks import check_linearizability
 from sim.histories.records import Outcome
 from sim.world.world import NEVER
 
@@ -75,7 +75,7 @@ def test_fast_checker_agrees_with_brute_force_search(history: list[Publish]) -> 
     expected = explained(history)
     event(f"linearizable: {expected}")
 
-    assert linearizable(Evidence(publishes={"S": history})).ok is expected
+    assert check_linearizability(Evidence(publishes={"S": history})).ok is expected
 
 
 def test_unfinished_publish_has_no_completion_time() -> None:

@@ -14,7 +14,7 @@ from refjs.storage.memory import MemoryDisk
 from refjs.testing.virtual import VirtualServer
 from refjs.types.units import SECOND
 from refjs.wire import client as wire
-from sim.checkers.online.leaks import find_erased
+from sim.checkers.online.leaks import find_unerased_texts
 from sim.checkers.online.plain_files import read_plain
 from tests.support.cluster_net import cluster
 from tests.support.virtual_api import ask, connect
@@ -55,7 +55,7 @@ def test_no_erase_delete_leaves_a_payload_that_the_checker_finds(
     server.advance(SECOND)
     files = _read_files(disk)
     assert not any(_PAYLOADS[0].encode() in data for data in files.values())
-    [finding] = find_erased(files, keys, _PAYLOADS[:2])
+    [finding] = find_unerased_texts(files, keys, _PAYLOADS[:2])
     assert _PAYLOADS[0] in finding
     assert finding.endswith(".segz")
 

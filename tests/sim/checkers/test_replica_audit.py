@@ -40,8 +40,8 @@ def test_equal_replica_states_record_no_difference() -> None:
     """Two servers at the same log index, and their snapshots, have equal states."""
     history = History()
     auditor = Auditor(history)
-    auditor.look("n1", "g", 5, replica(2))
-    auditor.look("n2", "g", 5, replica(2))
+    auditor.compare_replica_states("n1", "g", 5, replica(2))
+    auditor.compare_replica_states("n2", "g", 5, replica(2))
 
     assert history.records == []
 
@@ -50,11 +50,11 @@ def test_replicas_are_compared_only_at_the_same_log_index() -> None:
     """Each differing field is recorded. States at different indexes are not compared."""
     history = History()
     auditor = Auditor(history)
-    auditor.look("n1", "g", 5, replica(2))
-    auditor.look("n2", "g", 4, replica(1))
+    auditor.compare_replica_states("n1", "g", 5, replica(2))
+    auditor.compare_replica_states("n2", "g", 4, replica(1))
     assert history.records == []
 
-    auditor.look("n3", "g", 5, replica(1))
+    auditor.compare_replica_states("n3", "g", 5, replica(1))
 
     found = [(each.server, each.other, each.field) for each in history.of(Unequal)]
     assert ("n3", "n1", "delivery counts of c") in found
@@ -72,7 +72,7 @@ def test_field_missing_from_a_snapshot_is_detected(left_out: str, field: str) ->
     fault = next(each for each in mutants_of("refjs.consumer.snapshot") if each.before == left_out)
     history = History()
     with applied(fault):
-        Auditor(history).look("n1", "g", 5, replica(2))
+        Auditor(history).compare_replica_states("n1", "g", 5, replica(2))
 
     assert field in [each.field for each in history.of(Unequal) if not each.other]
 
@@ -143,7 +143,7 @@ def test_confirmed_ack_missing_from_the_log_is_detected() -> None:
         member.history.add(AckConfirmed(1, "w", "S/c", seq))
     member.serve(Deliver([1, 2, 3], 0, 0), Acknowledge(2, 2, 1))
 
-    member.auditor.confirm()
+    member.auditor.check_confirmed_acks()
 
     assert [each.seq for each in member.history.of(Unlogged)] == [3]
 

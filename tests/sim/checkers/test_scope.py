@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from sim.checkers.catalogue import PROPERTY_IDS, check_history
-from sim.checkers.scope import WITHOUT_EVIDENCE, not_checked, summary
+from sim.checkers.scope import WITHOUT_EVIDENCE, summary, unchecked_properties
 from sim.checkers.verdict import CheckResult, Kind, conclude
 from sim.histories.records import Ended
-from sim.wording import counted
+from sim.wording import format_count
 from tests.sim.histories import acked, history, holds
 
 
@@ -15,7 +15,7 @@ def test_empty_history_gives_a_reason_for_each_unchecked_property() -> None:
     result = check_history(history(Ended(1, 1, 1)))
 
     assert WITHOUT_EVIDENCE.keys() == PROPERTY_IDS.keys()
-    assert (not_checked(result).keys(), summary(result)) == (PROPERTY_IDS.keys(), "no property was checked")
+    assert (unchecked_properties(result).keys(), summary(result)) == (PROPERTY_IDS.keys(), "no property was checked")
 
 
 def test_summary_counts_only_checked_properties_as_holding() -> None:
@@ -25,8 +25,8 @@ def test_summary_counts_only_checked_properties_as_holding() -> None:
     )
 
     assert summary(result) == f"all 2 checked properties hold; {len(PROPERTY_IDS) - 2} were not checked"
-    assert not_checked(result)["P10"] == "no atomic batch was published"
-    assert not_checked(result)["P1"] == "not guaranteed in this run"
+    assert unchecked_properties(result)["P10"] == "no atomic batch was published"
+    assert unchecked_properties(result)["P1"] == "not guaranteed in this run"
 
 
 def test_aborted_run_leaves_all_properties_unchecked() -> None:
@@ -34,13 +34,13 @@ def test_aborted_run_leaves_all_properties_unchecked() -> None:
     result = CheckResult((conclude("time", "time goes on", ["it stood still"], examined=1, kind=Kind.STUCK),))
 
     assert summary(result) == f"1 of 1 checked property is violated; {len(PROPERTY_IDS)} were not checked"
-    assert set(not_checked(result).values()) == {"the run was aborted"}
+    assert set(unchecked_properties(result).values()) == {"the run was aborted"}
 
 
 def test_counts_use_singular_or_plural_nouns() -> None:
     """A count of one takes the singular, and all other counts take the plural."""
-    assert [counted(number, "publish") for number in (0, 1, 2)] == ["0 publishes", "1 publish", "2 publishes"]
-    assert [counted(2_000, noun) for noun in ("delivery", "day", "server")] == [
+    assert [format_count(number, "publish") for number in (0, 1, 2)] == ["0 publishes", "1 publish", "2 publishes"]
+    assert [format_count(2_000, noun) for noun in ("delivery", "day", "server")] == [
         "2,000 deliveries",
         "2,000 days",
         "2,000 servers",

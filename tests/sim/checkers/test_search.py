@@ -7,8 +7,8 @@ from hypothesis import strategies as st
 
 from sim.checkers.evidence import Evidence, Publish, Read
 from sim.checkers.linearization import ABSENT, append, fetch, linearization, read, write
-from sim.checkers.publish_order import conditions_met
-from sim.checkers.stale_reads import disorder_of_key, disorder_of_log
+from sim.checkers.publish_order import check_expected_last_seq
+from sim.checkers.stale_reads import count_misordered_appends, count_misordered_key_ops
 from sim.histories.records import Outcome, Reading
 
 Span = tuple[int, int]
@@ -57,7 +57,9 @@ def test_kv_checkers_agree_with_the_linearizability_search(
     explained = linearization(operations, (ABSENT, "")) is not None
     event(f"linearizable: {explained}")
 
-    checked = disorder_of_key(writes, reads) == 0 and conditions_met(Evidence(publishes={"S": writes})).ok
+    checked = (
+        count_misordered_key_ops(writes, reads) == 0 and check_expected_last_seq(Evidence(publishes={"S": writes})).ok
+    )
     assert checked is explained
 
 
@@ -75,4 +77,4 @@ def test_stream_checker_agrees_with_the_linearizability_search(
     explained = linearization(operations, ()) is not None
     event(f"linearizable: {explained}")
 
-    assert (disorder_of_log(writes, reads) == 0) is explained
+    assert (count_misordered_appends(writes, reads) == 0) is explained

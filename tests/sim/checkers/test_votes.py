@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from sim import SCENARIOS, run
 from sim.checkers.evidence import collect
-from sim.checkers.leadership import one_leader_a_term
+from sim.checkers.leadership import check_election_safety
 from sim.histories.records import Elected
 from sim.mutants.operators import mutants_of
 from sim.mutants.patch import applied
@@ -23,7 +23,7 @@ def test_leader_elected_without_a_quorum_is_flagged() -> None:
         done = run(SCENARIOS["raft_fuzz"], 1)
 
     hasty_leader = next(each for each in done.history.of(Elected) if each.lacks)
-    findings = one_leader_a_term(collect(done.history)).findings
+    findings = check_election_safety(collect(done.history)).findings
     finding = next(each for each in findings if "quorum" in each)
     assert f"{hasty_leader.server} became leader" in finding
     assert finding.endswith("short of a quorum")

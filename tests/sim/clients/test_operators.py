@@ -27,7 +27,7 @@ from sim.faults import (
 )
 from sim.histories.records import Action as Asked
 from sim.histories.records import Mark, Marked, Outcome, Placed
-from sim.mutants.campaign import attempt
+from sim.mutants.campaign import run_mutant
 from sim.mutants.patch import load
 from sim.pictures.story import narrate
 from sim.plans.actions import Action, AddConsumer, AddStream, Publish, Pull, Purge, RemovePeer, Update
@@ -36,7 +36,7 @@ from sim.report.content import content
 from sim.scenarios.plan_generator import BEGIN_MS, generate
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import Run, run
-from sim.scenarios.survivable_faults import survivable
+from sim.scenarios.survivable_faults import assess_survivability
 from sim.world.setup import Setup
 
 HEAL_MS, END_MS = 12_000, 25_000
@@ -218,7 +218,7 @@ def test_permanently_lost_machine_counts_as_a_lost_disk() -> None:
         planned(*planned_ones, LostDisk(3, 1, "n3")),
     )
 
-    assert [survivable(plan, Setup()).survivable for plan in plans] == [True, False, False, True, False]
+    assert [assess_survivability(plan, Setup()).survivable for plan in plans] == [True, False, False, True, False]
 
 
 def test_plan_generator_draws_every_operator_action() -> None:
@@ -243,6 +243,6 @@ def test_plan_generator_draws_every_operator_action() -> None:
 def test_bug_in_server_replacement_is_flagged(name: str, judge: str) -> None:
     """A stream that still relies on a removed server, or that is not placed on the new one, is detected."""
     mutant = next(each for each in load() if each.name == name)
-    done = attempt(mutant, 1, replace(planned(Replace(3_000, 6_000, "n1", 0)), end_ms=40_000))
+    done = run_mutant(mutant, 1, replace(planned(Replace(3_000, 6_000, "n1", 0)), end_ms=40_000))
 
     assert judge in [verdict.property_id for verdict in done.result.verdicts if not verdict.ok]

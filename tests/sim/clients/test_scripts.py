@@ -7,14 +7,14 @@ import re
 
 import pytest
 
-from refjs.conform.traces.run import play_here
+from refjs.conform.traces.run import play_on_refjs
 from refjs.conform.traces.trace import Request, decode
 from refjs.types.rng import Rng
 from sim import SCENARIOS, Plan, run
-from sim.clients.scripts import all_recorded, named, safe_restart_points, up_to
+from sim.clients.scripts import messages_received_by, named, recorded_scripts, safe_restart_points
 from sim.histories.records import Mark, Marked, VectorPlayed
 from sim.mutants.operators import mutants_of
-from sim.mutants.patch import Mutant, Patch, applied, locate
+from sim.mutants.patch import Mutant, Patch, applied, locate_patch
 from sim.pictures.story import script_steps
 from sim.plans.actions import Ending, Play
 from sim.plans.plan import BadPlanError, parse_plan
@@ -107,7 +107,7 @@ def shrunk(failing: Run) -> tuple[Run, Play]:
 def test_shrinking_removes_needless_steps_and_restarts() -> None:
     """Only the steps and the restart that the wrong response needs remain, and the plan passes without the bug."""
     forgetting = Patch("refjs.replica.stream_log", function="StreamLog._replay", append=FORGET_THE_TIME)
-    with applied(locate(forgetting)):
+    with applied(locate_patch(forgetting)):
         small, action = shrunk(played(1, ACKS, restarts=20))
 
     assert (action.steps, action.restarts, action.restart_before) == ((1, 4, 13), 0, (13,))
@@ -119,7 +119,7 @@ def test_shrinking_removes_needless_steps_and_restarts() -> None:
 
 def test_an_exception_names_the_request_and_the_assertion() -> None:
     """A failed assertion of the core is reported with the event that the server was handling."""
-    with applied(locate(Patch("refjs.consumer.consumer", "+= 1", "+= 2", function="Consumer.stored"))):
+    with applied(locate_patch(Patch("refjs.consumer.consumer", "+= 1", "+= 2", function="Consumer.stored"))):
         (finding,) = played(1, ACKS).result.verdicts[0].findings
 
     assert re.match(r"n1 handling .*PUB \S+ \w from a client: expected no exception, but at 5\.\d+ s, ", finding)
@@ -130,7 +130,7 @@ def test_an_exception_names_the_request_and_the_assertion() -> None:
 def test_any_subset_of_a_scripts_steps_passes_on_a_correct_server(every: int) -> None:
     """The recorded responses are compared only as far as the omitted steps cannot have changed them."""
     rng, failed = Rng(every), list[str]()
-    for script in all_recorded()[::every]:
+    for script in recorded_scripts()[::every]:
         steps = tuple(number for number in range(1, len(script.trace.steps) + 1) if number == 1 or rng.below(5))
         plan = Plan(1, 15_000 + script.trace.end, (), (Play(5_000, "x1", (script.name,), steps=steps),), ALONE)
         failed += [f"{steps}: {each}" for each in findings(run(SCENARIOS["traces"], 1, plan))]
@@ -154,7 +154,7 @@ def test_no_server_is_killed_while_a_pull_waits() -> None:
     steps = script.trace.steps
     pull = next(n for n, step in enumerate(steps) if isinstance(step, Request) and ".MSG.NEXT." in step.subject)
 
-    positions = safe_restart_points(script.trace, play_here(script.trace))
+    positions = safe_restart_points(script.trace, play_on_refjs(script.trace))
 
     assert pull in positions
     assert pull + 1 not in positions
@@ -169,7 +169,7 @@ def test_no_server_is_killed_after_it_has_refused_a_subscription() -> None:
     ]
     trace = decode(json.dumps({"end": 200, "steps": steps}))
 
-    assert 5 not in safe_restart_points(trace, play_here(trace))
+    assert 5 not in safe_restart_points(trace, play_on_refjs(trace))
 
 
 def test_unknown_script_name_is_refused() -> None:
@@ -192,6 +192,8 @@ def test_extra_heartbeat_is_ignored_only_at_the_end() -> None:
     """A cluster is observed a little longer, and heartbeats have no time. An extra one between messages counts."""
     beat, first, second = {"headers": "NATS/1.0 100 Idle Heartbeat"}, {"at": "@10"}, {"at": "@20"}
 
-    assert up_to(50, {"sub": [first, beat]}, {"sub": [first]}) == {"sub": [first]}
-    assert up_to(50, {"sub": [first, beat]}, {"sub": [first, beat]}) == {"sub": [first, beat]}
-    assert up_to(50, {"sub": [first, beat, second]}, {"sub": [first, second]}) == {"sub": [first, beat, second]}
+    assert messages_received_by(50, {"sub": [first, beat]}, {"sub": [first]}) == {"sub": [first]}
+    assert messages_received_by(50, {"sub": [first, beat]}, {"sub": [first, beat]}) == {"sub": [first, beat]}
+    assert messages_received_by(50, {"sub": [first, beat, second]}, {"sub": [first, second]}) == {
+        "sub": [first, beat, second]
+    }

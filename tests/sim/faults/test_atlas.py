@@ -22,7 +22,7 @@ from sim.plans.actions import AddStream, Publish, Send
 from sim.plans.plan import Plan
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import run
-from sim.scenarios.survivable_faults import survivable
+from sim.scenarios.survivable_faults import assess_survivability
 from sim.world.disk import Fate
 from sim.world.setup import Setup
 from sim.world.world import World
@@ -48,7 +48,7 @@ ALL = ("n1", "n2", "n3")
 )
 def test_survivable_needs_a_majority_of_intact_disks(servers: int, faults: tuple[Fault, ...], covered: bool) -> None:  # noqa: FBT001 - a parameter of the test
     """A plan is covered if a majority keeps its synced data. Otherwise, the atlas gives a reason."""
-    cover = survivable(Plan(10, 20, faults), Setup(servers=servers))
+    cover = assess_survivability(Plan(10, 20, faults), Setup(servers=servers))
 
     assert cover.survivable is covered
     assert bool(cover.reasons) is not covered
@@ -72,7 +72,7 @@ def test_unsurvivable_plan_reason_names_servers_and_quorum() -> None:
     """The reason names the damaged servers and the size of a quorum."""
     plan = Plan(10, 20, (LostDisk(1, 1, "n1"), BitFlips(5, 1, "n2")))
 
-    assert survivable(plan, Setup()).reasons == ("n1 and n2 lose fsynced data, and the quorum is 2 of 3",)
+    assert assess_survivability(plan, Setup()).reasons == ("n1 and n2 lose fsynced data, and the quorum is 2 of 3",)
 
 
 def test_senders_own_r1_stream_makes_disk_loss_unsurvivable() -> None:
@@ -80,8 +80,8 @@ def test_senders_own_r1_stream_makes_disk_loss_unsurvivable() -> None:
     lost = (LostDisk(1, 1, "n1"),)
     clients = AddStream(0), Send(0, "s1", 1, replicas=3)
 
-    assert survivable(Plan(10, 20, lost, clients), Setup()).survivable
-    assert not survivable(Plan(10, 20, lost, (*clients, Send(0, "s2", 1, replicas=1))), Setup()).survivable
+    assert assess_survivability(Plan(10, 20, lost, clients), Setup()).survivable
+    assert not assess_survivability(Plan(10, 20, lost, (*clients, Send(0, "s2", 1, replicas=1))), Setup()).survivable
 
 
 BEYOND = {"silent_corruption", "corruption", "corruption_small"}
@@ -94,7 +94,9 @@ def test_scenarios_generate_only_survivable_plans(name: str) -> None:
     scenario = SCENARIOS[name]
     plans = [scenario.plan(World(seed).stream("plan"), scenario.setup.server_names) for seed in range(200)]
 
-    assert [reason for plan in plans for reason in survivable(plan, plan.setup or scenario.setup).reasons] == []
+    assert [
+        reason for plan in plans for reason in assess_survivability(plan, plan.setup or scenario.setup).reasons
+    ] == []
 
 
 def test_undetectable_corruption_gives_an_allowed_loss() -> None:

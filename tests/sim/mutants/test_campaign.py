@@ -6,7 +6,7 @@ import pytest
 
 from sim.checkers.verdict import Kind
 from sim.faults import Kill, LostDisk
-from sim.mutants.campaign import attempt, kill, table
+from sim.mutants.campaign import format_evidence_table, kill, run_mutant
 from sim.mutants.patch import Mutant, Patch, load
 from sim.mutants.runner import Result
 from sim.plans.actions import Ids, Publish
@@ -39,8 +39,8 @@ def test_injected_bug_is_found_and_its_plan_is_shrunk(name: str) -> None:
 
     assert SAMPLE[name] in found.killed_by
     assert found.smallest is not None
-    assert size(found.smallest) < size(attempt(BY_NAME[name], found.seed).plan)
-    again = attempt(BY_NAME[name], found.smallest.seed or 0, found.smallest)
+    assert size(found.smallest) < size(run_mutant(BY_NAME[name], found.seed).plan)
+    again = run_mutant(BY_NAME[name], found.smallest.seed or 0, found.smallest)
     assert not all(verdict.ok for verdict in again.result.verdicts)
 
 
@@ -58,7 +58,7 @@ def test_violation_that_also_occurs_without_the_mutant_is_no_kill() -> None:
     plan = Plan(30_000, 60_000, lost, (Publish(20_000, "p1", 4, ids=Ids.NONE),))
 
     assert run(SCENARIOS["raft_group"], 2, plan).result.kind is Kind.ALLOWED_LOSS
-    assert attempt(harmless, 2, plan).result.kind is Kind.OK
+    assert run_mutant(harmless, 2, plan).result.kind is Kind.OK
 
 
 def test_table_lists_surviving_mutants_and_unproven_checkers() -> None:
@@ -66,7 +66,7 @@ def test_table_lists_surviving_mutants_and_unproven_checkers() -> None:
     mutants = [Mutant(name, patch=Patch(story=name[0])) for name in ("one", "two", "three")]
     small = Plan(1_000, 2_500, (Kill(500, 100),), (Publish(0, "p1", 4),))
     found = Result("one", ("P1",), "x", 0, 1, 0.5, small, 3.25)
-    page = table(mutants, {"one": found, "two": Result("two", (), "", 0, 9, 4.0)})
+    page = format_evidence_table(mutants, {"one": found, "two": Result("two", (), "", 0, 9, 4.0)})
 
     assert "| one | o | P1 | 1 | 0.5 | 1 / 4 / 2.5 |" in page
     assert "| two | t | **survived** | 9 | 4.0 | - |" in page

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from refjs.stream.duplicate_window import DuplicateWindow
-from sim.mutants.coverage import Counts, Survey, sampled, table
+from sim.mutants.coverage import Counts, Survey, format_coverage_table, sample_mutants
 from sim.mutants.operators import mutants_of
 from sim.mutants.patch import Edit, Mutant, load
 from sim.mutants.probes import Probes
@@ -45,10 +45,10 @@ def test_probes_record_reached_mutants_without_changing_behaviour() -> None:
     boundaries = {each.name for each in faults if each.operator == "boundary" and each.function.endswith(".find")}
     probes, window = Probes(faults), DuplicateWindow(5)
 
-    with probes.watching() as early:
+    with probes.installed() as early:
         window.remember(b"a", 1, 0)
         assert window.find(b"a", 2) == 1
-    with probes.watching() as at_the_edge:
+    with probes.installed() as at_the_edge:
         window.find(b"a", 5)
 
     assert appending.name in early - at_the_edge
@@ -82,18 +82,18 @@ def test_table_shows_triggered_and_killed_counts_per_scenario() -> None:
     """Each mutant's row counts the runs that it changed and the runs that killed it. The totals come last."""
     rows = [Counts("one", "chaos", 5, 3, 1), Counts("other", "chaos", 5, 0, 0)]
 
-    *_, first, second, last = table(rows)
+    *_, first, second, last = format_coverage_table(rows)
 
     assert first.split() == ["3,", "1", "of", "5", "one"]
     assert second.split() == ["0,", "0", "of", "5", "other"]
     assert last == "chaos: of 2 mutants, 50 % are triggered and 50 % are killed"
-    *_, together = table([*rows, Counts("other", "fuzz", 5, 1, 0)])
+    *_, together = format_coverage_table([*rows, Counts("other", "fuzz", 5, 1, 0)])
     assert together == "together: of 2 mutants, 100 % are triggered and 50 % are killed"
 
 
 def test_a_sample_is_the_same_each_time() -> None:
     """A stable sample allows earlier results to be reused."""
-    names = [each.name for each in sampled(["refjs.stream.duplicate_window"], 10)]
+    names = [each.name for each in sample_mutants(["refjs.stream.duplicate_window"], 10)]
 
     assert len({*names}) == len(names) == 10
-    assert names == [each.name for each in sampled(["refjs.stream.duplicate_window"], 10)]
+    assert names == [each.name for each in sample_mutants(["refjs.stream.duplicate_window"], 10)]

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from sim.mutants.operators import mutants_of, sample
-from sim.mutants.patch import Source, source_of
+from sim.mutants.operators import mutants_of, sample_mutants
+from sim.mutants.patch import Source, module_source
 from tests.tools.mutants import CENTRAL, EQUIVALENT, equivalent
 
 SOURCE = '''"""A module."""
@@ -36,8 +36,8 @@ def test_mutants_change_logic_but_not_assertions_or_messages() -> None:
 
 def test_every_mutant_is_distinct() -> None:
     """Names, identities and sources are unique, and each source compiles with unchanged line numbers."""
-    mutants, source = mutants_of("refjs.stream.expiry"), source_of("refjs.stream.expiry")
-    texts = {source.edited([mutant.edit]) for mutant in mutants if mutant.edit}
+    mutants, source = mutants_of("refjs.stream.expiry"), module_source("refjs.stream.expiry")
+    texts = {source.with_edits([mutant.edit]) for mutant in mutants if mutant.edit}
 
     assert len({each.name for each in mutants}) == len({each.identity for each in mutants}) == len(texts) > 50
     assert len(texts) == len(mutants)
@@ -67,5 +67,5 @@ def test_sample_depends_only_on_its_seed() -> None:
     """The same seed draws the same mutants, and another seed draws others. A sample is at most the whole set."""
     module = "refjs.stream.duplicate_window"
 
-    assert sample(module, 9, 1) == sample(module, 9, 1) != sample(module, 9, 2)
-    assert sample(module, 0, 1) == sample(module, 5000, 2) == mutants_of(module)
+    assert sample_mutants(module, 9, 1) == sample_mutants(module, 9, 1) != sample_mutants(module, 9, 2)
+    assert sample_mutants(module, 0, 1) == sample_mutants(module, 5000, 2) == mutants_of(module)

@@ -25,12 +25,12 @@ from sim.mutants.patch import (
     Source,
     TimeLimitError,
     applied,
-    code_of,
+    function_code,
     load,
-    locate,
-    path_of,
+    locate_patch,
+    module_path,
+    module_source,
     read_patches,
-    source_of,
     time_limit,
 )
 from tests.hunting.broken_rules import BROKEN
@@ -50,12 +50,12 @@ def total(one, other):
 
 @cache
 def without_prose(module: str) -> bytes:
-    return source_of(module).without_prose()
+    return module_source(module).without_comments()
 
 
 @cache
 def words_of_the_core() -> frozenset[str]:
-    files = path_of("refjs.core_build").parent.glob("[!m]*/**/*.py")
+    files = module_path("refjs.core_build").parent.glob("[!m]*/**/*.py")
     return frozenset(word for file in files for word in re.findall(r"(?:\.|def )(\w+)", file.read_text()))
 
 
@@ -67,9 +67,9 @@ def instructions(code: CodeType) -> list[dis.Instruction]:
 @pytest.mark.parametrize("patch", [patch for patch in PATCHES if not patch.switch], ids=lambda patch: patch.name)
 def test_every_patch_applies_to_the_current_source(patch: Patch) -> None:
     """A patch changes code and not prose. It uses no removed name, because a NameError would look like a kill."""
-    mutant, source = locate(patch), source_of(patch.module)
+    mutant, source = locate_patch(patch), module_source(patch.module)
     assert mutant.edit is not None
-    code = code_of(compile(source.edited([mutant.edit]), patch.module, "exec"), mutant.function)
+    code = function_code(compile(source.with_edits([mutant.edit]), patch.module, "exec"), mutant.function)
     known, used = vars(builtins) | vars(import_module(patch.module)), instructions(code)
     imports = re.findall(r"from (\S+) import (\w+)", mutant.after)
 
@@ -102,17 +102,19 @@ def test_catalogues_have_unique_names_and_valid_scenarios() -> None:
 )
 def test_comments_docstrings_and_line_breaks_do_not_matter(patch: Patch, expected: list[str]) -> None:
     """The text is found in the code even if the prose repeats it or a comment interrupts it."""
-    edit = locate(patch, source=SMALL).edit
+    edit = locate_patch(patch, source=SMALL).edit
     assert edit is not None
 
-    assert [ast.unparse(node) for node in Source(SMALL.edited([edit]).decode()).functions[0][1].body[1:]] == expected
+    assert [
+        ast.unparse(node) for node in Source(SMALL.with_edits([edit]).decode()).functions[0][1].body[1:]
+    ] == expected
 
 
 def test_patches_of_one_function_combine_and_are_undone() -> None:
     """Code that has already imported the function sees both bugs, and only inside the block."""
     renumbering = Patch(WINDOW, function="DuplicateWindow.remember", insert="seq = 7")
     window = DuplicateWindow(5)
-    with applied(locate(Patch(WINDOW, APPENDING["sound"], "pass")), locate(renumbering)):
+    with applied(locate_patch(Patch(WINDOW, APPENDING["sound"], "pass")), locate_patch(renumbering)):
         window.remember(b"a", 1, 0)
     window.remember(b"b", 2, 0)
 

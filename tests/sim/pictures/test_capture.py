@@ -15,7 +15,7 @@ from sim.pictures.figures import holdings, logs
 from sim.plans.plan import Plan
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import run
-from sim.world.message_text import of_client, of_peer, of_raft
+from sim.world.message_text import label_client_data, label_peer_message, label_raft_message
 
 N1: Final = ServerId("n1")
 N2: Final = ServerId("n2")
@@ -75,9 +75,9 @@ def test_capture_records_lost_and_duplicated_packets() -> None:
 )
 def test_raft_messages_have_a_kind_and_a_description(message: Message, kind: str, says: str) -> None:
     """A Raft message has a kind, and a description of what it carries."""
-    assert of_raft(message).kind == kind
-    assert says in of_raft(message).text
-    assert of_peer(GroupMessage("g", message)).text == f"g: {of_raft(message).text}"
+    assert label_raft_message(message).kind == kind
+    assert says in label_raft_message(message).text
+    assert label_peer_message(GroupMessage("g", message)).text == f"g: {label_raft_message(message).text}"
 
 
 @pytest.mark.parametrize(
@@ -93,10 +93,10 @@ def test_raft_messages_have_a_kind_and_a_description(message: Message, kind: str
 )
 def test_client_traffic_is_classified_and_shown_on_one_line(data: bytes, kind: str) -> None:
     """Traffic between clients and servers is shown verbatim, on one line."""
-    assert of_client(data).kind == kind
-    assert "\n" not in of_client(data).text
+    assert label_client_data(data).kind == kind
+    assert "\n" not in label_client_data(data).text
 
 
 def test_gossip_message_is_shown_by_name_only() -> None:
     """Messages that servers use to learn about each other are shown by name, without their contents."""
-    assert of_peer(InterestHeartbeat(N1, 1, 2)).text == "interest heartbeat"
+    assert label_peer_message(InterestHeartbeat(N1, 1, 2)).text == "interest heartbeat"

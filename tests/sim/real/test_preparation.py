@@ -14,20 +14,20 @@ from refjs.server.conf.parser import parse_text
 from refjs.types.rng import Rng
 from sim import faults as f
 from sim.bad_input import BadInputError
-from sim.checkers.scope import not_checked
+from sim.checkers.scope import unchecked_properties
 from sim.clients.info_responses import Peer, Placement
 from sim.histories.history import History
 from sim.histories.records import Began, Completed, Ended, Mark, Marked, Outcome, Reading
 from sim.plans.actions import AddStream, Crash, Play, default_workload
 from sim.plans.plan import Plan, check, load_plan
-from sim.real.configuration import read_tuning, render
+from sim.real.configuration import read_tuning, render_server_config
 from sim.real.monitoring import StreamDetail
-from sim.real.playable import playable, readable
+from sim.real.playable import playable_plan, with_allow_direct
 from sim.real.processes import RealHost, Store, Supervisor
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.run_checks import check_run
 from sim.scenarios.scenario import generate_plan
-from sim.world.disk_corruption import files_of, flip_bits
+from sim.world.disk_corruption import files_of_kind, flip_bits
 from sim.world.releases import Release
 from sim.world.settings import ServerSettings
 from sim.world.setup import Setup
@@ -49,7 +49,7 @@ def test_fault_unsupported_on_real_servers_is_listed_with_a_substitute() -> None
     """A clock fault is dropped, and a power failure becomes a kill of each target."""
     faults = f.Kill(1, 1), f.ClockDrift(2, 1), f.PowerFailure(3, 5, ("n1", "n2"))
 
-    plan, omitted = playable(Plan(10, 20, faults, default_workload()), can_upgrade=False)
+    plan, omitted = playable_plan(Plan(10, 20, faults, default_workload()), can_upgrade=False)
 
     assert plan.faults == (f.Kill(1, 1), f.Kill(3, 5, "n1"), f.Kill(3, 5, "n2"))
     assert [(each.step, each.instead) for each in omitted] == [
@@ -62,22 +62,22 @@ def test_an_upgrade_needs_a_second_command() -> None:
     """Without a second command, an upgrade is listed and played as a rolling restart."""
     plan = Plan(10, 20, (f.Upgrade(1, 6, ("n1", "n2"), Release.SAFE, 2),), default_workload())
 
-    assert playable(plan, can_upgrade=True)[0].faults == plan.faults
-    assert playable(plan, can_upgrade=False)[0].faults == (f.RollingRestart(1, 6, ("n1", "n2"), 2),)
+    assert playable_plan(plan, can_upgrade=True)[0].faults == plan.faults
+    assert playable_plan(plan, can_upgrade=False)[0].faults == (f.RollingRestart(1, 6, ("n1", "n2"), 2),)
 
 
 def test_the_steps_of_a_dropped_client_are_dropped_too() -> None:
     """The played plan does not refer to a client that runs conformance scripts."""
     clients = (*default_workload(), Play(0, "s", ("streams/*",)), Crash(5, "s", 1))
 
-    plan, omitted = playable(Plan(10, 20, (f.SlowClient(1, 1, "s"),), clients), can_upgrade=False)
+    plan, omitted = playable_plan(Plan(10, 20, (f.SlowClient(1, 1, "s"),), clients), can_upgrade=False)
 
     assert (plan.clients, plan.faults, len(omitted)) == (default_workload(), (), 2)
 
 
 def test_real_servers_get_their_full_election_timeouts() -> None:
     """A plan for shortened timeouts gets the normal deadlines, and a recovery phase that is long enough for them."""
-    plan, _ = playable(Plan(1_000, 5_000, (), default_workload(), Setup(quicker=10)), can_upgrade=False)
+    plan, _ = playable_plan(Plan(1_000, 5_000, (), default_workload(), Setup(quicker=10)), can_upgrade=False)
 
     assert (plan.setup, plan.end_ms) == (Setup(), 36_000)
 
@@ -86,12 +86,12 @@ def test_real_servers_get_their_full_election_timeouts() -> None:
 def test_plan_adapted_for_real_servers_is_still_valid(name: str) -> None:
     """Removing steps from a generated plan leaves a valid plan."""
     for seed in range(5):
-        check(playable(generate_plan(SCENARIOS[name], seed), can_upgrade=False)[0])
+        check(playable_plan(generate_plan(SCENARIOS[name], seed), can_upgrade=False)[0])
 
 
 def test_streams_allow_direct_gets_unless_they_are_mirrored() -> None:
     """A mirror must not inherit the right to answer for its origin."""
-    actions = readable((AddStream(0, "A"), AddStream(0, "B", mirror="A")))
+    actions = with_allow_direct((AddStream(0, "A"), AddStream(0, "B", mirror="A")))
 
     assert [each.config for each in actions if isinstance(each, AddStream)] == [{}, {"allow_direct": True}]
 
@@ -102,7 +102,9 @@ def test_only_tuning_settings_are_taken_from_a_production_config(tmp_path: Path)
     tuning = read_tuning(tmp_path / "nats.conf")
     with closing(Supervisor()) as supervisor:
         host = RealHost(supervisor, "n1", tmp_path, (), str)
-        text = render(host, tuning.syncing("always"), ServerSettings(tags=("a",)), {"n1": 7, "n2": 8}, accounts=False)
+        text = render_server_config(
+            host, tuning.syncing("always"), ServerSettings(tags=("a",)), {"n1": 7, "n2": 8}, accounts=False
+        )
 
     config = json.loads(text)
     assert parse_text(text, "", {}).keys() == config.keys()
@@ -130,7 +132,7 @@ def test_corruption_targets_the_right_nats_server_files(tmp_path: Path) -> None:
         (tmp_path / "jetstream" / name).write_bytes(b"data")
     store = Store(tmp_path)
 
-    assert {kind: files_of(store, kind) for kind in classes} == classes
+    assert {kind: files_of_kind(store, kind) for kind in classes} == classes
     flip_bits(store, Rng(1), f.FileClass.META, 1)
     assert [name for name in names if store.read(name) != b"data"] == classes[f.FileClass.META]
 
@@ -146,7 +148,7 @@ def test_stale_reads_are_not_checked_on_real_servers() -> None:
             Completed(3, "c", 1, Outcome.OK),
             Ended(4, 0, 0),
         ]
-        return "P15" in not_checked(check_run(History(records=records)))
+        return "P15" in unchecked_properties(check_run(History(records=records)))
 
     assert (unchecked(real=True), unchecked(real=False)) == (True, False)
 
@@ -158,7 +160,7 @@ def test_example_plans_run_unchanged_on_real_servers(path: Path) -> None:
     check(plan)
 
     assert plan.scenario in SCENARIOS
-    assert playable(plan, can_upgrade=False) == (plan, [])
+    assert playable_plan(plan, can_upgrade=False) == (plan, [])
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,7 @@ import pytest
 from refjs.testing.peer import RealServer
 from refjs.types.units import MINUTE, SECOND
 from sim.whatif.inputs import FILE_BYTES_MAX, read_files
-from sim.whatif.settings import BadSettingsError, Consumer, Provenance, Settings, duration_text
+from sim.whatif.settings import BadSettingsError, Consumer, Provenance, Settings, format_short_duration
 from tests.support import toolchains
 
 FILES: Final = Path(__file__).parent / "files"
@@ -156,7 +156,13 @@ def test_unreadable_files_and_too_few_servers_are_refused(tmp_path: Path) -> Non
 
 def test_duration_text_drops_zero_units() -> None:
     """Only units that are zero are dropped."""
-    assert [duration_text(each * SECOND) for each in (10, 90, 120, 600, 3_600)] == ["10s", "1m30s", "2m", "10m", "1h"]
+    assert [format_short_duration(each * SECOND) for each in (10, 90, 120, 600, 3_600)] == [
+        "10s",
+        "1m30s",
+        "2m",
+        "10m",
+        "1h",
+    ]
 
 
 @pytest.mark.interop

@@ -10,8 +10,8 @@ from nacl.exceptions import BadSignatureError
 from nacl.signing import VerifyKey
 
 from refjs.account.claims.claim_fields import ClaimsError
-from refjs.account.claims.claim_token import read_account, read_activation, read_operator, read_user
-from refjs.account.claims.jwt import encode_part, read_token, write_token
+from refjs.account.claims.claim_token import read_account_jwt, read_activation_jwt, read_operator_jwt, read_user_jwt
+from refjs.account.claims.jwt import decode_jwt, encode_base64url, encode_jwt
 from refjs.account.config import JetStreamLimits, MapTarget, ResponseRule, ResponseType, SubjectRule
 from refjs.testing.identities import (
     JETSTREAM,
@@ -40,7 +40,7 @@ def altered(text: str, part: int, change: dict[str, object]) -> str:
     """Return the token with members of its header (0) or payload (1) replaced, and its signature kept."""
     parts = text.split(".")
     members = json.loads(_decoded(parts[part]))
-    parts[part] = encode_part(json.dumps({**members, **change}).encode())
+    parts[part] = encode_base64url(json.dumps({**members, **change}).encode())
     return ".".join(parts)
 
 
@@ -53,7 +53,7 @@ def test_the_claims_of_a_signed_token_are_read() -> None:
     """A token's issuer, subject, name, times, tags and kind are read as they were signed."""
     account, user = account_key(), user_key()
     text = user_token(user, account, name="ann", claims={"exp": 9, "nbf": 3, "iat": 5, "aud": "a"}, tags=["x", "y"])
-    claims = read_token(text, verify)
+    claims = decode_jwt(text, verify)
     assert (claims.issuer, claims.subject, claims.name, claims.kind) == (account.public, user.public, "ann", "user")
     assert (claims.expires, claims.not_before, claims.issued_at, claims.audience) == (9, 3, 5, "a")
     assert claims.tags == ("x", "y")
@@ -75,7 +75,7 @@ def test_altered_token_header_is_rejected(change: dict[str, object], reason: str
     """A token is rejected if it has another algorithm or type, or if its header was changed after signing."""
     text = altered(user_token(user_key(), account_key()), 0, change)
     with pytest.raises(ClaimsError, match=reason):
-        read_token(text, verify)
+        decode_jwt(text, verify)
 
 
 @pytest.mark.req("PRO-AUT-004")
@@ -84,7 +84,7 @@ def test_altered_claims_are_refused(change: dict[str, object]) -> None:
     """A token whose claims were changed after it was signed is refused."""
     text = altered(user_token(user_key(), account_key()), 1, change)
     with pytest.raises(ClaimsError, match="signature verification"):
-        read_token(text, verify)
+        decode_jwt(text, verify)
 
 
 @pytest.mark.parametrize(
@@ -96,13 +96,13 @@ def test_altered_claims_are_refused(change: dict[str, object]) -> None:
         ("!.b.c", "illegal base64 data"),
         ("a.b.c", "illegal base64 data"),
         ("YWJj.b.c", "invalid character"),
-        (f"{encode_part(b'[]')}.b.c", "cannot read a array as an object"),
+        (f"{encode_base64url(b'[]')}.b.c", "cannot read a array as an object"),
     ],
 )
 def test_malformed_token_is_rejected_with_a_reason(text: str, reason: str) -> None:
     """Text that is not a JWT is rejected with a reason."""
     with pytest.raises(ClaimsError, match=reason):
-        read_token(text, verify)
+        decode_jwt(text, verify)
 
 
 @pytest.mark.parametrize(
@@ -120,23 +120,23 @@ def test_malformed_token_is_rejected_with_a_reason(text: str, reason: str) -> No
 def test_signed_token_with_invalid_claims_is_rejected(payload: dict[str, object], reason: str) -> None:
     """Claims with an invalid issuer, a newer version or a field of the wrong type are rejected even if signed."""
     with pytest.raises(ClaimsError, match=reason):
-        read_token(write_token(json.dumps(payload).encode(), account_key().sign), verify)
+        decode_jwt(encode_jwt(json.dumps(payload).encode(), account_key().sign), verify)
 
 
 @pytest.mark.req("PRO-AUT-004")
 def test_token_signed_by_wrong_kind_of_issuer_is_rejected() -> None:
     """An operator's token is signed by an operator, an account's by an operator or account, a user's by an account."""
     operator, account, user = operator_key(), account_key(), user_key()
-    assert read_operator(operator_token(operator), verify).claims.issuer == operator.public
-    assert read_account(account_token(account, account), verify).claims.issuer == account.public
+    assert read_operator_jwt(operator_token(operator), verify).claims.issuer == operator.public
+    assert read_account_jwt(account_token(account, account), verify).claims.issuer == account.public
     with pytest.raises(ClaimsError, match="wrong issuer"):
-        read_operator(token("operator", operator.public, account, {}), verify)
+        read_operator_jwt(token("operator", operator.public, account, {}), verify)
     with pytest.raises(ClaimsError, match="wrong issuer"):
-        read_account(account_token(account, user), verify)
+        read_account_jwt(account_token(account, user), verify)
     with pytest.raises(ClaimsError, match="wrong issuer"):
-        read_user(user_token(user, operator), verify)
+        read_user_jwt(user_token(user, operator), verify)
     with pytest.raises(ClaimsError, match="not user claim"):
-        read_user(account_token(account, operator), verify)
+        read_user_jwt(account_token(account, operator), verify)
 
 
 @pytest.mark.req("PRO-AUT-004", "PRO-AUT-010")
@@ -144,7 +144,7 @@ def test_account_claims_are_parsed() -> None:
     """Limits, exports, imports, mappings and permissions are parsed into the types that the configuration uses."""
     signer, other = account_key(), account_key().public
     tier = {"mem_storage": 0, "disk_storage": 7, "streams": 2, "consumer": 3}
-    claims = read_account(
+    claims = read_account_jwt(
         account_token(
             signer,
             signer,
@@ -177,7 +177,12 @@ def test_account_claims_are_parsed() -> None:
     assert claims.mappings[0].targets == (MapTarget("b"), MapTarget("c", 30, "x"))
     assert claims.default_permissions.publish == SubjectRule(None, ("d",))
     assert claims.default_permissions.responses == ResponseRule(2, 3)
-    assert (claims.revokes(other, 60), claims.revokes(other, 61), claims.revokes("U", 50), claims.revokes("U", 51)) == (
+    assert (
+        claims.is_user_revoked(other, 60),
+        claims.is_user_revoked(other, 61),
+        claims.is_user_revoked("U", 50),
+        claims.is_user_revoked("U", 51),
+    ) == (
         True,
         False,
         True,
@@ -191,21 +196,23 @@ def test_plain_and_scoped_signing_keys_are_parsed() -> None:
     account, plain, scoped = account_key(), account_key().public, account_key().public
     template = {"pub": {"allow": ["x.{{name()}}"]}, "subs": 3, "data": -1, "payload": -1}
     keys = [plain, {"kind": "user_scope", "key": scoped, "role": "r", "template": template}]
-    claims = read_account(account_token(account, account, signing_keys=keys), verify)
-    assert [claims.may_sign(key) for key in (account.public, plain, scoped, user_key().public)] == [True] * 3 + [False]
+    claims = read_account_jwt(account_token(account, account, signing_keys=keys), verify)
+    assert [claims.is_authorized_signer(key) for key in (account.public, plain, scoped, user_key().public)] == [
+        True
+    ] * 3 + [False]
     scope = claims.signing_keys[scoped]
     assert claims.signing_keys[plain] is None
     assert scope is not None
     assert (scope.permissions.publish.allow, scope.max_subscriptions) == (("x.{{name()}}",), 3)
     with pytest.raises(ClaimsError, match="unknown scope else"):
-        read_account(account_token(account, account, signing_keys=[{"kind": "else"}]), verify)
+        read_account_jwt(account_token(account, account, signing_keys=[{"kind": "else"}]), verify)
 
 
 @pytest.mark.req("PRO-AUT-004", "PRO-AUT-011")
 def test_user_claims_are_parsed() -> None:
     """Permissions, limits, source networks, times, connection types and the bearer flag are parsed."""
     account = account_key()
-    user = read_user(
+    user = read_user_jwt(
         user_token(
             user_key(),
             account,
@@ -229,7 +236,7 @@ def test_user_claims_are_parsed() -> None:
     assert limits.sources == ("10.0.0.0/8", "::1/128")
     assert [(each.start, each.end) for each in limits.times] == [(8 * 3600, 17 * 3600 + 30 * 60 + 5)]
     assert (limits.times_location, limits.connection_types) == ("Europe/Berlin", ("WEBSOCKET",))
-    older = read_user(user_token(user_key(), account, src="10.0.0.0/8, 1.2.3.4/32", issuer_account="A"), verify)
+    older = read_user_jwt(user_token(user_key(), account, src="10.0.0.0/8, 1.2.3.4/32", issuer_account="A"), verify)
     assert (older.limits.sources, older.account) == (("10.0.0.0/8", "1.2.3.4/32"), "A")
 
 
@@ -237,7 +244,7 @@ def test_user_claims_are_parsed() -> None:
 def test_activation_claims_are_parsed() -> None:
     """An activation states the subject that may be imported and the account on whose behalf it was signed."""
     body: dict[str, object] = {"subject": "a.>", "kind": "service", "issuer_account": "A"}
-    activation = read_activation(token("activation", "B", account_key(), body), verify)
+    activation = read_activation_jwt(token("activation", "B", account_key(), body), verify)
     assert (activation.subject, activation.is_service, activation.issuer_account) == ("a.>", True, "A")
 
 
@@ -245,7 +252,7 @@ def test_activation_claims_are_parsed() -> None:
 def test_invalid_time_of_day_is_rejected(clock: str) -> None:
     """A user token is rejected if a time of day is not a valid HH:MM:SS."""
     with pytest.raises(ClaimsError, match="invalid time of day"):
-        read_user(user_token(user_key(), account_key(), times=[{"start": clock, "end": "10:00:00"}]), verify)
+        read_user_jwt(user_token(user_key(), account_key(), times=[{"start": clock, "end": "10:00:00"}]), verify)
 
 
 @pytest.mark.req("PRO-AUT-004")
@@ -254,7 +261,7 @@ def test_version_1_tokens_are_read_as_version_2_claims() -> None:
     account, signer, user = account_key(), account_key(), user_key()
     body = {"src": "10.0.0.0/8, 192.0.2.0/24", "max": 7, "pub": {"allow": ["a"]}, "issuer_account": signer.public}
     text = first_version_token("user", user.public, signer, body, tags=["x"], issuer_account=account.public)
-    known = read_user(text, verify)
+    known = read_user_jwt(text, verify)
     assert (known.account, known.claims.tags, known.claims.kind) == (account.public, ("x",), "user")
     assert known.limits.sources == ("10.0.0.0/8", "192.0.2.0/24")
     assert known.limits.permissions.publish.allow == ("a",)
@@ -262,9 +269,9 @@ def test_version_1_tokens_are_read_as_version_2_claims() -> None:
 
     later: dict[str, object] = {"mappings": {"a": [{"subject": "b"}]}, "default_permissions": {"pub": {"deny": ["a"]}}}
     text = first_version_token("account", account.public, operator_key(), {"limits": {"conn": 5, **JETSTREAM}, **later})
-    claimed = read_account(text, verify)
+    claimed = read_account_jwt(text, verify)
     assert (claimed.limits.shared.max_connections, claimed.limits.jetstream, claimed.mappings) == (5, None, ())
     assert claimed.default_permissions.publish.deny == ()
 
     text = first_version_token("activation", account.public, signer, {"subject": "q", "type": "service"})
-    assert read_activation(text, verify).is_service
+    assert read_activation_jwt(text, verify).is_service

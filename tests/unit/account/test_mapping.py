@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from refjs.account.config import MappingConfig, MapTarget
-from refjs.account.mapping import find_mapping_fault, make_mappings
+from refjs.account.mapping import find_mapping_error, make_mappings
 from refjs.types.rng import Rng
 
 _HALVES = MappingConfig("a", (MapTarget("b", 50), MapTarget("c", 30)))
@@ -60,7 +60,7 @@ def test_message_is_mapped_to_a_destination_or_keeps_its_subject(weights: list[i
     mappings = make_mappings([config], "")
     assert mappings is not None
 
-    assert find_mapping_fault(config) == ""
+    assert find_mapping_error(config) == ""
     assert mappings.apply(b"a", Rng(seed)).decode() in {"a", *(t.subject for t in targets if t.weight)}
 
 
@@ -87,4 +87,4 @@ def test_invalid_mapping_is_rejected_with_nats_server_text(config: MappingConfig
 
     An empty destination, which breaks nats-server, is rejected too.
     """
-    assert find_mapping_fault(config) == expected
+    assert find_mapping_error(config) == expected

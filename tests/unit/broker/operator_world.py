@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import final
 
-from refjs.account.claims.jwt import encode_part
+from refjs.account.claims.jwt import encode_base64url
 from refjs.account.config import SecurityConfig, TrustConfig
 from refjs.account.external_services import ClaimStore, ExternalServices, MemoryClaims
 from refjs.engine.options import BrokerOptions
@@ -61,7 +61,7 @@ def login(server: VirtualServer, token: str, signer: Key | None, **options: obje
     info = json.loads(client.receive().removeprefix(b"INFO "))
     asked = {"verbose": False, "headers": True, "no_responders": True, "protocol": 1, "jwt": token, **options}
     if signer is not None:
-        asked["sig"] = encode_part(signer.sign(info["nonce"].encode()))
+        asked["sig"] = encode_base64url(signer.sign(info["nonce"].encode()))
     client.send(b"CONNECT " + json.dumps(asked).encode() + b"\r\n")
     return client
 

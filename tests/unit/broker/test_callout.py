@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from refjs.account.claims.jwt import decode_part
-from refjs.account.claims.nkey import Role, is_public
+from refjs.account.claims.jwt import decode_base64url
+from refjs.account.claims.nkey import Role, is_public_key
 from refjs.account.config import AccountConfig, CalloutConfig, SecurityConfig, UserConfig
 from refjs.account.external_services import ExternalServices
-from refjs.broker.monitoring.user_info import user_info
+from refjs.broker.monitoring.user_info import user_info_json
 from refjs.engine.options import BrokerOptions
 from refjs.server.identity import ServerKeys
 from refjs.server.machine.crypto import LibraryCrypto
@@ -50,7 +50,7 @@ class Service:
             opened = self.keys.unseal(body, xkey)
             assert opened is not None
             body = opened
-        claims: Body = json.loads(decode_part(body.decode().split(".")[1]))
+        claims: Body = json.loads(decode_base64url(body.decode().split(".")[1]))
         return words[3], claims
 
     def answer(self, reply: bytes, body: bytes) -> None:
@@ -123,7 +123,7 @@ def test_request_describes_server_client_and_connect_options() -> None:
     )
     assert (request["iat"], request["exp"]) == (NOW, NOW + 1)
     assert body["server_id"] == {"name": "S", "host": "0.0.0.0", "id": keys.public, "version": DEFAULT.release}
-    assert is_public(str(body["user_nkey"]), Role.USER)
+    assert is_public_key(str(body["user_nkey"]), Role.USER)
     info = {"host": "127.0.0.1", "id": client.conn, "user": "bob", "name": "n", "kind": "Client", "type": "nats"}
     assert body["client_info"] == info
     connect = {"user": "bob", "pass": "x", "name": "n", "lang": "py", "version": "1", "protocol": 1}
@@ -149,7 +149,7 @@ def test_response_sets_the_account_permissions_and_limits() -> None:
     )
     assert received.startswith(expected)
     assert json.loads(received.partition(b"INFO ")[2])["remote_account"] == "APP"
-    assert '"user":"ann","account":"APP","account_name":"APP","user_name":"ann"' in user_info(
+    assert '"user":"ann","account":"APP","account_name":"APP","user_name":"ann"' in user_info_json(
         server.broker.engine.router.connections[client.conn], NOW * SECOND
     )
 

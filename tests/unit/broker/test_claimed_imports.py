@@ -77,7 +77,7 @@ def test_import_follows_changes_to_the_exporters_claims() -> None:
     ):
         text = pair.token(list(exports))
         store.replace((*pair.world.kept.items(), (pair.exporter.public, text)))
-        claimed.saved(pair.exporter.public, text)
+        claimed.apply_saved_jwt(pair.exporter.public, text)
         pair.publish(server)
         assert client.receive() == expected
 

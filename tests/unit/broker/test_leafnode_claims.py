@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from refjs.account.claims.jwt import encode_part
+from refjs.account.claims.jwt import encode_base64url
 from refjs.engine.events import CloseConnection, Effect, LeafOpened, LeafReceived, Send
 from refjs.testing.identities import UNLIMITED, Key, user_key
 from refjs.testing.virtual import VirtualServer
@@ -26,7 +26,7 @@ def came(server: VirtualServer, token: str, key: Key) -> bytes:
     """Return the response to a leaf node that presents ``token`` and signs the nonce with ``key``."""
     broker, now = server.broker, server.now
     greeting = json.loads(sent(broker.step(LeafOpened(LEAF, "leaf", 1), now)).removeprefix(b"INFO "))
-    record = {"name": "leaf", "jwt": token, "sig": encode_part(key.sign(greeting["nonce"].encode()))}
+    record = {"name": "leaf", "jwt": token, "sig": encode_base64url(key.sign(greeting["nonce"].encode()))}
     return sent(broker.step(LeafReceived(LEAF, [Connect(json.dumps(record).encode())]), now))
 
 

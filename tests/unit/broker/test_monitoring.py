@@ -7,11 +7,11 @@ import json
 import pytest
 
 from refjs.account.config import GLOBAL
-from refjs.broker.monitoring.events import next_statsz
-from refjs.broker.monitoring.page_source import in_seconds, ratio, span
+from refjs.broker.monitoring.events import next_statsz_time
+from refjs.broker.monitoring.page_source import format_ratio, format_seconds, format_time_span
 from refjs.engine.options import BrokerOptions
 from refjs.testing.virtual import EPOCH, VirtualClient, VirtualServer
-from refjs.types.json_members import laid_out
+from refjs.types.json_members import indent_json
 from refjs.types.units import MILLISECOND, SECOND
 
 HOUR = 3600 * SECOND
@@ -140,21 +140,27 @@ def test_statsz_interval_backs_off_to_ten_seconds() -> None:
     """STATSZ is sent a quarter of a second after the start, then after 1, 2, 4 and 8 s, then every 10 s."""
     times, now = [], EPOCH
     for _ in range(7):
-        now = next_statsz(EPOCH, now)
+        now = next_statsz_time(EPOCH, now)
         times.append((now - EPOCH) // MILLISECOND)
     assert times == [250, 1_250, 3_250, 7_250, 15_250, 25_250, 35_250]
-    assert next_statsz(EPOCH, EPOCH + HOUR) == EPOCH + HOUR + 5_250 * MILLISECOND
+    assert next_statsz_time(EPOCH, EPOCH + HOUR) == EPOCH + HOUR + 5_250 * MILLISECOND
 
 
 def test_ratios_and_durations_are_formatted_for_monitoring() -> None:
     """Ratios have at most four decimals, and time spans are in whole seconds."""
-    assert [ratio(*pair) for pair in ((0, 0), (1, 2), (5, 12), (4, 2), (1, 30_000))] == ["0", "0.5", "0.4166", "2", "0"]
-    assert [in_seconds(n * MILLISECOND) for n in (2_000, 50, 1_500)] == ["2", "0.05", "1.5"]
-    assert [span(s * SECOND) for s in (0, 59, 3_600, 90_061)] == ["0s", "59s", "1h0m0s", "1d1h1m1s"]
-    assert span(366 * 24 * HOUR) == "1y1d0h0m0s"
+    assert [format_ratio(*pair) for pair in ((0, 0), (1, 2), (5, 12), (4, 2), (1, 30_000))] == [
+        "0",
+        "0.5",
+        "0.4166",
+        "2",
+        "0",
+    ]
+    assert [format_seconds(n * MILLISECOND) for n in (2_000, 50, 1_500)] == ["2", "0.05", "1.5"]
+    assert [format_time_span(s * SECOND) for s in (0, 59, 3_600, 90_061)] == ["0s", "59s", "1h0m0s", "1d1h1m1s"]
+    assert format_time_span(366 * 24 * HOUR) == "1y1d0h0m0s"
 
 
 def test_json_is_indented_without_changing_values() -> None:
     """The indented JSON is the same as the output of ``json.dumps`` with an indent of 2."""
     text = '{"a":{},"b":[],"c":[1,{"d":"x,{\\"}: ["}],"e":null}'
-    assert laid_out(text) == json.dumps(json.loads(text), indent=2)
+    assert indent_json(text) == json.dumps(json.loads(text), indent=2)

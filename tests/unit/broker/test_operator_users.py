@@ -7,7 +7,7 @@ import json
 import pytest
 
 from refjs.account.claims.claim_fields import ClaimsError
-from refjs.account.claims.permission_errors import permission_faults
+from refjs.account.claims.permission_errors import find_permission_errors
 from refjs.account.config import Permissions, SubjectRule, TrustConfig
 from refjs.testing.identities import (
     UNLIMITED,
@@ -261,7 +261,7 @@ def test_jwt_with_an_invalid_permission_subject_is_rejected(side: str, entry: st
     assert enters(world.serve(), token, key) is (fault == "")
     rule = SubjectRule((), (entry,))
     claimed = Permissions(publish=rule) if side == "pub" else Permissions(subscribe=rule)
-    assert permission_faults(claimed) == ([fault] if fault else [])
+    assert find_permission_errors(claimed) == ([fault] if fault else [])
 
 
 @pytest.mark.req("PRO-AUT-011")

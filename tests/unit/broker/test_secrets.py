@@ -7,8 +7,8 @@ from collections.abc import Callable
 
 import pytest
 
-from refjs.account.claims.jwt import decode_part
-from refjs.account.claims.nkey import decode_public
+from refjs.account.claims.jwt import decode_base64url
+from refjs.account.claims.nkey import decode_public_key
 from refjs.account.config import (
     AccountConfig,
     CalloutConfig,
@@ -60,8 +60,8 @@ def _question(crypto: Crypto | None) -> tuple[bytes, bytes]:
     service.send(b"SUB $SYS.REQ.USER.AUTH 1\r\n")
     enter(server, "bob")
     head, _, token = service.receive().partition(b"\r\n")
-    user = json.loads(decode_part(token.split(b".")[1].decode()))["nats"]["user_nkey"]
-    return head.split()[3], decode_public(user)[1]
+    user = json.loads(decode_base64url(token.split(b".")[1].decode()))["nats"]["user_nkey"]
+    return head.split()[3], decode_public_key(user)[1]
 
 
 def _inbox(crypto: Crypto | None) -> bytes:

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from refjs.cluster.bootstrap import Bootstrap
-from refjs.cluster.hello import NOT_REFJS_TEXT, Hello, why_not
+from refjs.cluster.hello import NOT_REFJS_TEXT, Hello, incompatibility_reason
 
 
 class Talk:
@@ -34,7 +34,7 @@ class Talk:
         mind = self.minds[name]
         reached = [self.said[other] for other in there if other != name]
         positions = [self.said[other] if other in there else None for other in self.routes[name]]
-        members = mind.consider(reached, positions)
+        members = mind.choose_initial_members(reached, positions)
         if members:
             self.founded[name] = members
         self.said[name] = replace(self.said[name], initial_members=mind.initial_members)
@@ -78,13 +78,13 @@ def test_server_that_meets_an_existing_member_does_not_bootstrap() -> None:
     mind = Bootstrap("c")
     member = Hello("a", "a", jetstream=True, bootstrapped=True, initial_members=("a", "b", "c"))
     fresh = Hello("b", "b", jetstream=True, initial_members=("a", "b", "c"))
-    assert mind.consider([member, fresh], [member, fresh]) == ()
+    assert mind.choose_initial_members([member, fresh], [member, fresh]) == ()
 
 
 def test_servers_without_jetstream_are_not_initial_members() -> None:
     """A route to a server without JetStream does not count for the bootstrap."""
     other = Hello("b", "b")
-    assert Bootstrap("a").consider([other], [other]) == ("a",)
+    assert Bootstrap("a").choose_initial_members([other], [other]) == ("a",)
 
 
 OURS = Hello("IDA", "a", "C", route="h:8")
@@ -105,4 +105,4 @@ ALIKE = 'Remote server has a duplicate name: "a" is at h:7 and at h:8; give one 
 )
 def test_incompatible_route_is_rejected_with_a_reason(theirs: Hello, reason: str) -> None:
     """A route is accepted if the server name, protocol and cluster name are compatible, or else gets a reason."""
-    assert why_not(OURS, theirs) == reason
+    assert incompatibility_reason(OURS, theirs) == reason

@@ -8,7 +8,7 @@ from typing import get_args
 import pytest
 
 from refjs.cluster.events import PeerFound, PeerLost
-from refjs.cluster.hello import Hello, parse_hello, why_not
+from refjs.cluster.hello import Hello, incompatibility_reason, parse_hello
 from refjs.consumer.entries import ConsumerEntry
 from refjs.engine.cluster_view import ClusterView
 from refjs.replica.entries import GroupEntry
@@ -38,12 +38,12 @@ def test_a_server_of_0_2_0_joins_with_the_capabilities_that_it_has() -> None:
     """Version 0.2.0 announces no capabilities, and is known to read store format 4 and nothing newer."""
     theirs = _hello(version="2.15.3")
     assert theirs.capabilities == {FORMAT}
-    assert why_not(OURS, theirs) == ""
+    assert incompatibility_reason(OURS, theirs) == ""
 
 
 def test_a_server_of_0_1_0_is_refused_with_the_remedy() -> None:
     """Version 0.1.0 cannot read the log entries of store format 4, so its route is refused."""
-    reason = why_not(OURS, _hello(version="2.15.1"))
+    reason = incompatibility_reason(OURS, _hello(version="2.15.1"))
     assert reason.startswith('server "b" runs a version of refjs that is too old to form a cluster with "a"')
     assert "docs/run-the-server/upgrading.md" in reason
 
@@ -52,7 +52,7 @@ def test_capabilities_of_a_later_version_are_ignored() -> None:
     """A server that announces an unknown capability may join."""
     theirs = _hello(refjs_capabilities=[*(each.value for each in Capability), "from-a-later-version"])
     assert theirs.capabilities == ALL_CAPABILITIES
-    assert why_not(OURS, theirs) == ""
+    assert incompatibility_reason(OURS, theirs) == ""
 
 
 def test_a_server_has_the_capabilities_of_its_latest_handshake() -> None:

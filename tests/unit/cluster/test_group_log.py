@@ -80,6 +80,6 @@ def test_snapshot_replaces_committed_entries_not_yet_taken() -> None:
     group.raft.step(InstallSnapshot(B, A, 3, Snapshot(5, 3, Members((A, B)), b"state")), 9 * SECOND)
     group.raft.step(AppendEntries(B, A, 3, 5, 3, 6, [Entry(6, 3, EntryKind.NORMAL, b"new")]), 9 * SECOND)
     group.ready()
-    assert log.take_snapshot() == b"state"
-    assert log.take_snapshot() is None
+    assert log.take_snapshot_to_restore() == b"state"
+    assert log.take_snapshot_to_restore() is None
     assert log.take_committed() == [(6, "new")]

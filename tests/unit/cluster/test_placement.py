@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from refjs.cluster.messages import ServerStatus
-from refjs.cluster.placement import Candidate, Spread, choose, zone_of
+from refjs.cluster.placement import Candidate, Spread, choose, unique_tag_of
 from refjs.errors.table import INSUFFICIENT_RESOURCES, ApiError
 from refjs.types.config import Placement, StreamConfig
 from refjs.types.units import ServerId
@@ -83,7 +83,7 @@ def test_unique_tag_places_replicas_in_distinct_zones() -> None:
     assert choose(StreamConfig(num_replicas=2), servers, [], spread) == ["a", "c"]
     assert choose(StreamConfig(num_replicas=2), servers, ["b"], spread) == ["b", "c"]
     assert choose(StreamConfig(num_replicas=2), servers, ["a", "b"], spread) == ["a", "b"], "who has it stays"
-    assert choose(StreamConfig(), servers, [], spread, [zone_of(servers[0], spread)]) == ["c"]
+    assert choose(StreamConfig(), servers, [], spread, [unique_tag_of(servers[0], spread)]) == ["c"]
     assert reason(StreamConfig(num_replicas=3), servers, spread) == ", server tag not unique"
     asked = StreamConfig(num_replicas=2, placement=Placement(tags=["az:1"]))
     assert choose(asked, servers, [], spread) == ["a", "b"], "who names a zone means it"

@@ -95,7 +95,7 @@ def test_healthy_server_leads_if_others_are_disabled_or_damaged() -> None:
     client = net.connect("n3", "a")
     client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 3})
     net.crown("n1", STREAM)
-    net.nodes["n2"]._logs.note_damage(net.groups(STREAM)["n2"], "its index is damaged", ReplicaHealth.BROKEN)
+    net.nodes["n2"]._logs.mark_damaged(net.groups(STREAM)["n2"], "its index is damaged", ReplicaHealth.BROKEN)
     sleep(net, "n1")
     net.run(30 * SECOND)
     assert net.leader(STREAM) == "n3"

@@ -90,12 +90,12 @@ def test_snapshot_is_prepared_incrementally() -> None:
     replica = _filled(bodies)
     whole = replica.snapshot()
     parts = 1
-    while bodies.prepare(replica):
+    while bodies.prepare_snapshot_step(replica):
         parts += 1
         assert replica.snapshot() == whole
     assert parts > 3
     state = bodies.save(replica)
-    bodies.clean()
+    bodies.delete_unused_files()
     assert GroupBodies(disk, "g/shelf", None).restore(state, DEFAULT).snapshot() == whole
 
 
@@ -104,7 +104,7 @@ def test_snapshot_preparation_ends_under_sustained_publishing() -> None:
     bodies = GroupBodies(MemoryDisk(), "g/shelf", None)
     replica = _filled(bodies)
     parts = 0
-    while bodies.prepare(replica):
+    while bodies.prepare_snapshot_step(replica):
         parts += 1
         for _ in range(1100):
             replica.apply(Publish(b"s", 0, b"x", 3))
@@ -121,9 +121,9 @@ def test_secure_delete_erases_both_copies_of_a_relocated_message() -> None:
     store = replica.stream.store
     position = store.must_get(1).location
     while store.must_get(1).location == position:
-        assert bodies.prepare(replica)
+        assert bodies.prepare_snapshot_step(replica)
     replica.apply(DeleteMessage(1, 2, erases=True))
-    bodies.condemn(replica.erased)
+    bodies.mark_for_erasure(replica.erased)
     bodies.prepare_erasure(store)
     bodies.save(replica)
     bodies.finish_erasure(store)

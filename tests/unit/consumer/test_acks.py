@@ -33,7 +33,7 @@ def test_an_explicit_ack_settles_one_message() -> None:
     for second, (seq, settled) in enumerate([(1, [1]), (2, [2]), (1, [1]), (4, []), (0, []), (3, [3])], 2):
         assert ack(consumer, seq, seq, second) == settled
         assert floor(consumer)[2] == second
-    assert (consumer.outstanding(), consumer.deliveries, floor(consumer)) == ([], {}, (3, 3, 7))
+    assert (consumer.unacked_seqs(), consumer.deliveries, floor(consumer)) == ([], {}, (3, 3, 7))
     assert deliver(consumer, 1, 4, 2) == [(4, 4, 1)]
 
 

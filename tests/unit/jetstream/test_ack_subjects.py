@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from refjs.engine.options import BrokerOptions
-from refjs.jetstream.consumers.reply_subjects import read_delivered
+from refjs.jetstream.consumers.reply_subjects import parse_ack_subject
 from refjs.testing.virtual import VirtualClient, VirtualServer
 from refjs.wire import client as wire
 from tests.support.virtual_api import ask, received
@@ -70,7 +70,7 @@ def test_v2_ack_subjects_are_sent_when_enabled(domain: str, place: bytes) -> Non
 @pytest.mark.parametrize(("ts", "read"), [(b"-1", True), (b"-" + b"9" * 40, False), (b"9" * 5_000, False)])
 def test_ack_subject_timestamp_must_fit_in_64_bits(ts: bytes, *, read: bool) -> None:
     """The timestamp in an origin's delivery is accepted only if it can be stored."""
-    assert (read_delivered(b"$JS.ACK.O.C.1.1.1.%b.0" % ts) is not None) is read
+    assert (parse_ack_subject(b"$JS.ACK.O.C.1.1.1.%b.0" % ts) is not None) is read
 
 
 @pytest.mark.req("CON-PUL-006")

@@ -263,7 +263,7 @@ def _consumer(name: bytes, **state: object) -> bytes:
     """Return the backup record of a consumer."""
     zero = {"consumer_seq": 0, "stream_seq": 0}
     body = {"config": {"ack_policy": "explicit"}, "state": {"delivered": zero, "ack_floor": zero, **state}}
-    return archive.write_record(b"consumers/" + name, EPOCH, 0, 0, json.dumps(body).encode())
+    return archive.encode_record(b"consumers/" + name, EPOCH, 0, 0, json.dumps(body).encode())
 
 
 _TOO_FAR: Final = {"consumer_seq": 1, "stream_seq": (1 << 64) - 1}
@@ -279,7 +279,7 @@ _TOO_FAR: Final = {"consumer_seq": 1, "stream_seq": (1 << 64) - 1}
         (_consumer(b"C\r\nPING"), "invalid consumer name"),
         (_consumer(b""), "invalid consumer name"),
         (
-            archive.write_record(b"a 1 0\r\n\r\nPING\r\n", EPOCH, 1, 0, b"x"),
+            archive.encode_record(b"a 1 0\r\n\r\nPING\r\n", EPOCH, 1, 0, b"x"),
             "message sequence 1 has an invalid subject",
         ),
     ],
@@ -289,6 +289,6 @@ def test_backup_with_invalid_sequences_or_names_is_rejected(record: bytes, fault
     """A restore reports an error for sequences that are too high to continue from, and for names with line breaks."""
     client = connect(VirtualServer())
     target = _start_restore(client)
-    backup = archive.MAGIC + archive.write_record(b"state.json", EPOCH, 0, 0, b"{}") + record + archive.END
+    backup = archive.MAGIC + archive.encode_record(b"state.json", EPOCH, 0, 0, b"{}") + record + archive.END
     client.send(wire.pub(target, s2.MARK + s2.block(backup), b"answer") + wire.pub(target, b"", b"answer"))
     assert f"restore failed: {fault}" in json.loads(received(client)[-1].payload)["error"]["description"]

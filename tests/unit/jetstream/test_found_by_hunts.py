@@ -6,14 +6,14 @@ import pytest
 
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import TraceBuilder
-from refjs.conform.traces.compare import body_of
-from refjs.conform.traces.run import play_here
+from refjs.conform.traces.compare import json_body_of
+from refjs.conform.traces.run import play_on_refjs
 from refjs.conform.traces.trace import ARCHIVE, Upload
 
 
 def error_code(trace: TraceBuilder, lane: str) -> Json:
     """Return the error code with which refjs answers a request, or None."""
-    error = body_of(play_here(trace.trace())[lane][0]).get("error")
+    error = json_body_of(play_on_refjs(trace.trace())[lane][0]).get("error")
     return error["err_code"] if isinstance(error, dict) else None
 
 
@@ -52,7 +52,7 @@ def test_batch_is_rejected_if_its_schedule_rolls_up_its_own_message(
     commit = {"Nats-Batch-Id": "b", "Nats-Batch-Sequence": "2", "Nats-Batch-Commit": "1"}
     assert error_code(trace, trace.publish(subject, headers=commit | schedule)) == code
     info = trace.ask("STREAM.INFO.%S")
-    assert body_of(play_here(trace.trace())[info][0])["state"]["messages"] == stored
+    assert json_body_of(play_on_refjs(trace.trace())[info][0])["state"]["messages"] == stored
 
 
 @pytest.mark.req("STR-CFG-025", "STR-RST-001")
@@ -69,7 +69,7 @@ def test_a_restored_mirror_serves_direct_gets_if_its_origin_does() -> None:
     restore = trace.ask("STREAM.RESTORE.%C", {"config": mirror, "state": {}})
     trace.add(Upload(at=trace.now, lane=trace.lane("upload"), archive=archive, restore=restore))
     info = trace.ask("STREAM.INFO.%C")
-    assert body_of(play_here(trace.trace())[info][0])["config"]["mirror_direct"] is True
+    assert json_body_of(play_on_refjs(trace.trace())[info][0])["config"]["mirror_direct"] is True
 
 
 @pytest.mark.req("STR-FST-007", "STR-BAT-015")
@@ -146,7 +146,7 @@ def test_interest_stream_keeps_messages_of_consumer_lost_in_restart(*, has_sibli
     trace.restart()
     trace.restart(kill=True)
     created = trace.ask("CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": config})
-    assert body_of(play_here(trace.trace())[created][0])["num_pending"] == 1
+    assert json_body_of(play_on_refjs(trace.trace())[created][0])["num_pending"] == 1
 
 
 @pytest.mark.req("STR-DIR-009")
@@ -158,7 +158,7 @@ def test_a_direct_get_with_a_negative_max_bytes_ends_after_one_message(max_bytes
     trace.publish("%.a")
     trace.publish("%.a")
     lane = trace.ask("DIRECT.GET.%S", {"seq": 1, "batch": 2, "max_bytes": max_bytes})
-    assert len(play_here(trace.trace())[lane]) == sent + 1
+    assert len(play_on_refjs(trace.trace())[lane]) == sent + 1
 
 
 @pytest.mark.req("CON-MET-001")
@@ -173,7 +173,7 @@ def test_only_a_payload_that_acknowledges_a_message_is_sampled(payload: str, met
     trace.publish("%.a")
     trace.ask("CONSUMER.MSG.NEXT.%S.C", {"batch": 1})
     trace.ack("%S.C", 0, payload, confirmed=False)
-    assert len(play_here(trace.trace()).get(lane, [])) == metrics
+    assert len(play_on_refjs(trace.trace()).get(lane, [])) == metrics
 
 
 @pytest.mark.req("STR-RST-001")
@@ -197,7 +197,7 @@ def test_scheduled_message_keeps_whitespace_in_copied_headers() -> None:
         trace.publish("%.b", headers={"Kept": value, **schedule})
         trace.wait(1_000)
         info = trace.ask("STREAM.INFO.%S")
-        return body_of(play_here(trace.trace())[info][0])["state"]["bytes"]
+        return json_body_of(play_on_refjs(trace.trace())[info][0])["state"]["bytes"]
 
     assert stored_bytes("  v") == stored_bytes("vvv")
 
@@ -210,7 +210,7 @@ def test_direct_get_by_last_subject_is_refused_only_with_a_positive_batch(batch:
     trace.create(allow_direct=True)
     trace.publish("%.a")
     lane = trace.ask("DIRECT.GET.%S", {"last_by_subj": "%.a", "batch": batch})
-    assert [f"NATS/1.0 {status}" in str(each) for each in play_here(trace.trace())[lane]] == [True]
+    assert [f"NATS/1.0 {status}" in str(each) for each in play_on_refjs(trace.trace())[lane]] == [True]
 
 
 @pytest.mark.req("STR-SCH-004")
@@ -226,7 +226,7 @@ def test_added_rollup_header_counts_towards_max_msg_size_without_interest(
     lane = trace.publish("%.a", "", headers={"Nats-Schedule": "@hourly", "Nats-Schedule-Target": "t"})
     info = trace.ask("STREAM.INFO.%S")
     assert error_code(trace, lane) == code
-    assert body_of(play_here(trace.trace())[info][0])["state"]["last_seq"] == last_seq
+    assert json_body_of(play_on_refjs(trace.trace())[info][0])["state"]["last_seq"] == last_seq
 
 
 @pytest.mark.req("STR-SCH-008")

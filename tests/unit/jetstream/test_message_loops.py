@@ -112,5 +112,5 @@ def test_full_backlog_drops_further_messages() -> None:
     drops: list[None] = []
     backlog = Backlog(Timers(), lambda: None, lambda: drops.append(None), incremental=True)
     subscription, message = Subscription(b"a", sink=lambda _: True), Message(b"a", b"", 0, bytes(1 << 20))
-    held = [backlog.hold(subscription, message, None, SHORT_CHAIN + 1) for _ in range(131)]
+    held = [backlog.queue_if_over_budget(subscription, message, None, SHORT_CHAIN + 1) for _ in range(131)]
     assert (held.count(True), len(drops)) == (130, 2)

@@ -8,7 +8,7 @@ from refjs.replica.entries import GroupCodec, RestorePart
 from refjs.replica.replica import Replica
 from refjs.stream.copied import MIRROR, Copied, Unexpected
 from refjs.stream.entries import Publish
-from refjs.stream.origins import as_sourced, source_key
+from refjs.stream.origins import source_key, with_source_header
 from refjs.types.config import StreamConfig, StreamSource, SubjectTransform
 from refjs.types.profile import DEFAULT
 
@@ -20,7 +20,7 @@ SOURCES = [
 
 def copied(key: str, previous: int, seq: int) -> Copied:
     """Return the log entry for a message of an origin, after encoding and decoding it."""
-    body = as_sourced(key, seq, b"a.b", b"id", 0, b"x") if key else (0, b"x")
+    body = with_source_header(key, seq, b"a.b", b"id", 0, b"x") if key else (0, b"x")
     codec = GroupCodec()
     entry = codec.decode(codec.encode(Copied(key, previous, seq, b"id" if key else b"", Publish(b"a.b", *body, seq))))
     assert isinstance(entry, Copied)

@@ -10,7 +10,7 @@ import pytest
 
 from refjs.account.external_services import ExternalServices
 from refjs.storage.memory import MemoryDisk
-from refjs.stream.cron import parse_cron, utc
+from refjs.stream.cron import parse_cron, utc_offset
 from refjs.testing.virtual import EPOCH, VirtualClient, VirtualServer
 from refjs.types.time_text import format_time, parse_time
 from refjs.types.units import HOUR, MILLISECOND, SECOND, Nanos
@@ -171,7 +171,7 @@ def test_cron_pattern_yields_its_next_time(pattern: str, expected: str) -> None:
     """The next time of a pattern is found even if it is far in the future."""
     cron = parse_cron(pattern)
     assert cron is not None
-    found = cron.next_after(parse_time("2024-02-08T12:00:00Z"), utc)
+    found = cron.next_after(parse_time("2024-02-08T12:00:00Z"), utc_offset)
     assert found is not None
     assert format_time(found) == expected
 
@@ -181,7 +181,7 @@ def test_impossible_cron_date_has_no_next_time() -> None:
     """A pattern without a match within five years has no next time."""
     cron = parse_cron("0 0 0 30 2 *")
     assert cron is not None
-    assert cron.next_after(START, utc) is None
+    assert cron.next_after(START, utc_offset) is None
     assert parse_cron(", * * * * *") is None
 
 

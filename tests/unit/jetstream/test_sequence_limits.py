@@ -7,7 +7,7 @@ from typing import Final
 import pytest
 
 from refjs.jetstream.backups.backup_content import BackupReader
-from refjs.jetstream.consumers.reply_subjects import read_delivered
+from refjs.jetstream.consumers.reply_subjects import parse_ack_subject
 from refjs.storage import archive, s2
 from refjs.stream.sequence_limits import COPIED_TOO_FAR, LAST_COPIED, LAST_START
 from refjs.types.config import StreamConfig
@@ -108,19 +108,19 @@ def test_mirror_rejects_a_sequence_above_the_maximum() -> None:
 @pytest.mark.req("STR-MIR-004")
 def test_delivery_with_numbers_over_64_bits_is_rejected() -> None:
     """A remote origin cannot put a sequence or a timestamp of more than 64 bits into a stream."""
-    assert read_delivered(b"$JS.ACK.O.C.1.%d.1.%d.0" % (FAR, INT64)) is not None
-    assert read_delivered(b"$JS.ACK.O.C.1.%d.1.1.0" % (FAR + 1)) is None
-    assert read_delivered(b"$JS.ACK.O.C.1.1.1.%d.0" % (INT64 + 1)) is None
+    assert parse_ack_subject(b"$JS.ACK.O.C.1.%d.1.%d.0" % (FAR, INT64)) is not None
+    assert parse_ack_subject(b"$JS.ACK.O.C.1.%d.1.1.0" % (FAR + 1)) is None
+    assert parse_ack_subject(b"$JS.ACK.O.C.1.1.1.%d.0" % (INT64 + 1)) is None
 
 
 @pytest.mark.req("STR-MIR-004", "CON-DLV-002")
 @pytest.mark.parametrize("form", [b"$JS.ACK.%b", b"$JS.ACK._.szMpdrwD.%b", b"$JS.ACK.hub.szMpdrwD.%b.more.tokens"])
 def test_v1_and_v2_ack_subjects_parse_to_the_same_values(form: bytes) -> None:
     """An origin's delivery has the same values with and without the domain and the account."""
-    found = read_delivered(form % b"O.C.1.2.3.4.5")
+    found = parse_ack_subject(form % b"O.C.1.2.3.4.5")
     assert found is not None
     assert (found.seq, found.consumer_seq, found.ts, found.pending) == (2, 3, 4, 5)
-    assert read_delivered(form % b"O.C.1.2") is None
+    assert parse_ack_subject(form % b"O.C.1.2") is None
 
 
 @pytest.mark.req("STR-RST-002")
@@ -130,7 +130,7 @@ def test_backup_with_a_sequence_above_the_maximum_is_rejected() -> None:
     faults = []
     for state, seq in ((near, LAST_COPIED), (far, 1), (near, FAR)):
         reader = BackupReader(StreamConfig(), DEFAULT)
-        records = archive.write_record(b"state.json", 0, 0, 0, state) + archive.write_record(b"a", 0, seq, 0, b"x")
+        records = archive.encode_record(b"state.json", 0, 0, 0, state) + archive.encode_record(b"a", 0, seq, 0, b"x")
         reader.feed(s2.MARK + s2.block(archive.MAGIC + records + archive.END))
         faults.append(reader.fault)
     assert faults == ["", COPIED_TOO_FAR, COPIED_TOO_FAR]

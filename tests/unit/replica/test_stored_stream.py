@@ -125,7 +125,7 @@ def test_batched_proposals_are_stored_as_separate_records() -> None:
     for entries in (messages, [Publishes(messages[:5]), Publishes(messages[5:])]):
         disk = MemoryDisk()
         log = opened(disk)
-        assert log.takes_row(1, 1)
+        assert log.can_accept_row(1, 1)
         for entry in entries:
             log.propose(entry)
             apply(log)
@@ -301,7 +301,7 @@ def test_purge_reclaims_disk_space_and_keeps_the_rest_readable() -> None:
     for _ in range(4):
         log.flush()
         log.checkpoint()
-        log.clean()
+        log.delete_unused_segments()
     left = sum(len(disk.read(name)) for name in disk.list(HOME))
     assert left < full / 20
     assert held(opened(disk)) == {number: b"%d" % number * 1000 for number in (397, 398, 399)}
@@ -322,7 +322,7 @@ def test_a_crash_while_a_segment_is_emptied_loses_nothing() -> None:
     for number in range(3000, 3014):
         publish(log, number)
         log.flush()
-        log.clean()
+        log.delete_unused_segments()
         assert held(opened(disk.fork())) == held(log)
         if number % 3 == 0:
             log.checkpoint()
@@ -339,7 +339,7 @@ def test_stream_in_the_first_store_format_is_migrated() -> None:
         old.propose(Publish(b"s.1", 0, b"old %d" % number, number))
     _, entries = DurableLog.open(disk, "streams/S.log", GroupCodec())
     log = opened(disk)
-    log.adopt(entries)
+    log.import_legacy_entries(entries)
     publish(log, 5)
     log.flush()
     assert held(opened(disk)) == {1: b"old 1", 2: b"old 2", 3: b"old 3", 4: b"old 4", 5: b"body 5"}
@@ -390,7 +390,7 @@ def test_full_purge_leaves_no_message_data_on_disk() -> None:
     log.propose(Purge(b"", 0, 0))
     apply(log)
     assert log.flush(), "a sync is wanted, after which the space is given back"
-    log.clean()
+    log.delete_unused_segments()
 
     assert words_left(disk) == set()
     assert opened(disk).replica.stream.store.last_seq == 2
@@ -411,7 +411,7 @@ def test_publish_right_after_a_purge_keeps_purged_data_off_disk(size: int, *, ke
     log.propose(Publish(b"s.1", 0, b"x" * size, 2))
     apply(log)
     log.flush()
-    log.clean()
+    log.delete_unused_segments()
 
     assert words_left(disk) == set()
     assert held(log) == held(opened(disk)) == {2: b"x" * size}
@@ -486,7 +486,7 @@ def test_message_lost_during_a_key_change_is_not_counted_as_pending() -> None:
         disk.replace(name, disk.read(name).replace(b"body 4", b"BODY 4"))
     copy = StreamLog(disk, f"{HOME}~new", "'S'", None)
     copy.open(CONFIG, 1, DEFAULT)
-    assert not copy.take_over(opened(disk))
+    assert not copy.copy_from(opened(disk))
     assert sorted(held(copy)) == [1, 2, 3, 5]
     assert copy.replica.consumers["C"].num_pending == 4
     copy.replica.check_invariants()

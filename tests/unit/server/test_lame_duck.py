@@ -49,7 +49,7 @@ def test_clients_get_ldm_info_and_new_connections_are_refused() -> None:
             retired = retire(serving)
             said = json.loads(line(new).removeprefix(b"INFO "))
             assert (said["ldm"], said["port"]) == (True, serving.port)
-            for port in (serving.port, serving.server.listeners.ports()["websocket"][0].rpartition(":")[2]):
+            for port in (serving.port, serving.server.listeners.ports_file_urls()["websocket"][0].rpartition(":")[2]):
                 with pytest.raises(ConnectionRefusedError):
                     serving.dial(int(port))
             for client in (new, old):

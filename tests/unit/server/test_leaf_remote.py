@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from refjs.broker.monitoring.pages import Answer
-from refjs.server.links.leafnode_remote import Credentials, CredentialsError, Urls, where
+from refjs.server.links.leafnode_remote import Credentials, CredentialsError, Urls, host_port_of
 from refjs.server.listen import StartError
 from refjs.server.options import LeafConfig, LeafRemote, ServerOptions
 from refjs.server.settings.urls import Url
@@ -24,7 +24,7 @@ TWO = ("nats-leaf://u:p@one:7000", "nats-leaf://two")
 
 def turns(urls: Urls, count: int) -> list[str]:
     """Return the addresses of the next ``count`` attempts."""
-    return [where(urls.next()) for _ in range(count)]
+    return [host_port_of(urls.next()) for _ in range(count)]
 
 
 @pytest.mark.req("LEAF-RMT-001")
@@ -39,13 +39,13 @@ def test_urls_are_tried_in_turn() -> None:
 def test_discovered_hub_urls_are_added_once_unless_ignored() -> None:
     """Discovered addresses follow the configured ones and use the first URL's credentials, unless ignored."""
     urls = Urls(LeafRemote(TWO, no_randomize=True))
-    urls.learn(["one:7000", "three:7001"])
-    urls.learn(["three:7001"])
-    urls.learn([])
+    urls.set_discovered(["one:7000", "three:7001"])
+    urls.set_discovered(["three:7001"])
+    urls.set_discovered([])
     assert turns(urls, 4) == ["one:7000", "two:7422", "three:7001", "one:7000"]
     assert [urls.next() for _ in range(2)][1] == Url("nats-leaf", "three", 7001, "u", "p")
     deaf = Urls(LeafRemote(TWO, no_randomize=True, ignore_discovered_servers=True))
-    deaf.learn(["three:7001"])
+    deaf.set_discovered(["three:7001"])
     assert turns(deaf, 3) == ["one:7000", "two:7422", "one:7000"]
 
 
@@ -53,9 +53,9 @@ def test_discovered_hub_urls_are_added_once_unless_ignored() -> None:
 def test_a_server_that_left_the_hub_is_forgotten() -> None:
     """Addresses of replaced hub servers do not pile up and delay reconnection, and no remaining address is skipped."""
     urls = Urls(LeafRemote(("nats://seed",)))
-    urls.learn(["old:1", "kept:2"])
+    urls.set_discovered(["old:1", "kept:2"])
     assert turns(urls, 3) == ["seed:7422", "old:1", "kept:2"]
-    urls.learn(["kept:2", "new:3"])
+    urls.set_discovered(["kept:2", "new:3"])
     assert turns(urls, 3) == ["new:3", "seed:7422", "kept:2"]
 
 
@@ -66,7 +66,7 @@ def test_a_remote_learns_the_addresses_for_its_transport() -> None:
     info.urls, info.ws_urls = ["hub:7422"], ["hub:8080"]
     for scheme, expected in (("ws", ["seed:1", "hub:8080"]), ("tls", ["seed:1", "hub:7422"])):
         urls = Urls(LeafRemote((f"{scheme}://seed:1",)))
-        urls.learn_from(parse_info(info.encode()) or LeafInfo())
+        urls.update_from_info(parse_info(info.encode()) or LeafInfo())
         assert turns(urls, 4) == expected * 2
 
 

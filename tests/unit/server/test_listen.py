@@ -6,7 +6,7 @@ import socket
 
 import pytest
 
-from refjs.server.listen import ListenError, addresses, at, bound_port, listen, reachable
+from refjs.server.listen import ListenError, addresses, advertised_addresses, at, bound_port, listen
 from refjs.server.machine import interfaces
 
 
@@ -51,10 +51,10 @@ def test_wildcard_listener_advertises_non_loopback_addresses(monkeypatch: pytest
     """A listener on all interfaces advertises the machine's own addresses, whatever its host name resolves to."""
     own = ["127.0.0.1", "::1", "192.0.2.7", "fe80::7"]
     monkeypatch.setattr(interfaces, "own_addresses", lambda: own)
-    assert reachable("0.0.0.0", 4) == ("192.0.2.7:4",)
-    assert reachable("127.0.0.1", 4) == ("127.0.0.1:4",)
+    assert advertised_addresses("0.0.0.0", 4) == ("192.0.2.7:4",)
+    assert advertised_addresses("127.0.0.1", 4) == ("127.0.0.1:4",)
     own.clear()
-    assert reachable("0.0.0.0", 4) == ("127.0.0.1:4",)
+    assert advertised_addresses("0.0.0.0", 4) == ("127.0.0.1:4",)
 
 
 @pytest.mark.req("CFG-CLI-005")

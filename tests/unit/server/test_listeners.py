@@ -48,7 +48,7 @@ def test_listeners_accept_connections_on_their_reported_addresses(host: str) -> 
         pytest.skip("no IPv6 here")
     listeners = Listeners(ServerOptions(host=host, port=-1, websocket=WebSocketConfig(host=host, port=-1)), Sockets())
     try:
-        for urls in listeners.ports().values():
+        for urls in listeners.ports_file_urls().values():
             for url in urls:
                 address, _, port = url.partition("://")[2].rpartition(":")
                 if address.strip("[]") in ("localhost", "127.0.0.1", "::1"):

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from refjs.server.commands.command_line import Refuse, Run, parse
-from refjs.server.links.route_remote import read_route, where
+from refjs.server.links.route_remote import host_port_of, parse_route_url
 from refjs.server.log.logs import Log
 from refjs.server.log.protocol_trace import Tracer
 from refjs.server.settings.urls import redacted
@@ -89,7 +89,7 @@ def test_any_text_is_one_printable_line(tmp_path: Path, *, as_json: bool) -> Non
 def test_the_trace_redacts_secrets(tmp_path: Path, options: bytes, shown: str) -> None:
     """A traced CONNECT shows no secret, however its fields are spelled."""
     with closing(Log(str(tmp_path / "log"), trace=True)) as log:
-        Tracer(log).incoming_of_leaf("leaf", [Connect(options)])
+        Tracer(log).trace_leaf_incoming("leaf", [Connect(options)])
     assert (tmp_path / "log").read_text().endswith(f"<<- [CONNECT {shown}]\n")
 
 
@@ -126,4 +126,4 @@ def test_configuration_errors_hide_passwords(tmp_path: Path, config: str) -> Non
 
 def test_a_malformed_route_hides_its_password() -> None:
     """The log names a route that cannot be parsed without its password."""
-    assert "SECRET" not in where(read_route("nats://u:SECRET%@127.0.0.1:1"))
+    assert "SECRET" not in host_port_of(parse_route_url("nats://u:SECRET%@127.0.0.1:1"))

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from refjs.account.claims.nkey import Role, is_public
+from refjs.account.claims.nkey import Role, is_public_key
 from refjs.account.config import AccountConfig, CalloutConfig, SecurityConfig, UserConfig
 from refjs.server.claim_files import FULL, ClaimFiles
 from refjs.server.conf.values import ConfigError
@@ -18,7 +18,7 @@ from refjs.server.listen import StartError
 from refjs.server.log.logs import Log
 from refjs.server.machine.crypto import LibraryCrypto
 from refjs.server.machine.zones import KnownZones
-from refjs.server.operators import claim_store, trusting
+from refjs.server.operators import open_claim_store, with_trusted_operators
 from refjs.server.options import ResolverConfig, ResolverKind, ServerOptions
 from refjs.server.settings.top import read_config
 from refjs.testing.identities import account_key, account_token, operator_key, operator_token, user_key, user_token
@@ -36,12 +36,15 @@ VERIFY = LibraryCrypto().signature_matches
 @pytest.mark.req("CFG-TOP-008")
 def test_system_account_must_match_the_operator_jwt() -> None:
     """The operator's claims may name the system account, and the configuration must not contradict them."""
-    assert trusting(PLAIN, VERIFY).system_account == SYSTEM.public
+    assert with_trusted_operators(PLAIN, VERIFY).system_account == SYSTEM.public
     other = SecurityConfig(system_account=account_key().public)
-    assert trusting(ServerOptions(security=other, resolver=SILENT), VERIFY).system_account == other.system_account
+    assert (
+        with_trusted_operators(ServerOptions(security=other, resolver=SILENT), VERIFY).system_account
+        == other.system_account
+    )
     with pytest.raises(StartError, match="system_account in config and operator JWT must be identical"):
-        trusting(replace(PLAIN, security=other), VERIFY)
-    assert trusting(ServerOptions(), VERIFY).trust is None
+        with_trusted_operators(replace(PLAIN, security=other), VERIFY)
+    assert with_trusted_operators(ServerOptions(), VERIFY).trust is None
 
 
 @pytest.mark.req("CFG-TOP-008", "PRO-AUT-017", "PRO-AUT-018")
@@ -75,7 +78,7 @@ def test_settings_that_conflict_with_operator_mode_fail_startup(
 ) -> None:
     """A setting that cannot be combined with operators is rejected with nats-server's message."""
     with pytest.raises(StartError, match=text):
-        trusting(ServerOptions(security=security, resolver=resolver), VERIFY)
+        with_trusted_operators(ServerOptions(security=security, resolver=resolver), VERIFY)
 
 
 @pytest.mark.req("CFG-TOP-008")
@@ -83,7 +86,7 @@ def test_url_resolver_is_rejected_as_unsupported() -> None:
     """A resolver that refjs does not support is not silently ignored."""
     log = Log("")
     with pytest.raises(StartError, match="a URL as the account resolver is not supported by refjs"):
-        claim_store(ResolverConfig(kind=ResolverKind.URL, url="http://x"), log)
+        open_claim_store(ResolverConfig(kind=ResolverKind.URL, url="http://x"), log)
 
 
 def files(directory: Path, kind: ResolverKind = ResolverKind.FULL, **options: object) -> ClaimFiles:
@@ -154,7 +157,7 @@ def test_xkey_message_is_decrypted_only_by_its_recipient() -> None:
     assert [other.unseal(box, ours.xkey), theirs.unseal(box, other.xkey)] == [None, None]
     assert [theirs.unseal(data, ours.xkey) for data in (b"", b"xkv1", b"abcd" + box[4:], box[:-1])] == [None] * 4
     assert theirs.unseal(box, "X") is None
-    assert is_public(ours.public, Role.SERVER)
+    assert is_public_key(ours.public, Role.SERVER)
 
 
 @pytest.mark.req("PRO-AUT-004")

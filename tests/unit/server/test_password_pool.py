@@ -17,7 +17,7 @@ def test_burst_of_bcrypt_checks_does_not_block_the_default_executor() -> None:
     async def log_in() -> bool:
         pool = PasswordPool()
         digest = bcrypt.hashpw(b"secret", bcrypt.gensalt(4))
-        checks = [pool.matches(digest, b"secret") for _ in range(_CROWD)]
+        checks = [pool.verify_password(digest, b"secret") for _ in range(_CROWD)]
         await asyncio.get_running_loop().run_in_executor(None, int)
         is_waiting = not checks[-1].done()
         assert await checks[0]

@@ -162,7 +162,7 @@ def test_route_messages_are_ignored_until_authentication(tmp_path: Path) -> None
     """Messages that a server sends while its password is being checked are not passed on and change nothing."""
     before = Hello("IDB", "b", "C", user="u", password="secret")
     after = replace(before, connect_urls=("h:1",))
-    said = frames.hello_update(after) + frames.frame(InterestHeartbeat(ServerId("b"), 1, 1))
+    said = frames.encode_hello_update(after) + frames.frame(InterestHeartbeat(ServerId("b"), 1, 1))
     password = bcrypt.hashpw(b"secret", bcrypt.gensalt(4)).decode()
 
     async def scenario() -> None:

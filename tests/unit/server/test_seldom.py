@@ -12,7 +12,7 @@ from typing import Final
 
 import pytest
 
-from refjs.account.claims.nkey import Role, decode_public
+from refjs.account.claims.nkey import Role, decode_public_key
 from refjs.server.server_id import RandomIdentity
 
 ROOT: Final = Path(__file__).parents[3]
@@ -121,5 +121,5 @@ def test_ports_open_before_the_settings_are_loaded(tmp_path: Path) -> None:
 def test_random_identity_has_valid_and_unique_public_keys() -> None:
     """A server that signs nothing still has two valid public keys, which no other server has."""
     first, second = RandomIdentity(), RandomIdentity()
-    assert (decode_public(first.public)[0], decode_public(first.xkey)[0]) == (Role.SERVER, Role.CURVE)
+    assert (decode_public_key(first.public)[0], decode_public_key(first.xkey)[0]) == (Role.SERVER, Role.CURVE)
     assert len({first.public, first.xkey, second.public, second.xkey}) == 4

@@ -17,8 +17,8 @@ def traced(
     """Return the trace of what a client sends and receives, without timestamps."""
     log = Log(str(tmp_path / "log"), trace=True, with_time=False)
     tracer = Tracer(log, shown_max=shown_max, headers_only=headers_only)
-    tracer.incoming("127.0.0.1:5 - cid:7", Parser().feed(incoming))
-    tracer.outgoing("127.0.0.1:5 - cid:7", outgoing)
+    tracer.trace_incoming("127.0.0.1:5 - cid:7", Parser().feed(incoming))
+    tracer.trace_outgoing("127.0.0.1:5 - cid:7", outgoing)
     log.close()
     return [line.partition("[TRC] ")[2] for line in (tmp_path / "log").read_text().splitlines()]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from refjs.storage import archive, s2
-from refjs.storage.archive import ArchiveReader, write_record
+from refjs.storage.archive import ArchiveReader, encode_record
 from refjs.storage.codec import CorruptData
 from refjs.storage.crc32c import crc32c
 from refjs.storage.s2 import S2Reader, decompress
@@ -35,7 +35,7 @@ def test_a_real_backup_is_read_and_written_again() -> None:
     ]
     assert (records[-1].headers, records[-1].data) == (b"NATS/1.0\r\nNats-TTL: 1h\r\n\r\n", b"ttl")
     again = [
-        write_record(each.name, each.ts, each.seq, len(each.headers), each.headers + each.data) for each in records
+        encode_record(each.name, each.ts, each.seq, len(each.headers), each.headers + each.data) for each in records
     ]
     assert archive.MAGIC + b"".join(again) + archive.END == data
 

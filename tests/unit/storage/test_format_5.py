@@ -83,7 +83,7 @@ def compressed(cipher: Cipher | None) -> tuple[MemoryDisk, dict[int, tuple[int, 
     segments.usage.claim(min(records), 1)
     segments.roll(b"later")
     while segments.has_uncompressed():
-        segments.compress(REDUNDANT)
+        segments.compress_step(REDUNDANT)
     assert disk.list("s/")[1:] == ["s/00000002.segz", "s/00000003.seg"]
     return disk, records
 

@@ -297,4 +297,4 @@ def test_segment_with_more_released_than_claimed_is_not_deleted() -> None:
     usage.close(3, 100)
 
     usage.write(Writer())
-    assert usage.dead() == [2]
+    assert usage.dead_segments() == [2]

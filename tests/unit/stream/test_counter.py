@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from refjs.stream import counter
-from refjs.stream.counter_sources import HEADER, count_copy
+from refjs.stream.counter_sources import HEADER, sourced_increment
 from refjs.stream.entries import Publish
 from refjs.types.message import StoredMessage
 from refjs.wire import headers
@@ -19,11 +19,11 @@ ANY_SIZE = st.one_of(st.integers(), st.integers(3_000, 13_000).map(lambda digits
 @given(ANY_SIZE, ANY_SIZE)
 def test_counter_sum_is_exact_for_integers_of_any_size(last: int, increment: int) -> None:
     """The sum is exact however many digits it has."""
-    before = StoredMessage(1, 0, b"a", 0, b'{"val":"%b"}' % counter.write_integer(last))
-    sum_ = counter.add(before, counter.write_integer(increment))
+    before = StoredMessage(1, 0, b"a", 0, b'{"val":"%b"}' % counter.format_integer(last))
+    sum_ = counter.add(before, counter.format_integer(increment))
     assert sum_ is not None
     after = StoredMessage(2, 0, b"a", 0, sum_)
-    assert counter.read_integer(counter.value_of(after) or b"") == last + increment
+    assert counter.parse_integer(counter.value_from_message(after) or b"") == last + increment
 
 
 @pytest.mark.req("STR-CTR-002")
@@ -49,7 +49,7 @@ def test_sourced_counter_keeps_only_valid_entries_of_the_sources_header(written:
     block = headers.build(b"", [(HEADER, written)])
     last = StoredMessage(1, 0, b"a", len(block), block + b'{"val":"1"}')
     copied = headers.build(b"", [(b"Nats-Incr", b"2"), (b"Nats-Stream-Source", b"O 1 > > a")])
-    entry = count_copy(last, Publish(b"a", len(copied), copied + b'{"val":"2"}', 0))
+    entry = sourced_increment(last, Publish(b"a", len(copied), copied + b'{"val":"2"}', 0))
     assert isinstance(entry, Publish)
     assert entry.body[entry.header_size :] == b'{"val":"3"}'
     assert headers.get(entry.body, HEADER) == b'{"O":{"a":"2"}%b}' % kept

@@ -60,5 +60,5 @@ def test_rare_subject_is_found_without_matching_every_message(*, is_on_disk: boo
         asked.append(subject)
         return False
 
-    assert store.next_wanted(2, refuse) is None
+    assert store.next_matching(2, refuse) is None
     assert len(asked) <= 2 * len(store.subjects)

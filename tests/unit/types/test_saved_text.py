@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.types.saved_text import as_utf8, encoding_of
+from refjs.types.saved_text import as_utf8, detect_encoding
 from tests.unit.types.saved_files import ways_to_save
 
 
@@ -14,7 +14,7 @@ def test_text_decodes_the_same_from_every_encoding() -> None:
     text = '{"title": "K\u00e4se"}\n'
     for name, data in ways_to_save(text):
         assert as_utf8(data).split() == text.encode().split(), name
-    assert encoding_of(text.encode()) == "utf-8"
+    assert detect_encoding(text.encode()) == "utf-8"
 
 
 @given(st.binary())

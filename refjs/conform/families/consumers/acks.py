@@ -180,7 +180,7 @@ def _build_case(
     info(trace)
     pull(trace, 5)
     info(trace)
-    trace.look()
+    trace.request_stream_info()
     once = "/once" if "max_deliver" in setting else ""
     name = f"consumers/acks/{scene}/{kind}/{setting['retention']}/{setting['ack_policy']}{once}"
     policy = "max_deliver 1" if once else f"ack policy {setting['ack_policy']}"

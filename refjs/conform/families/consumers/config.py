@@ -8,7 +8,16 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from refjs.conform.families.consumers.requests import FAR, create_consumer, info, ms, name_part, pairs, publish, pull
+from refjs.conform.families.consumers.requests import (
+    FAR,
+    create_consumer,
+    disjoint_pairs,
+    info,
+    label_fields,
+    ms,
+    publish,
+    pull,
+)
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
@@ -133,15 +142,15 @@ def cases() -> Iterator[Case]:
     for field, (rules, values, pushes) in FIELDS.items():
         for value in values:
             for kind, base in _base_configs(field, pushes=pushes):
-                name = f"consumers/config/{name_part({field: value})}/{kind}"
+                name = f"consumers/config/{label_fields({field: value})}/{kind}"
                 yield _create_case(name, {**base, field: value}, rules)
                 yield _update_case(name, base, {field: value}, rules)
-            yield _request_forms_case(f"consumers/config/{name_part({field: value})}", {field: value}, rules)
-    for first, second in pairs(OPTIONS):
+            yield _request_forms_case(f"consumers/config/{label_fields({field: value})}", {field: value}, rules)
+    for first, second in disjoint_pairs(OPTIONS):
         config = {**first, **second}
         if config.keys() >= _STARTS_LATE:
             continue
-        name = f"consumers/options/{name_part(first)}/{name_part(second)}"
+        name = f"consumers/options/{label_fields(first)}/{label_fields(second)}"
         yield _combined_fields_case(name, config, " and ".join(config))
 
 

@@ -6,7 +6,14 @@ from collections.abc import Iterator, Sequence
 from itertools import product
 from typing import Final
 
-from refjs.conform.families.consumers.requests import create_consumer, delete, info, name_part, publish, pull
+from refjs.conform.families.consumers.requests import (
+    create_consumer,
+    delete,
+    info,
+    label_fields,
+    publish,
+    pull,
+)
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _FILTERS: Final[Sequence[Object]] = ({}, {"filter_subject": "%.b"}, {"filter_subjects": ["%.b", "%.c"]})
@@ -49,7 +56,7 @@ def _deleted(former: Object, filters: Object, seq: int, taken: tuple[int, bool],
     publish(trace, "b")
     pull(trace, 9, no_wait=True)
     info(trace)
-    wants = name_part(filters) or "unfiltered"
+    wants = label_fields(filters) or "unfiltered"
     if filters == former:
         kind, title = (
             wants,

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
-from refjs.conform.families.consumers.requests import create_consumer, delete, info, name_part, pull
+from refjs.conform.families.consumers.requests import create_consumer, delete, info, label_fields, pull
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _SUBJECTS: Final = ("%.x.a", "%.y.a", "%.x.b", "%.y", "%.x.a", "%.x.b.c", "%.y.a")
@@ -76,7 +76,7 @@ def cases() -> Iterator[Case]:
                 pull(trace, 2)
                 pull(trace, 9)
                 info(trace)
-                name = f"consumers/depths/{removal}/{name_part(policy) or 'all'}/{name_part(filters)}"
+                name = f"consumers/depths/{removal}/{label_fields(policy) or 'all'}/{label_fields(filters)}"
                 title = (
                     "A consumer finds and counts the messages that match its filter in every storage block of a stream."
                 )

@@ -5,7 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from refjs.conform.families.consumers.requests import FAR, create_consumer, delete, info, name_part, publish
+from refjs.conform.families.consumers.requests import (
+    FAR,
+    create_consumer,
+    delete,
+    info,
+    label_fields,
+    publish,
+)
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _ORDERED: Final[Object] = {
@@ -79,7 +86,7 @@ def _ordered_consumer_case(start: Object, *, pushes: bool) -> Case:
     trace.ask(f"CONSUMER.DELETE.%S.{name}")
     again: Object = {"deliver_policy": "by_start_sequence", "opt_start_seq": 4}
     trace.ask("CONSUMER.CREATE.%S", {"stream_name": "%S", "config": {**_ORDERED, **push, **again}})
-    kind = f"{'push' if pushes else 'pull'}/{name_part(start) or 'all'}"
+    kind = f"{'push' if pushes else 'pull'}/{label_fields(start) or 'all'}"
     title = "An ordered consumer assigns consecutive consumer sequence numbers, starting at 1."
     return trace.case(f"consumers/ordered/{kind}", title, "CON-ORD-001", "CON-API-011")
 
@@ -91,7 +98,7 @@ def _create_subject_case(subject: str, named: Object) -> Case:
     trace.ask(subject, {"stream_name": "%S", "config": {"ack_policy": "explicit", "inactive_threshold": FAR, **named}})
     trace.ask("CONSUMER.INFO.%S.C")
     trace.ask("CONSUMER.INFO.%S.D")
-    name = f"consumers/names/{subject.removeprefix('CONSUMER.')}/{name_part(named) or 'unnamed'}"
+    name = f"consumers/names/{subject.removeprefix('CONSUMER.')}/{label_fields(named) or 'unnamed'}"
     return trace.case(
         name,
         "The subject and the body of a consumer create request must specify the same consumer name.",
@@ -111,7 +118,7 @@ def _flow_control_ack_case(most: int, consumer: str, stream: str) -> Case:
     create_consumer(trace, {"ack_policy": "flow_control", "deliver_subject": "%d.C", "max_ack_pending": most})
     publish(trace, "abc")
     info(trace)
-    trace.confirm(lane, {"Nats-Last-Consumer": consumer, "Nats-Last-Stream": stream} if consumer else None)
+    trace.answer_flow_control(lane, {"Nats-Last-Consumer": consumer, "Nats-Last-Stream": stream} if consumer else None)
     trace.wait(100)
     info(trace)
     name = f"consumers/flow/max_ack_pending={most}/{consumer.strip('{}') or 'nothing'}"

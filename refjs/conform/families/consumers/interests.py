@@ -6,7 +6,15 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import product
 from typing import Final
 
-from refjs.conform.families.consumers.requests import create_consumer, delete, info, ms, name_part, publish, pull
+from refjs.conform.families.consumers.requests import (
+    create_consumer,
+    delete,
+    info,
+    label_fields,
+    ms,
+    publish,
+    pull,
+)
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _C: Final = "%S.C"
@@ -67,7 +75,7 @@ def _exhaust_deliveries(trace: TraceBuilder) -> str:
     for nth in (0, 1, 2):
         trace.ack(_D, nth)
     info(trace)
-    trace.look()
+    trace.request_stream_info()
     trace.ack(_C, 0)
     return "CON-ACK-012"
 
@@ -160,7 +168,10 @@ def cases() -> Iterator[Case]:
                         trace = TraceBuilder()
                         trace.create(retention=retention, storage=storage)
                         rule = _add_scenario(trace, act, first, second)
-                        kind = f"{retention}/{scene}/{name_part(first) or 'all'}/{name_part(second) or 'all'}/{storage}"
+                        kind = (
+                            f"{retention}/{scene}/{label_fields(first) or 'all'}/{label_fields(second) or 'all'}/"
+                            f"{storage}"
+                        )
                         title = (
                             f"A stream with {retention} retention and two consumers retains the correct messages when "
                             f"{_EVENTS[scene]}."
@@ -193,7 +204,7 @@ def _max_deliver_ack_all_case(nth: int) -> Case:
     trace.ack(_C, nth)
     trace.wait(60)
     info(trace)
-    trace.look()
+    trace.request_stream_info()
     title = "An interest stream keeps messages that reached max_deliver on a consumer with ack policy all."
     return trace.case(f"consumers/retention/given-up-under-all/{nth}", title, "CON-ACK-016")
 
@@ -225,7 +236,7 @@ def _add_scenario(trace: TraceBuilder, act: Callable[[TraceBuilder], str], first
     pull(trace, 9, "D")
     rule = act(trace)
     info(trace, "C", "D")
-    trace.look()
+    trace.request_stream_info()
     return rule
 
 

@@ -15,7 +15,7 @@ from refjs.conform.families.consumers.requests import (
     create_consumer,
     delete,
     info,
-    name_part,
+    label_fields,
     publish,
     pull,
 )
@@ -127,7 +127,7 @@ def _max_ack_pending_case(policy: Object, most: int, *, pushed: bool) -> Case:
         trace.ack("%S.C", nth)
     info(trace)
     return trace.case(
-        f"consumers/positions/held-back/{name_part(policy)}/{most}/{'push' if pushed else 'pull'}",
+        f"consumers/positions/held-back/{label_fields(policy)}/{most}/{'push' if pushed else 'pull'}",
         f"A consumer with deliver policy {policy['deliver_policy']} observes a max_ack_pending limit of {most}.",
         "CON-DLV-007",
         _RULES[str(policy["deliver_policy"])],
@@ -141,10 +141,10 @@ def _start_position_case(trace: TraceBuilder, filling: str, policy: Object, filt
     info(trace)
     pull(trace, 9)
     info(trace)
-    trace.look()
+    trace.request_stream_info()
     kind = str(policy["deliver_policy"])
     return trace.case(
-        f"consumers/positions/{filling}/{name_part(policy)}/{name_part(filters) or 'unfiltered'}",
+        f"consumers/positions/{filling}/{label_fields(policy)}/{label_fields(filters) or 'unfiltered'}",
         f"A consumer with deliver policy {kind} starts at the correct message and reports the correct num_pending.",
         _RULES[kind],
         "CON-POS-009",

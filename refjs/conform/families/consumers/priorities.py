@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from itertools import permutations, product
 from typing import Final
 
-from refjs.conform.families.consumers.requests import FAR, create_consumer, info, name_part, publish, pull
+from refjs.conform.families.consumers.requests import FAR, create_consumer, info, label_fields, publish, pull
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _GROUP: Final[Object] = {"group": "g"}
@@ -64,7 +64,7 @@ def _overflow_case(first: Object, second: Object) -> Case:
     trace.ack("%S.C", 0)
     publish(trace, "a")
     info(trace)
-    name = f"consumers/priorities/overflow/{name_part(first) or 'any'}/{name_part(second) or 'any'}"
+    name = f"consumers/priorities/overflow/{label_fields(first) or 'any'}/{label_fields(second) or 'any'}"
     return trace.case(
         name,
         "A waiting pull request is served after its min_pending or min_ack_pending threshold is reached.",
@@ -81,7 +81,7 @@ def _overflow_threshold_case(condition: Object, kind: Object) -> Case:
     publish(trace, "a")
     trace.ack("%S.C", 0, "-NAK")
     info(trace)
-    name = f"consumers/priorities/overflow/{name_part(condition) or 'any'}/after-one/{name_part(kind) or 'waits'}"
+    name = f"consumers/priorities/overflow/{label_fields(condition) or 'any'}/after-one/{label_fields(kind) or 'waits'}"
     return trace.case(
         name,
         "A pull request is served only while its min_pending or min_ack_pending threshold is met.",
@@ -100,7 +100,7 @@ def _overflow_redelivery_case(condition: Object, kind: Object) -> Case:
     trace.ack("%S.C", 1, "-NAK")
     publish(trace, "a")
     info(trace)
-    name = f"consumers/priorities/overflow/{name_part(condition) or 'any'}/again/{name_part(kind) or 'waits'}"
+    name = f"consumers/priorities/overflow/{label_fields(condition) or 'any'}/again/{label_fields(kind) or 'waits'}"
     return trace.case(
         name, "Messages that await redelivery count towards the overflow thresholds of a pull request.", "CON-PRI-002"
     )
@@ -128,7 +128,7 @@ def _pinned_client_case(kind: Object, ids: tuple[str, str]) -> Case:
     trace.ask("CONSUMER.UNPIN.%S.C", {"group": "g"})
     publish(trace, "a")
     info(trace)
-    name = f"consumers/priorities/pinned/{name_part(kind) or 'waits'}/{ids[0] or 'none'}-{ids[1] or 'none'}"
+    name = f"consumers/priorities/pinned/{label_fields(kind) or 'waits'}/{ids[0] or 'none'}-{ids[1] or 'none'}"
     return trace.case(
         name,
         "A consumer with priority policy pinned_client delivers messages only to the pinned client.",
@@ -144,7 +144,7 @@ def _group_field_case(policy: str, request: Object) -> Case:
     trace.ask("CONSUMER.MSG.NEXT.%S.C", text="1")
     trace.ask("CONSUMER.UNPIN.%S.C", request)
     info(trace)
-    name = f"consumers/priorities/groups/{policy}/{name_part(request) or 'unnamed'}"
+    name = f"consumers/priorities/groups/{policy}/{label_fields(request) or 'unnamed'}"
     return trace.case(
         name, "A pull or unpin request must name one of the consumer's priority groups.", "CON-PRI-001", "CON-PRI-005"
     )

@@ -13,9 +13,9 @@ from refjs.conform.families.consumers.requests import (
     FAR,
     create_consumer,
     delete,
+    disjoint_pairs,
     info,
-    name_part,
-    pairs,
+    label_fields,
     publish,
     pull,
 )
@@ -80,8 +80,8 @@ def cases() -> Iterator[Case]:
     for fields in FIELDS:
         for filled in (True, False):
             yield _request_fields_case(fields, filled=filled)
-    for first, second in pairs(FIELDS):
-        yield _request_fields_case({**first, **second}, filled=len(name_part(first)) % 2 == 0)
+    for first, second in disjoint_pairs(FIELDS):
+        yield _request_fields_case({**first, **second}, filled=len(label_fields(first)) % 2 == 0)
     for limit in _LIMITS:
         for fields in FIELDS:
             yield _consumer_limit_case(limit, fields)
@@ -122,7 +122,7 @@ def _request_fields_case(fields: Object, *, filled: bool) -> Case:
     publish(trace, "ab")
     _pull(trace, {"no_wait": True, "batch": 5})
     info(trace)
-    name = f"consumers/pulls/{name_part(fields)}/{'filled' if filled else 'empty'}"
+    name = f"consumers/pulls/{label_fields(fields)}/{'filled' if filled else 'empty'}"
     return trace.case(
         name,
         f"A client sends a pull request that sets the field {' and the field '.join(fields)}.",
@@ -139,7 +139,7 @@ def _consumer_limit_case(limit: Object, fields: Object) -> Case:
     info(trace)
     publish(trace, "a")
     info(trace)
-    name = f"consumers/pulls/limit/{name_part(limit)}/{name_part(fields)}"
+    name = f"consumers/pulls/limit/{label_fields(limit)}/{label_fields(fields)}"
     title = f"A consumer with the option {next(iter(limit))} receives a pull request that sets {' and '.join(fields)}."
     return trace.case(name, title, "CON-CFG-019", *_rules_for_fields(fields))
 
@@ -186,7 +186,7 @@ def _waiting_pull_case(name: str, wait: Callable[[TraceBuilder], tuple[str, ...]
     rules = wait(trace)
     if name != "stream-deleted":
         info(trace)
-    kind = name_part(filters) or "unfiltered"
+    kind = label_fields(filters) or "unfiltered"
     return trace.case(f"consumers/waiting/{name}/{kind}", _TITLES[name], *rules)
 
 

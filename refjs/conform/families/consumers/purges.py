@@ -15,7 +15,7 @@ from collections.abc import Iterator, Sequence
 from itertools import product
 from typing import Final
 
-from refjs.conform.families.consumers.requests import create_consumer, info, name_part, publish, pull
+from refjs.conform.families.consumers.requests import create_consumer, info, label_fields, publish, pull
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _FILTERS: Final[Sequence[Object]] = ({}, {"filter_subject": "%.b"}, {"filter_subjects": ["%.b", "%.c"]})
@@ -56,7 +56,8 @@ def cases() -> Iterator[Case]:
         pull(trace, 9)
         info(trace)
         kind = (
-            f"{name_part(purge) or 'all'}/{name_part(filters) or 'unfiltered'}/taken={taken}{',acked' if acked else ''}"
+            f"{label_fields(purge) or 'all'}/{label_fields(filters) or 'unfiltered'}/"
+            f"taken={taken}{',acked' if acked else ''}"
         )
         title = "After a purge, a consumer counts the remaining messages and skips the purged messages."
         yield trace.case(f"consumers/purges/{kind}", title, _rule_for_purge(purge), "CON-POS-009", "CON-POS-011")

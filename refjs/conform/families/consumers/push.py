@@ -9,7 +9,15 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
-from refjs.conform.families.consumers.requests import FAR, create_consumer, delete, info, name_part, publish, pull
+from refjs.conform.families.consumers.requests import (
+    FAR,
+    create_consumer,
+    delete,
+    info,
+    label_fields,
+    publish,
+    pull,
+)
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _INBOX: Final = "%d.C"
@@ -158,7 +166,11 @@ def cases() -> Iterator[Case]:
                 info(trace)
                 title = f"A push consumer behaves correctly when {_EVENTS[scene]}."
                 yield trace.case(
-                    f"consumers/push/{scene}/{name_part(options) or 'plain'}", title, rule, "CON-PSH-001", "CON-POS-010"
+                    f"consumers/push/{scene}/{label_fields(options) or 'plain'}",
+                    title,
+                    rule,
+                    "CON-PSH-001",
+                    "CON-POS-010",
                 )
 
 

@@ -54,13 +54,13 @@ def info(trace: TraceBuilder, *names: str) -> None:
         trace.ask(f"CONSUMER.INFO.%S.{name}")
 
 
-def pairs(values: Iterable[Object]) -> Iterable[tuple[Object, Object]]:
+def disjoint_pairs(values: Iterable[Object]) -> Iterable[tuple[Object, Object]]:
     """Yield each pair of objects that have no field in common."""
     known = list(values)
     for index, first in enumerate(known):
         yield from ((first, second) for second in known[index + 1 :] if not first.keys() & second.keys())
 
 
-def name_part(members: Mapping[str, Json]) -> str:
+def label_fields(members: Mapping[str, Json]) -> str:
     """Format the fields in ``members`` for use in the name of a test case."""
     return ",".join(f"{key}={label(value)}" for key, value in members.items())

@@ -5,7 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from refjs.conform.families.consumers.requests import create_consumer, delete, info, name_part, publish, pull
+from refjs.conform.families.consumers.requests import (
+    create_consumer,
+    delete,
+    info,
+    label_fields,
+    publish,
+    pull,
+)
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
@@ -62,8 +69,8 @@ def _reset_case(start: Object, target: Json) -> Case:
     pull(trace, 2)
     trace.ack("%S.C", -1)
     info(trace)
-    where = name_part({"to": target})
-    name = f"consumers/resets/{name_part(start) or 'all'}/{where}"
+    where = label_fields({"to": target})
+    name = f"consumers/resets/{label_fields(start) or 'all'}/{where}"
     return trace.case(
         name, "After a reset, a consumer resumes delivery at the requested sequence.", "CON-RST-001", "CON-RST-002"
     )
@@ -83,7 +90,7 @@ def _pause_case(created: str | None, until: Json) -> Case:
     create_consumer(trace, {"description": "d", "pause_until": _LATER})
     trace.ask("CONSUMER.PAUSE.%S.C", {"pause_until": "{@0}"})
     info(trace)
-    name = f"consumers/pauses/{name_part({'created': created})}/{name_part({'paused': until})}"
+    name = f"consumers/pauses/{label_fields({'created': created})}/{label_fields({'paused': until})}"
     return trace.case(name, "A paused consumer delivers no messages.", "CON-PAU-001", "CON-PAU-002", "CON-CFG-027")
 
 
@@ -100,7 +107,7 @@ def _list_consumers_case(page: Json) -> Case:
     trace.ask("CONSUMER.DELETE.%S.a")
     trace.ask("CONSUMER.NAMES.%S", page)
     trace.ask("CONSUMER.NAMES.%T", page)
-    name = f"consumers/lists/{name_part({'asked': page})}"
+    name = f"consumers/lists/{label_fields({'asked': page})}"
     return trace.case(
         name, "Consumer lists are sorted and start at the requested offset.", "CON-API-014", "CON-API-015"
     )
@@ -119,7 +126,7 @@ def _mirror_or_source_case(kind: str, start: Object) -> Case:
     pull(trace, 3)
     trace.ack("%S.C", 0)
     info(trace)
-    name = f"consumers/copies/{kind}/{name_part(start) or 'all'}"
+    name = f"consumers/copies/{kind}/{label_fields(start) or 'all'}"
     return trace.case(
         name,
         f"A consumer reads from {'a mirror' if kind == 'mirror' else 'a stream that has sources'}.",

@@ -10,7 +10,15 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
-from refjs.conform.families.consumers.requests import FAR, create_consumer, delete, info, name_part, publish, pull
+from refjs.conform.families.consumers.requests import (
+    FAR,
+    create_consumer,
+    delete,
+    info,
+    label_fields,
+    publish,
+    pull,
+)
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _OWNER: Final = "%S.C"
@@ -115,9 +123,9 @@ def _restart_case(retention: str, history: str, config: Object, *, kill: bool) -
     pull(trace, 9, **request)
     trace.ack(_OWNER, -1)
     info(trace)
-    trace.look()
+    trace.request_stream_info()
     how = "killed" if kill else "stopped"
-    name = f"consumers/restarts/{how}/{retention}/{history}/{name_part(config) or 'plain'}"
+    name = f"consumers/restarts/{how}/{retention}/{history}/{label_fields(config) or 'plain'}"
     title = f"A consumer resumes at the same position if the server is {how} {_WHEN[history]}."
     return trace.case(name, title, "CON-POS-012", "CON-POS-013")
 

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from itertools import product
 from typing import Final
 
-from refjs.conform.families.consumers.requests import FAR, create_consumer, name_part, publish, pull
+from refjs.conform.families.consumers.requests import FAR, create_consumer, label_fields, publish, pull
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _FILTERS: Final[Sequence[Object]] = (
@@ -77,7 +77,7 @@ def _two_consumers_case(first: Object, second: Object) -> Case:
     trace.ask("CONSUMER.DELETE.%S.C")
     create_consumer(trace, second, "D")
     trace.ask("CONSUMER.NAMES.%S")
-    name = f"consumers/rules/workqueue/{name_part(first) or 'all'}/{name_part(second) or 'all'}"
+    name = f"consumers/rules/workqueue/{label_fields(first) or 'all'}/{label_fields(second) or 'all'}"
     return trace.case(
         name, "The consumers of a work queue must not have overlapping filters.", "STR-RET-002", "CON-CFG-035"
     )
@@ -91,8 +91,8 @@ def _retention_case(retention: str, config: Object) -> Case:
     pull(trace, 1, no_wait=True)
     create_consumer(trace, {})
     create_consumer(trace, config)
-    trace.look()
-    name = f"consumers/rules/{retention}/{name_part(config)}"
+    trace.request_stream_info()
+    name = f"consumers/rules/{retention}/{label_fields(config)}"
     return trace.case(
         name,
         f"A stream with {retention} retention accepts or rejects the tested consumer configuration.",
@@ -110,8 +110,8 @@ def _consumer_limits_case(limits: Object, asked: Object) -> Case:
     trace.ask("CONSUMER.DELETE.%S.C")  # An update error would list two consumers in arbitrary order.
     trace.update(consumer_limits={"max_ack_pending": 5})
     trace.update()
-    trace.look()
-    name = f"consumers/rules/limits/{name_part(limits)}/{name_part(asked) or 'plain'}"
+    trace.request_stream_info()
+    name = f"consumers/rules/limits/{label_fields(limits)}/{label_fields(asked) or 'plain'}"
     return trace.case(
         name,
         "A consumer must stay within the consumer_limits of its stream.",
@@ -129,6 +129,6 @@ def _max_consumers_case(most: int) -> Case:
     trace.ask("CONSUMER.DELETE.%S.C")
     create_consumer(trace, {}, "E")
     trace.update(max_consumers=1)
-    trace.look()
+    trace.request_stream_info()
     name = f"consumers/rules/max_consumers={most}"
     return trace.case(name, "A stream enforces its max_consumers limit.", "CON-CFG-036", "STR-CFG-007")

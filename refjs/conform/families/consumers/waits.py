@@ -9,7 +9,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
-from refjs.conform.families.consumers.requests import FAR, create_consumer, delete, info, ms, name_part, publish, pull
+from refjs.conform.families.consumers.requests import (
+    FAR,
+    create_consumer,
+    delete,
+    info,
+    label_fields,
+    ms,
+    publish,
+    pull,
+)
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _OWNER: Final = "%S.C"
@@ -98,7 +107,7 @@ def _ack_when_due_case(name: str, nth: int) -> Case:
 
 def _redelivery_case(name: str, act: Callable[[TraceBuilder], None], config: Object, way: str) -> Case:
     """Build a case which checks that a message stays stored after it is redelivered or reaches ``max_deliver``."""
-    retention = _RETENTIONS[len(name_part(config) + way + name) % len(_RETENTIONS)]
+    retention = _RETENTIONS[len(label_fields(config) + way + name) % len(_RETENTIONS)]
     trace = TraceBuilder()
     trace.create(retention=retention)
     trace.listen()
@@ -116,8 +125,8 @@ def _redelivery_case(name: str, act: Callable[[TraceBuilder], None], config: Obj
         pull(trace, 2)
     trace.ack(_OWNER, 0)
     info(trace)
-    trace.look()
-    name = f"consumers/waits/redelivery/{name}/{name_part(config)}/{way}"
+    trace.request_stream_info()
+    name = f"consumers/waits/redelivery/{name}/{label_fields(config)}/{way}"
     title = f"An unacknowledged message is redelivered to {_WAYS[way]}, up to the max_deliver limit."
     return trace.case(name, title, "CON-ACK-010", "CON-ACK-011", "CON-ACK-012", "CON-POS-010")
 

@@ -24,7 +24,7 @@ from refjs.conform.families.hunted import (
     traffic,
     volume,
 )
-from refjs.conform.families.needs import applies_to
+from refjs.conform.families.needs import is_trace_applicable
 from refjs.conform.traces.builder import Case, Family
 from refjs.types.profile import DEFAULT, Profile
 
@@ -48,4 +48,4 @@ FAMILIES: Final[tuple[Family, ...]] = (
 
 def cases(profile: Profile = DEFAULT) -> Iterator[Case]:
     """Yield every case that applies to the nats-server release of ``profile``."""
-    return (case for family in FAMILIES for case in family() if applies_to(case.trace, profile))
+    return (case for family in FAMILIES for case in family() if is_trace_applicable(case.trace, profile))

@@ -61,7 +61,7 @@ def _use_same_names(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
         else:
             restart(trace, kill=kill)
         for trace.account in ("", "B"):
-            trace.look()
+            trace.request_stream_info()
             info(trace)
             trace.ask("STREAM.NAMES")
             trace.ask("INFO")
@@ -86,7 +86,7 @@ def _import_api(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
         trace.account = "B"
         trace.ask("DIRECT.GET.%S", {"last_by_subj": "%.a"})
         trace.ask("STREAM.MSG.GET.%S", {"seq": 1})
-        trace.look()
+        trace.request_stream_info()
         info(trace)
 
 
@@ -143,7 +143,7 @@ def _import_messages(trace: TraceBuilder, random: Random, *, kill: bool) -> None
         if not is_last:
             restart(trace, kill=kill)
         for trace.account in ("B", "C"):
-            trace.look()
+            trace.request_stream_info()
             trace.ask("STREAM.MSG.GET.%S", {"seq": 1})
 
 
@@ -167,7 +167,7 @@ def _copy_across_accounts(trace: TraceBuilder, random: Random, *, kill: bool) ->
         trace.publish(subject, "late")
     trace.wait(300)
     trace.account = "B"
-    trace.look(name)
+    trace.request_stream_info(name)
     # Copying may resume many seconds after a restart, if the server starts the importing account first.
     restart(trace, kill=kill)
     trace.account = "B"

@@ -17,7 +17,7 @@ from refjs.conform import families
 from refjs.conform.endpoint import PUBLISH, endpoint_of
 from refjs.conform.families.hunted.steps import restart
 from refjs.conform.matching import Json
-from refjs.conform.traces.builder import Case, TraceBuilder, depends_on_time, needs_time
+from refjs.conform.traces.builder import Case, TraceBuilder, depends_on_time, has_pause
 from refjs.conform.traces.compare import UNORDERED
 from refjs.conform.traces.trace import Request, Step, Trace, has_restarts
 
@@ -73,7 +73,7 @@ def cases() -> Iterator[Case]:
 
 def _is_suitable(case: Case, kills: Sequence[bool]) -> bool:
     trace = case.trace
-    if has_restarts(trace) or needs_time(trace) or depends_on_time(trace) or case.name.startswith(_UNSUITABLE):
+    if has_restarts(trace) or has_pause(trace) or depends_on_time(trace) or case.name.startswith(_UNSUITABLE):
         return False
     if _OVERLAPPING in case.name:
         return False
@@ -170,7 +170,7 @@ def _index_after_publishes(steps: Sequence[Step]) -> int:
 
 def _read_all_state(trace: TraceBuilder, requests: Sequence[Request]) -> None:
     for stream in _names_after_prefix(requests, _STREAM):
-        trace.look(stream, "audit")
+        trace.request_stream_info(stream, "audit")
         trace.ask(f"STREAM.MSG.GET.{stream}", {"seq": 1, "next_by_subj": ">"}, "audit")
         trace.ask(f"STREAM.MSG.GET.{stream}", {"last_by_subj": "%.a"}, "audit")
     for consumer in _consumer_names(requests):

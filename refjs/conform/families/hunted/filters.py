@@ -65,7 +65,7 @@ def _purge_by_filter(trace: TraceBuilder, filters: Sequence[str]) -> None:
     create_consumer(trace, {"filter_subject": filters[-1]})
     for subject, limit in zip(filters, ({"keep": 1}, {"seq": 8}, {}), strict=False):
         trace.ask("STREAM.PURGE.%S", {"filter": subject, **limit})
-        trace.look()
+        trace.request_stream_info()
     info(trace)
 
 

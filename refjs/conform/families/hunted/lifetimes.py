@@ -173,7 +173,7 @@ class _Lifetime:
 
     def _read_state(self, trace: TraceBuilder) -> None:
         stream = "%T" if self._theme in {"source", "mirror"} else "%S"
-        trace.look(stream)
+        trace.request_stream_info(stream)
         trace.ask(f"STREAM.MSG.GET.{stream}", {"last_by_subj": self._chance.choice(_SUBJECTS)})
         trace.ask(f"STREAM.MSG.GET.{stream}", {"seq": 1, "next_by_subj": "%.>"})
         if self._theme in {"consumers", "workqueue", "interest"}:

@@ -67,7 +67,7 @@ def _use_as_stream_name(trace: TraceBuilder, text: str, storage: str) -> None:
     trace.ask(f"CONSUMER.CREATE.%{text}.C", {"stream_name": f"%{text}", "config": consumer})
     trace.ask(f"CONSUMER.MSG.NEXT.%{text}.C", {"batch": 1})
     trace.ack(f"%{text}.C", 0)
-    trace.look(f"%{text}")
+    trace.request_stream_info(f"%{text}")
 
 
 def _use_as_consumer_name(trace: TraceBuilder, text: str, storage: str) -> None:
@@ -86,18 +86,18 @@ def _use_in_subject(trace: TraceBuilder, text: str, storage: str) -> None:
     trace.create(storage=storage, max_msgs_per_subject=2)
     for each in (subject, "%.a.z", subject, subject, f"%.{text}"):
         trace.publish(each, "x")
-    trace.look()
+    trace.request_stream_info()
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": subject})
     create_consumer(trace, {"filter_subject": subject, "ack_wait": FAR})
     pull(trace, 2, no_wait=True)
     trace.ask("STREAM.PURGE.%S", {"filter": f"%.{text}"})
-    trace.look()
+    trace.request_stream_info()
 
 
 def _use_in_transform(trace: TraceBuilder, text: str, storage: str) -> None:
     trace.create(storage=storage, subject_transform={"src": "%.*.*", "dest": "%.$2.$1"})
     trace.publish(f"%.{text}.z", "x")
-    trace.look()
+    trace.request_stream_info()
 
 
 def _use_as_header_value(trace: TraceBuilder, text: str, storage: str) -> None:
@@ -107,13 +107,13 @@ def _use_as_header_value(trace: TraceBuilder, text: str, storage: str) -> None:
     trace.publish("%.a", "x", headers={"Note": text, "Nats-Expected-Last-Msg-Id": text, "Nats-Msg-Id": f"{text}2"})
     trace.publish("%.a", "x", headers={"Nats-Expected-Last-Msg-Id": text})
     trace.ask("STREAM.MSG.GET.%S", {"seq": 2})
-    trace.look()
+    trace.request_stream_info()
 
 
 def _use_as_description(trace: TraceBuilder, text: str, storage: str) -> None:
     trace.create(storage=storage, description=text, metadata={text: text})
     create_consumer(trace, {"description": text, "metadata": {text: text}})
-    trace.look()
+    trace.request_stream_info()
 
 
 def _use_in_filter(trace: TraceBuilder, text: str, storage: str) -> None:
@@ -177,7 +177,7 @@ def cases() -> Iterator[Case]:
             publish(trace, "aba")
             create_consumer(trace, {"ack_wait": FAR})
             trace.ask(endpoint, body | {field: number})
-            trace.look()
+            trace.request_stream_info()
             info(trace)
             name = f"odd-values/{endpoint.partition('.%')[0]}/{field}/{number}/{storage}"
             yield trace.case(name, f"The request field {field} has a very large value.", rule)
@@ -191,6 +191,6 @@ def _extreme_number_case(field: str, number: int) -> Case:
     policy = {"deliver_policy": "by_start_sequence"} if field == "opt_start_seq" else {}
     create_consumer(trace, {"ack_wait": FAR, **({} if is_stream else {field: number, **policy})})
     pull(trace, 2, no_wait=True)
-    trace.look()
+    trace.request_stream_info()
     rule = "STR-CRT-002" if is_stream else "CON-API-001"
     return trace.case(f"odd-values/{field}/{number}", f"The setting {field} has a very large value.", rule)

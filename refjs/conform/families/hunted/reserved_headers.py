@@ -38,7 +38,7 @@ def _publish_and_get(trace: TraceBuilder, headers: Mapping[str, str]) -> None:
         trace.publish("%.a", "x", headers=headers)
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
     trace.ask("DIRECT.GET.%S", {"last_by_subj": "%.a"})
-    trace.look()
+    trace.request_stream_info()
 
 
 def _publish_and_consume(trace: TraceBuilder, headers: Mapping[str, str]) -> None:
@@ -105,7 +105,7 @@ def _lookalike_header_case(name: str, kind: str, order: str) -> Case:
     trace.publish("%.a", "x")
     for _ in range(2):
         trace.publish("%.a", "y", headers=headers)
-    trace.look()
+    trace.request_stream_info()
     trace.create("%T", subjects=None, allow_rollup_hdrs=True, allow_msg_ttl=ttl, sources=[{"name": "%S"}])
     trace.rest("%T")
     trace.ask("STREAM.MSG.GET.%T", {"last_by_subj": "%.a"})

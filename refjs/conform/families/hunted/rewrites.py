@@ -43,7 +43,7 @@ def _odd_result_case(place: str, function: str, kind: str) -> Case:
     trace.create(**({} if place == "sources" else {place: rewrite}))
     for token in (*_TOKENS[kind], "ab"):
         trace.publish(f"%.{token}", "x")
-    trace.look()
+    trace.request_stream_info()
     if place == "sources":
         trace.create("%T", subjects=None, sources=[{"name": "%S", "subject_transforms": [rewrite]}])
         trace.rest("%T")
@@ -61,6 +61,6 @@ def _double_rewrite_case(transform: tuple[str, str], republish: tuple[str, str])
     }
     trace.create(**rewrites)
     trace.publish("%.a", "x")
-    trace.look()
+    trace.request_stream_info()
     name = f"rewrites/twice/{'->'.join(transform)}/{'->'.join(republish)}"
     return trace.case(name, "A stream republishes the messages whose subject it has transformed.", "STR-CFG-024")

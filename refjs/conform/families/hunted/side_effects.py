@@ -152,14 +152,14 @@ def _build_case(request: _Request, storage: str, retention: str, *, kill: bool) 
     if kill:
         restart(trace, kill=True)
     trace.subscribe("copy%.>")
-    trace.look()
+    trace.request_stream_info()
     trace.ask("CONSUMER.NAMES.%S")
     info(trace)
     trace.ask("STREAM.NAMES", {"subject": "t%"})
     trace.publish("%.a", "next", headers={**_ID, "Nats-Expected-Last-Msg-Id": "last"})
     trace.publish("%.c", "other", headers=_ID)
     pull(trace, 2)
-    trace.look()
+    trace.request_stream_info()
     info(trace)
     later = ", even after a kill" if kill else ""
     name = f"side-effects/{request.name}/{storage}/{retention}{'/kill' * kill}"

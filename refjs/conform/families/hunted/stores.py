@@ -68,7 +68,7 @@ def _idle_restart_case(name: str, compression: str, kills: Sequence[bool]) -> Ca
     create_consumer(trace, {"ack_wait": FAR})
     for kill in kills:
         restart(trace, kill=kill)
-    trace.look()
+    trace.request_stream_info()
     take(trace, 1)
     info(trace)
     ends = ",".join("kill" if kill else "stop" for kill in kills)
@@ -88,7 +88,7 @@ def _folder_name_case(name: str) -> Case:
     trace.ask("CONSUMER.DELETE.%S.C")
     trace.create("x" * 256, storage="file", subjects=["long%"])
     restart(trace, kill=False)
-    trace.look(name)
+    trace.request_stream_info(name)
     info(trace, name)
     title = "A stream and a consumer survive a restart if their name is that of a folder in the store."
     return trace.case(f"stores/names/{name}", title, "STR-SEQ-004")

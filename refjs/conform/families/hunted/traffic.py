@@ -148,7 +148,7 @@ def _max_deliver_removal_case(removal: str, retention: str) -> Case:
         trace.wait(_TIMER // 2)
     remove(trace)
     trace.wait(_GAP)
-    trace.look()
+    trace.request_stream_info()
     info(trace)
     title = f"A consumer forgets a message that reached max_deliver after {removal} removes the message."
     return trace.case(f"traffic/given up/{removal}/{retention}", title, "CON-ACK-012")

@@ -62,7 +62,7 @@ def cases() -> Iterator[Case]:
         remove(trace, subjects, config)
         if storage not in STORAGES:
             restart(trace, kill=True)
-        trace.look()
+        trace.request_stream_info()
         for name, policy in (("C", "all"), ("D", "last_per_subject")):
             consumer = {"filter_subject": "%.*.v", "deliver_policy": policy, "headers_only": True, "ack_wait": FAR}
             create_consumer(trace, consumer, name)

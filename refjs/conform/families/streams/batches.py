@@ -86,7 +86,7 @@ def _begin_trace(config: str, storage: str, **more: bool) -> TraceBuilder:
 
 def _end(trace: TraceBuilder) -> None:
     trace.publish("%.a", "new")
-    trace.look()
+    trace.request_stream_info()
     trace.ask("STREAM.MSG.GET.%S", {"seq": 2})
     trace.ask("DIRECT.GET.%S", {"last_by_subj": "%.b"})
 

@@ -98,7 +98,7 @@ def _remove_messages(trace: TraceBuilder, removal: str) -> None:
 def _get_messages_case(name: str) -> Case:
     trace = TraceBuilder()
     _fill_stream(trace, name)
-    trace.look()
+    trace.request_stream_info()
     for pattern in ("%.a", "%.b", "%.*", "%.x.*"):
         trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": pattern})
         trace.ask("STREAM.MSG.GET.%S", {"next_by_subj": pattern, "seq": 3})
@@ -115,7 +115,7 @@ def _batched_get_case(name: str) -> Case:
         {"multi_last": ["%.b", "%.c"]},
     ):
         trace.ask("DIRECT.GET.%S", dict(body))
-    trace.look()
+    trace.request_stream_info()
     title = f"Batched direct gets read from a stream with several storage blocks after {_REMOVING[name]}."
     return trace.case(f"streams/blocks/batch/{name}", title, "STR-DIR-006", "STR-DIR-010")
 
@@ -124,10 +124,10 @@ def _second_removal_case(name: str, again: str) -> Case:
     trace = TraceBuilder()
     _fill_stream(trace, name)
     _remove_messages(trace, again)
-    trace.look()
+    trace.request_stream_info()
     trace.publish("%.b", "new", headers={"Nats-Expected-Last-Subject-Sequence": "0"})
     trace.publish("%.b", _LARGE)
-    trace.look()
+    trace.request_stream_info()
     title = f"A stream with several storage blocks is checked after {_REMOVING[name]} and then {_REMOVING[again]}."
     rules = ("STR-PRG-006", "STR-PRG-004", "STR-MDEL-004", "STR-PRG-003")
     return trace.case(f"streams/blocks/remove/{name}+{again}", title, *rules)
@@ -139,11 +139,11 @@ def _restart_case(name: str, *, kill: bool) -> Case:
     trace.wait(_QUIET)
     trace.restart(kill=kill)
     trace.wait(_QUIET)
-    trace.look()
+    trace.request_stream_info()
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.b"})
     trace.publish("%.b", "new")
     trace.ask("STREAM.PURGE.%S", {"filter": "%.b", "keep": 1})
-    trace.look()
+    trace.request_stream_info()
     end = "kill" if kill else "restart"
     title = f"A stream with several storage blocks survives a server {end} after {_REMOVING[name]}."
     return trace.case(f"recovery/blocks/{name}/{end}", title, "STR-SEQ-004", "STR-MDEL-006", "STR-INF-002")
@@ -153,9 +153,9 @@ def _update_case(update: Object) -> Case:
     trace = TraceBuilder()
     _fill_stream(trace, "nothing")
     trace.update(**{**_CONFIG, **update})
-    trace.look()
+    trace.request_stream_info()
     trace.publish("%.b", _LARGE)
-    trace.look()
+    trace.request_stream_info()
     title = f"An update applies the setting {label(update)} to a stream with several storage blocks."
     return trace.case(f"streams/blocks/update/{label(update)}", title, "STR-UPD-007")
 
@@ -165,7 +165,7 @@ def _exceed_limit_case() -> Case:
     _fill_stream(trace, "one-of-each-block")
     for subject in ("%.a", "%.b", "%.c", "%.a", "%.b", "%.c", "%.a", "%.b"):
         trace.publish(subject, _LARGE)
-    trace.look()
+    trace.request_stream_info()
     trace.ask("STREAM.MSG.GET.%S", {"next_by_subj": "%.b"})
     title = "A stream with several storage blocks reaches max_bytes and discards its oldest messages."
     return trace.case("streams/blocks/full", title, "STR-LIM-002", "STR-INF-002")

@@ -7,7 +7,7 @@ from typing import Final
 
 from refjs.conform.families.consumers.requests import create_consumer
 from refjs.conform.families.labels import label
-from refjs.conform.families.streams.shapes import SHAPES, STORAGES, described
+from refjs.conform.families.streams.shapes import SHAPES, STORAGES, describe_shape
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
@@ -69,7 +69,7 @@ def _begin_trace(*, direct: bool = True) -> TraceBuilder:
 def _request_body_case(endpoint: str, text: str, rule: str) -> Case:
     trace = _begin_trace()
     trace.ask(endpoint, text=text)
-    trace.look()
+    trace.request_stream_info()
     path = f"requests/body/{endpoint}/{text or 'empty'}"
     return trace.case(
         path,
@@ -116,7 +116,7 @@ def _standalone_case(endpoint: str) -> Case:
     trace = _begin_trace()
     trace.ask(endpoint)
     trace.ask(endpoint, {"peer": "x"})
-    trace.look()
+    trace.request_stream_info()
     title = f"A request to the endpoint {endpoint} is sent to a standalone server."
     return trace.case(f"requests/lone/{endpoint}", title, "STR-CLU-001", "ERR-GEN-006")
 
@@ -126,6 +126,6 @@ def _snapshot_case(shape: str, storage: str) -> Case:
     SHAPES[shape](trace, storage)
     for body in SNAPSHOTS:
         trace.ask("STREAM.SNAPSHOT.%S", body)
-    trace.look()
-    title = f"A client requests snapshots of {described(shape, storage)}."
+    trace.request_stream_info()
+    title = f"A client requests snapshots of {describe_shape(shape, storage)}."
     return trace.case(f"requests/snapshot/{shape}/{storage}", title, "STR-SNAP-001", "STR-SNAP-003")

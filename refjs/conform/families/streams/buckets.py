@@ -137,7 +137,7 @@ def cases() -> Iterator[Case]:
         trace = TraceBuilder()
         _create_kv_bucket(trace, storage, history)
         scene(trace)
-        trace.look(_BUCKET)
+        trace.request_stream_info(_BUCKET)
         title = f"Clients {_ACTIONS[name]} in a key-value bucket with history {history} and {storage} storage."
         yield trace.case(f"buckets/kv/{name}/{history}/{storage}", title, *rules, "KV-STA-001")
     for storage in STORAGES:
@@ -154,7 +154,7 @@ def _full_bucket_case(storage: str) -> Case:
         _put_key(trace, key, value)
     _put_key(trace, "a", "", _PURGE)
     _put_key(trace, "b", "", _DELETE)
-    trace.look(_BUCKET)
+    trace.request_stream_info(_BUCKET)
     title = f"Clients write keys to a full key-value bucket with {storage} storage."
     return trace.case(f"buckets/kv/full/{storage}", title, "KV-CFG-004", "KV-DEL-003", "STR-LIM-006")
 
@@ -198,7 +198,7 @@ def _object_store_case(storage: str) -> Case:
     trace.ask(f"DIRECT.GET.{_OBJECTS}", {"seq": 1, "batch": 9, "next_by_subj": "$O.%.C.N1"})
     trace.publish("$O.%.M.bw==", _object_meta_json(0, deleted=True), headers={"Nats-Rollup": "sub"})
     trace.ask(f"STREAM.PURGE.{_OBJECTS}", {"filter": "$O.%.C.N1"})
-    trace.look(_OBJECTS)
+    trace.request_stream_info(_OBJECTS)
     title = f"An object is written, read and deleted in an object store with {storage} storage."
     return trace.case(f"buckets/objects/whole/{storage}", title, "OBJ-PUT-001", "OBJ-GET-001", "OBJ-DEL-001")
 
@@ -212,6 +212,6 @@ def _sealed_store_case(storage: str) -> Case:
     trace.ask(f"STREAM.PURGE.{_OBJECTS}")
     trace.ask(f"STREAM.MSG.DELETE.{_OBJECTS}", {"seq": 1})
     trace.ask(f"STREAM.UPDATE.{_OBJECTS}", sealed)
-    trace.look(_OBJECTS)
+    trace.request_stream_info(_OBJECTS)
     title = f"An object store with {storage} storage is sealed."
     return trace.case(f"buckets/objects/sealed/{storage}", title, "OBJ-SEAL-001", "STR-UPD-004", "STR-CFG-026")

@@ -89,24 +89,24 @@ def cases() -> Iterator[Case]:
             yield _rejected_value_case(name, value, field.rules)
 
 
-def use(trace: TraceBuilder) -> None:
+def exercise_stream(trace: TraceBuilder) -> None:
     """Publish, read and remove messages, and then request the stream info."""
     trace.publish("%.a", "x")
     trace.publish("%.a", "hello", headers={"Nats-Msg-Id": "1"})
     trace.publish("%.b", "hello", headers={"Nats-Msg-Id": "1"})
     trace.publish("%.b", headers={"Nats-Rollup": "sub"})
     trace.publish("%.x.a", "y")
-    trace.look()
+    trace.request_stream_info()
     trace.ask("STREAM.MSG.DELETE.%S", {"seq": 2})
     trace.ask("STREAM.PURGE.%S", {"filter": "%.b"})
     trace.ask("DIRECT.GET.%S", {"last_by_subj": "%.a"})
-    trace.look()
+    trace.request_stream_info()
 
 
 def _create_case(field: str, value: Json, storage: str, rules: tuple[str, ...]) -> Case:
     trace = TraceBuilder()
     trace.create(**{"storage": storage, "allow_direct": True, field: value})
-    use(trace)
+    exercise_stream(trace)
     name = f"streams/config/{field}={label(value)}/create/{storage}"
     return trace.case(name, f"A stream is created and used with the field setting {field}={label(value)}.", *rules)
 
@@ -119,13 +119,13 @@ def _update_case(field: str, value: Json, rules: tuple[str, ...]) -> Case:
     trace.publish("%.a", "hello")
     trace.publish("%.b", "x")
     trace.update(**{"storage": storage, field: value})
-    trace.look()
+    trace.request_stream_info()
     trace.publish("%.a", "x", headers={"Nats-Msg-Id": "1"})
     trace.publish("%.a", "hello")
     trace.ask("STREAM.MSG.DELETE.%S", {"seq": 2})
     trace.update(storage=storage)
     trace.publish("%.b", "x")
-    trace.look()
+    trace.request_stream_info()
     name = f"streams/config/{field}={label(value)}/update"
     return trace.case(
         name, f"An update applies the stream setting {field}={label(value)}, and a second update reverts it.", *rules
@@ -139,7 +139,7 @@ def _rejected_value_case(field: str, value: Json, rules: tuple[str, ...]) -> Cas
     trace.create()
     trace.publish("%.a", "x")
     trace.update(**{field: value})
-    trace.look()
+    trace.request_stream_info()
     return trace.case(
         f"streams/config/{field}={label(value)}/refused",
         f"The server rejects the value {label(value)} for the stream field {field}.",

@@ -7,7 +7,7 @@ from itertools import combinations
 from typing import Final
 
 from refjs.conform.families.labels import label
-from refjs.conform.families.streams.config import FIELDS, use
+from refjs.conform.families.streams.config import FIELDS, exercise_stream
 from refjs.conform.families.streams.shapes import STORAGES
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
@@ -82,7 +82,7 @@ def _create_case(config: Object, name: str, rules: tuple[str, ...]) -> Case:
         trace.ask("STREAM.DELETE.%S")
         trace.ask("STREAM.NAMES", {"subject": "%.>"})
     else:
-        use(trace)
+        exercise_stream(trace)
     return trace.case(
         f"streams/pairs/{name}", f"A client tries to create and use a stream with the settings {name}.", *rules
     )
@@ -96,10 +96,10 @@ def _update_case(config: Object, more: Object, name: str, rules: tuple[str, ...]
     trace.publish("%.a", "y")
     trace.update(**config, **more)
     trace.publish("%.a", "hello", headers={"Nats-Msg-Id": "1"})
-    trace.look()
+    trace.request_stream_info()
     trace.update(**more, storage=config["storage"])
     trace.publish("%.a", "z")
-    trace.look()
+    trace.request_stream_info()
     title = (
         f"An update adds the setting {label(more)} to a stream with the settings {label(config)}, "
         "and a second update keeps only the new setting."

@@ -10,7 +10,7 @@ from itertools import product
 from typing import Final, TypeAlias
 
 from refjs.conform.families.labels import label
-from refjs.conform.families.streams.shapes import SHAPES, STORAGES, described
+from refjs.conform.families.streams.shapes import SHAPES, STORAGES, describe_shape
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 from refjs.types.units import SECOND
 
@@ -121,7 +121,7 @@ def _copy_case(kind: str, form: str, shape: str, storage: str) -> Case:
         trace.wait(_BEGUN)
     trace.publish("%.a", "next")
     _end(trace)
-    title = f"A {_KINDS[kind]} with the origin options {form!r} copies from {described(shape, storage)}."
+    title = f"A {_KINDS[kind]} with the origin options {form!r} copies from {describe_shape(shape, storage)}."
     rules = ("STR-MIR-004", "STR-MIR-014", "STR-MIR-001") if kind == "mirror" else ("STR-SRC-003", "STR-SRC-012")
     return trace.case(f"copies/{kind}/{form}/{shape}/{storage}", title, *rules)
 

@@ -63,7 +63,7 @@ def _increment_case(increments: Sequence[str], storage: str) -> Case:
     trace.publish("%.a", "text")
     trace.publish("%.b", headers={"Nats-Incr": "3"})
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
-    trace.look()
+    trace.request_stream_info()
     name = f"streams/counters/{label(list(increments))}/{storage}"
     return trace.case(
         name,
@@ -85,7 +85,7 @@ def _removed_counter_case(storage: str) -> Case:
     trace.ask("STREAM.PURGE.%S", {"filter": "%.a"})
     trace.publish("%.a", headers=add)
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
-    trace.look()
+    trace.request_stream_info()
     title = (
         f"After messages are removed from a {storage} stream, a counter continues from its newest remaining message."
     )
@@ -103,7 +103,7 @@ def _counter_batch_case(storage: str) -> Case:
     trace.publish("%.a", headers=last)
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
     trace.ask("STREAM.MSG.GET.%S", {"seq": 2})
-    trace.look()
+    trace.request_stream_info()
     title = f"An atomic batch increments the same counter several times in a {storage} stream."
     return trace.case(f"streams/counters/batch/{storage}", title, "STR-CTR-001", "STR-BAT-015")
 
@@ -149,6 +149,6 @@ def _schedule_pattern_case(pattern: str) -> Case:
     trace.publish("%.s", "x", headers=headers)
     trace.publish("%.s", "x", headers={**headers, "Nats-Schedule-Time-Zone": "UTC"})
     trace.publish("%.c", headers={"Nats-Schedule-Next": "purge", "Nats-Scheduler": "%.s"})
-    trace.look()
+    trace.request_stream_info()
     title = f"A client publishes a message with the schedule {pattern!r} and then cancels the schedule."
     return trace.case(f"streams/schedules/{pattern}", title, "STR-SCH-001", "STR-SCH-002", "STR-SCH-008")

@@ -94,12 +94,12 @@ def _max_age_case(retention: str, name: str) -> Case:
     _publish_messages(trace)
     trace.ask(*_REMOVALS[name])
     trace.wait(_SOON)
-    trace.look()
+    trace.request_stream_info()
     trace.wait(_OVER)
-    trace.look()
+    trace.request_stream_info()
     trace.publish("%.a", "new")
     fetch(trace, "C", 2)
-    trace.look()
+    trace.request_stream_info()
     title = f"Messages reach max_age in a stream with {retention} retention after {_REMOVING[name]}."
     return trace.case(f"expiry/age/{retention}/{name}", title, "STR-LIM-010", "STR-LIM-011", "STR-RET-008")
 
@@ -110,9 +110,9 @@ def _max_age_with_config_case(config: Object) -> Case:
     _publish_messages(trace)
     trace.publish("%.b", "four")
     trace.wait(_OVER)
-    trace.look()
+    trace.request_stream_info()
     trace.publish("%.a", "new")
-    trace.look()
+    trace.request_stream_info()
     title = f"Messages reach max_age in a stream with the settings {label(config)}."
     return trace.case(f"expiry/age/{label(config)}", title, "STR-LIM-010", "STR-LIM-009", "STR-LIM-011")
 
@@ -123,12 +123,12 @@ def _max_age_update_case(change: Object) -> Case:
     _publish_messages(trace)
     trace.wait(_SOON)
     trace.update(**change)
-    trace.look()
+    trace.request_stream_info()
     trace.wait(_OVER)
-    trace.look()
+    trace.request_stream_info()
     trace.update(max_age=_AGE)
     trace.wait(_OVER)
-    trace.look()
+    trace.request_stream_info()
     title = f"An update applies the settings {label(change)} before the stream's messages reach max_age."
     return trace.case(f"expiry/age/update/{label(change)}", title, "STR-UPD-007", "STR-LIM-010")
 
@@ -141,10 +141,10 @@ def _ttl_case(ttl: str, storage: str, config: Object) -> Case:
     trace.publish("%.b", "x", headers={"Nats-TTL": ttl})
     trace.publish("%.c", "stays")
     trace.wait(_TTL_OVER)
-    trace.look()
+    trace.request_stream_info()
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.b"})
     trace.publish("%.b", "new", headers={"Nats-Expected-Last-Subject-Sequence": "0"})
-    trace.look()
+    trace.request_stream_info()
     title = f"Messages with the TTL {ttl!r} are published to a {storage} stream with {settings(config)}."
     rules = ("STR-TTL-004", "STR-SDM-001", "STR-SDM-004") if "subject_delete_marker_ttl" in config else ("STR-TTL-004",)
     return trace.case(f"expiry/ttl/{ttl}/{label(config)}/{storage}", title, *rules, "STR-TTL-001")
@@ -157,7 +157,7 @@ def _ttl_and_max_age_case(ttl: str, location: int, storage: str) -> Case:
     for number, subject in enumerate(("%.a", "%.b", "%.a")):
         trace.publish(subject, "x", headers={"Nats-TTL": ttl} if number == location else None)
     trace.wait(_TTL_OVER)
-    trace.look()
+    trace.request_stream_info()
     title = f"One message has the TTL {ttl!r} in a {storage} stream that also sets max_age."
     return trace.case(f"expiry/ttl-and-age/{ttl}/{location}/{storage}", title, "STR-LIM-010", "STR-TTL-004")
 
@@ -168,7 +168,7 @@ def _max_age_marker_case() -> Case:
     _publish_messages(trace)
     trace.publish("%.k", "", headers={"KV-Operation": "PURGE", "Nats-Rollup": "sub"})
     trace.wait(_OVER)
-    trace.look()
+    trace.request_stream_info()
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
     title = "The last message of each subject reaches max_age and is replaced by a delete marker."
     return trace.case("expiry/markers", title, "STR-SDM-001", "STR-SDM-003")
@@ -186,7 +186,7 @@ def _duplicate_window_case(name: str, storage: str) -> Case:
     trace.wait(_OVER)
     trace.publish("%.a", "later", headers={"Nats-Msg-Id": "1"})
     trace.publish("%.a", "later", headers={"Nats-Msg-Id": "2"})
-    trace.look()
+    trace.request_stream_info()
     title = (
         f"After {_REMOVING[name]}, a client repeats message IDs inside and outside the duplicate "
         f"window of a {storage} stream."
@@ -201,7 +201,7 @@ def _window_update_case(config: Object) -> Case:
     trace.update(**config)
     trace.wait(_OVER)
     trace.publish("%.a", "again", headers={"Nats-Msg-Id": "1"})
-    trace.look()
+    trace.request_stream_info()
     title = f"An update applies the setting {label(config)} while a message ID is still in the duplicate window."
     return trace.case(f"expiry/duplicates/update/{label(config)}", title, "STR-DUP-006", "STR-DUP-002")
 
@@ -213,6 +213,6 @@ def _late_window_growth_case(storage: str) -> Case:
     trace.wait(_OVER)
     trace.update(duplicate_window=100 * _SHORT_WINDOW, storage=storage)
     trace.publish("%.a", "again", headers={"Nats-Msg-Id": "1"})
-    trace.look()
+    trace.request_stream_info()
     title = "Enlarging the duplicate window does not restore a message ID that has already expired."
     return trace.case(f"expiry/duplicates/update-too-late/{storage}", title, "STR-DUP-006")

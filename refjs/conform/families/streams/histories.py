@@ -53,7 +53,7 @@ CHANGES: Final[Mapping[str, Change]] = {
 def cases() -> Iterator[Case]:
     """Yield cases for both storage types that together contain every sequence of three operations."""
     names = list(CHANGES)
-    order = [names[location] for location in every_row(len(names), _ORDER)]
+    order = [names[location] for location in de_bruijn_sequence(len(names), _ORDER)]
     order += order[:_STEPS]
     for start in range(0, len(order) - _STEPS, _STEPS - _ORDER + 1):
         for storage in STORAGES:
@@ -62,7 +62,7 @@ def cases() -> Iterator[Case]:
                 yield case
 
 
-def every_row(symbols: int, length: int) -> Iterator[int]:
+def de_bruijn_sequence(symbols: int, length: int) -> Iterator[int]:
     """Yield a de Bruijn sequence over the integers below ``symbols``.
 
     When read cyclically, the de Bruijn sequence contains every possible run of ``length`` integers exactly once.
@@ -86,8 +86,8 @@ def _history(names: list[str], storage: str) -> Case:
     for index, name in enumerate(names, 1):
         CHANGES[name](trace)
         if index == _ORDER:
-            trace.look()
-    trace.look()
+            trace.request_stream_info()
+    trace.request_stream_info()
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
     trace.ask("STREAM.MSG.GET.%S", {"next_by_subj": "%.*"})
     history = ",".join(names)

@@ -62,7 +62,7 @@ def cases() -> Iterator[Case]:
 
 def _read_stream_bounds(trace: TraceBuilder) -> None:
     """Request the stream info, the oldest message, and the newest message on ``%.a``."""
-    trace.look()
+    trace.request_stream_info()
     trace.ask("STREAM.MSG.GET.%S", {"next_by_subj": ">"})
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
 
@@ -99,7 +99,7 @@ def _bytes(room: int, storage: str, discard: str, *, block: bool) -> Case:
     trace.create(max_bytes=2 * size + room, storage=storage, discard=discard)
     for _ in range(3):
         trace.publish("%.a", "hello", headers=headers)
-        trace.look()
+        trace.request_stream_info()
     trace.publish("%.a", "", headers=headers)
     _read_stream_bounds(trace)
     trace.publish("%.b", "x" * (2 * size + room))

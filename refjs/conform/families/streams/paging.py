@@ -32,7 +32,7 @@ def _paging_case(endpoint: str, body: Object) -> Case:
     trace.publish("%.a")
     trace.publish("%.b")
     trace.ask(endpoint, body)
-    trace.look()
+    trace.request_stream_info()
     kind = endpoint.removesuffix(".%S")
     title = f"A request to the endpoint {kind} specifies the page offset {body['offset']}."
     return trace.case(f"paging/{kind}/{body['offset']}", title, "STR-API-014", "STR-INF-005")

@@ -109,7 +109,7 @@ def cases() -> Iterator[Case]:
         yield _header_pair_case(first, second)
 
 
-def store_some(trace: TraceBuilder, config: Mapping[str, Json]) -> None:
+def create_populated_stream(trace: TraceBuilder, config: Mapping[str, Json]) -> None:
     """Create a stream with four messages, of which the last two have IDs. A counter stream gets one message."""
     trace.create(allow_direct=True, **config)
     if "allow_msg_counter" in config:
@@ -123,12 +123,12 @@ def store_some(trace: TraceBuilder, config: Mapping[str, Json]) -> None:
 
 def _read_stream_state(trace: TraceBuilder) -> None:
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
-    trace.look()
+    trace.request_stream_info()
 
 
 def _single_header_case(name: str, value: str, stream: str, rules: tuple[str, ...]) -> Case:
     trace = TraceBuilder()
-    store_some(trace, STREAMS[stream])
+    create_populated_stream(trace, STREAMS[stream])
     trace.publish("%.a", "five", headers={name: value})
     trace.publish("%.a", headers={name: value})
     trace.publish("%.a", "plain")
@@ -142,7 +142,7 @@ def _single_header_case(name: str, value: str, stream: str, rules: tuple[str, ..
 
 def _wildcard_subject_case(subject: str, name: str, value: str) -> Case:
     trace = TraceBuilder()
-    store_some(trace, ALLOWING)
+    create_populated_stream(trace, ALLOWING)
     trace.publish(subject, "five", headers={name: value})
     trace.publish(subject, "six")
     _read_stream_state(trace)
@@ -156,7 +156,7 @@ def _header_pair_case(first: str, second: str) -> Case:
     stream = "scheduling" if any("Sched" in name for name in names) else "allowing"
     stream = "counting" if "Nats-Incr" in names else stream
     trace = TraceBuilder()
-    store_some(trace, STREAMS[stream])
+    create_populated_stream(trace, STREAMS[stream])
     text = "" if stream == "counting" else "five"
     trace.publish("%.a", text, headers={first: one.values[0], second: other.values[0]})
     trace.publish("%.a", headers={first: one.values[-1], second: other.values[0]})
@@ -168,7 +168,7 @@ def _header_pair_case(first: str, second: str) -> Case:
 
 def _atomic_batch_case(name: str, value: str, location: int, rules: tuple[str, ...]) -> Case:
     trace = TraceBuilder()
-    store_some(trace, _BATCHING)
+    create_populated_stream(trace, _BATCHING)
     for sequence in (1, 2, 3):
         headers = {"Nats-Batch-Id": "b", "Nats-Batch-Sequence": str(sequence)}
         if sequence == location:
@@ -184,7 +184,7 @@ def _atomic_batch_case(name: str, value: str, location: int, rules: tuple[str, .
 
 def _fast_batch_case(name: str, value: str, rules: tuple[str, ...]) -> Case:
     trace = TraceBuilder()
-    store_some(trace, _FAST)
+    create_populated_stream(trace, _FAST)
     trace.publish_fast("%.a", "f1", "b.10.fail.1.0")
     trace.publish_fast("%.a", "f2", "b.10.fail.2.1", headers={name: value})
     trace.publish_fast("%.a", "f3", "b.10.fail.3.2")

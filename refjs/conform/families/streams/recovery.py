@@ -11,7 +11,7 @@ from typing import Final
 
 from refjs.conform.families.consumers.requests import create_consumer
 from refjs.conform.families.streams.retention import fetch
-from refjs.conform.families.streams.shapes import SHAPES, described
+from refjs.conform.families.streams.shapes import SHAPES, describe_shape
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _QUIET: Final = 240
@@ -57,13 +57,13 @@ def _stream_contents_case(shape: str, end: str) -> Case:
     trace.publish("%.b", "last", headers={"Nats-Msg-Id": "1"})
     trace.ask("STREAM.MSG.DELETE.%S", {"seq": 3})
     _restart_server(trace, end)
-    trace.look()
+    trace.request_stream_info()
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
     trace.publish("%.b", "again", headers={"Nats-Msg-Id": "1"})
     trace.publish("%.b", "new", headers={"Nats-Expected-Last-Msg-Id": "1"})
     trace.ask("STREAM.PURGE.%S", {"filter": "%.b", "keep": 1})
-    trace.look()
-    title = f"A server {end} preserves the state of {described(shape, 'file')}."
+    trace.request_stream_info()
+    title = f"A server {end} preserves the state of {describe_shape(shape, 'file')}."
     return trace.case(f"recovery/{shape}/{end}", title, "STR-SEQ-004", "STR-DUP-004", "STR-MDEL-006", "STR-EXP-006")
 
 
@@ -82,10 +82,10 @@ def _stream_config_case(name: str, end: str) -> Case:
     if name == "sealed":
         trace.update(storage="file", sealed=True)
     _restart_server(trace, end)
-    trace.look()
+    trace.request_stream_info()
     trace.publish("%.a", "" if name == "counting" else "y", headers=headers)
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
-    trace.look()
+    trace.request_stream_info()
     return trace.case(
         f"recovery/{name}/{end}",
         f"{_NOUNS[name]} behaves correctly after a server {end}.",
@@ -99,10 +99,10 @@ def _memory_stream_case() -> Case:
     trace.create()
     trace.publish("%.a", "x")
     _restart_server(trace, "restart")
-    trace.look()
+    trace.request_stream_info()
     trace.create()
     trace.publish("%.a", "y")
-    trace.look()
+    trace.request_stream_info()
     return trace.case(
         "recovery/memory", "A stream with memory storage no longer exists after a server restart.", "STR-SEQ-004"
     )

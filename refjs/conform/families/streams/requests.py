@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from refjs.conform.families.labels import label
-from refjs.conform.families.streams.shapes import SHAPES, STORAGES, described
+from refjs.conform.families.streams.shapes import SHAPES, STORAGES, describe_shape
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, TraceBuilder
 
@@ -210,9 +210,12 @@ def _expected_sequence_case(shape: str, storage: str, header: str) -> Case:
     SHAPES[shape](trace, storage)
     for guess in ("1", "4", "5", "6", "0", "13", "99", "7", "8"):
         trace.publish("%.b", guess, headers={header: guess})
-    trace.look()
+    trace.request_stream_info()
     path = f"streams/requests/{header}/{shape}/{storage}"
-    title = f"Messages with right and wrong values of the header {header} are published to {described(shape, storage)}."
+    title = (
+        f"Messages with right and wrong values of the header {header} are published to "
+        f"{describe_shape(shape, storage)}."
+    )
     return trace.case(path, title, "STR-EXP-003" if header == _SUBJECT_SEQUENCE else "STR-EXP-002")
 
 
@@ -220,14 +223,14 @@ def _unchanged_config_case(shape: str, storage: str) -> Case:
     """Build a case that creates an existing stream again and updates it with the same configuration."""
     trace = TraceBuilder()
     SHAPES[shape](trace, storage)
-    trace.look()
+    trace.request_stream_info()
     trace.create(storage=storage, allow_direct=True)
     trace.update(storage=storage, allow_direct=True)
-    trace.look()
+    trace.request_stream_info()
     trace.publish("%.b", "next")
     trace.update(storage=storage, allow_direct=True)
-    trace.look()
-    title = f"Create and update requests repeat the current configuration of {described(shape, storage)}."
+    trace.request_stream_info()
+    title = f"Create and update requests repeat the current configuration of {describe_shape(shape, storage)}."
     return trace.case(f"streams/requests/again/{shape}/{storage}", title, "STR-CRT-003", "STR-UPD-010", "STR-INF-002")
 
 
@@ -240,7 +243,7 @@ def _read(shape: str, storage: str, name: str, reading: Reading) -> Case:
     return trace.case(
         path,
         f"Requests to the endpoint {reading.endpoint.removesuffix('.%S')} (request set {name!r}) "
-        f"read from {described(shape, storage)}.",
+        f"read from {describe_shape(shape, storage)}.",
         *reading.rules,
     )
 
@@ -250,12 +253,12 @@ def _delete_case(shape: str, storage: str, seq: int) -> Case:
     SHAPES[shape](trace, storage)
     trace.ask("STREAM.MSG.DELETE.%S", {"seq": seq})
     trace.ask("STREAM.MSG.DELETE.%S", {"seq": seq, "no_erase": True})
-    trace.look()
+    trace.request_stream_info()
     trace.publish("%.a", "next")
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.b"})
-    trace.look()
+    trace.request_stream_info()
     path = f"streams/requests/delete-{seq}/{shape}/{storage}"
-    title = f"A client sends two delete requests for sequence {seq} to {described(shape, storage)}."
+    title = f"A client sends two delete requests for sequence {seq} to {describe_shape(shape, storage)}."
     return trace.case(path, title, "STR-MDEL-004", "STR-MDEL-002", "STR-INF-002")
 
 
@@ -263,14 +266,14 @@ def _purge_case(shape: str, storage: str, body: Json) -> Case:
     trace = TraceBuilder()
     SHAPES[shape](trace, storage)
     trace.ask("STREAM.PURGE.%S", body)
-    trace.look()
+    trace.request_stream_info()
     trace.publish("%.a", "next")
     trace.ask("STREAM.MSG.GET.%S", {"next_by_subj": "%.b"})
-    trace.look()
+    trace.request_stream_info()
     path = f"streams/requests/purge={label(body)}/{shape}/{storage}"
     title = (
         f"A purge request with {'no body' if body is None else 'the body ' + label(body)} is sent "
-        f"to {described(shape, storage)}."
+        f"to {describe_shape(shape, storage)}."
     )
     return trace.case(path, title, *_purge_rules(body), "STR-INF-002")
 

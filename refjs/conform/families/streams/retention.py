@@ -134,9 +134,9 @@ def _removal_case(name: str, leaving: Leaving, retention: str, consumers: str, s
     _create_consumers(trace, consumers)
     _publish_messages(trace)
     leaving(trace, config)
-    trace.look()
+    trace.request_stream_info()
     trace.publish("%.a", "next")
-    trace.look()
+    trace.request_stream_info()
     if consumers != "none" and name != "purge-pending":  # purge-pending leaves a nondeterministic position.
         trace.ask("CONSUMER.INFO.%S.C")
     path = f"streams/retention/{retention}/{name}/{consumers}/{storage}"
@@ -165,9 +165,9 @@ def _acked_by_both_case(retention: str, storage: str) -> Case:
         fetch(trace, name, 3)
         trace.ack(f"%S.{name}", 0)
         trace.ack(f"%S.{name}", 2)
-        trace.look()
+        trace.request_stream_info()
     trace.ask("CONSUMER.DELETE.%S.D")
-    trace.look()
+    trace.request_stream_info()
     path = f"streams/retention/{retention}/two-acks/{storage}"
     return trace.case(
         path,
@@ -181,15 +181,15 @@ def _late_consumer_case(retention: str, storage: str) -> Case:
     trace = TraceBuilder()
     trace.create(storage=storage, retention=retention)
     _publish_messages(trace)
-    trace.look()
+    trace.request_stream_info()
     create_consumer(trace, {"filter_subject": "%.b"})
     _publish_messages(trace)
     fetch(trace, "C", 3)
     trace.ack("%S.C", -1)
-    trace.look()
+    trace.request_stream_info()
     create_consumer(trace, {"filter_subject": "%.a"}, "D")
     fetch(trace, "D", 3)
-    trace.look()
+    trace.request_stream_info()
     path = f"streams/retention/{retention}/late-consumer/{storage}"
     return trace.case(
         path,
@@ -205,9 +205,9 @@ def _ack_policy_case(retention: str, storage: str, policy: str) -> Case:
     create_consumer(trace, {"ack_policy": policy})
     _publish_messages(trace)
     fetch(trace, "C", 3)
-    trace.look()
+    trace.request_stream_info()
     trace.ack("%S.C", 1)
-    trace.look()
+    trace.request_stream_info()
     trace.ask("CONSUMER.INFO.%S.C")
     path = f"streams/retention/{retention}/ack-policy-{policy}/{storage}"
     title = f"A consumer with ack policy {policy} reads from a stream with {retention} retention."

@@ -66,7 +66,7 @@ def _bulk_change_case(change: str, gaps: str, storage: str, start: str) -> Case:
     publish(trace, _SUBJECTS)
     delete(trace, *_GAPS[gaps])
     _CHANGES[change](trace, storage)
-    trace.look()
+    trace.request_stream_info()
     create_consumer(trace, {"deliver_policy": "by_start_sequence", **_STARTS[start]})
     publish(trace, "ba")
     pull(trace, 6, no_wait=True)

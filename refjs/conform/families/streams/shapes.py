@@ -16,7 +16,7 @@ MESSAGES: Final = (("%.a", "x"), ("%.b", "hello"), ("%.x.a", ""), ("%.a", "yy"),
 """The subjects and payloads of the six messages that fill a test stream. Each subject occurs once or twice."""
 
 
-def fill(trace: TraceBuilder, storage: str, /, **config: Json) -> None:
+def create_and_fill_stream(trace: TraceBuilder, storage: str, /, **config: Json) -> None:
     """Create the stream, and publish all of ``MESSAGES`` to it."""
     trace.create(storage=storage, allow_direct=True, **config)
     for subject, text in MESSAGES:
@@ -34,7 +34,7 @@ def _create_with_one_message(trace: TraceBuilder, storage: str) -> None:
 
 def _shape_with_deletes(*seqs: int) -> Shape:
     def write(trace: TraceBuilder, storage: str) -> None:
-        fill(trace, storage)
+        create_and_fill_stream(trace, storage)
         for seq in seqs:
             trace.ask("STREAM.MSG.DELETE.%S", {"seq": seq})
 
@@ -43,7 +43,7 @@ def _shape_with_deletes(*seqs: int) -> Shape:
 
 def _shape_with_purge(body: Json) -> Shape:
     def write(trace: TraceBuilder, storage: str) -> None:
-        fill(trace, storage)
+        create_and_fill_stream(trace, storage)
         trace.ask("STREAM.PURGE.%S", body)
 
     return write
@@ -51,7 +51,7 @@ def _shape_with_purge(body: Json) -> Shape:
 
 def _shape_with_config(**config: Json) -> Shape:
     def write(trace: TraceBuilder, storage: str) -> None:
-        fill(trace, storage, **config)
+        create_and_fill_stream(trace, storage, **config)
 
     return write
 
@@ -65,7 +65,7 @@ def _purge_and_publish(trace: TraceBuilder, storage: str) -> None:
 SHAPES: Final[Mapping[str, Shape]] = {
     "empty": _create_empty,
     "one": _create_with_one_message,
-    "full": fill,
+    "full": create_and_fill_stream,
     "gapped": _shape_with_deletes(2, 4),
     "without-first": _shape_with_deletes(1),
     "without-last": _shape_with_deletes(6),
@@ -99,6 +99,6 @@ _DESCRIPTIONS: Final = {
 """The phrase that describes each stream shape in the title of a test case."""
 
 
-def described(shape: str, storage: str) -> str:
+def describe_shape(shape: str, storage: str) -> str:
     """Return a noun phrase for the title of a test case, such as ``a file stream that was purged``."""
     return f"a {storage} stream {_DESCRIPTIONS[shape]}"

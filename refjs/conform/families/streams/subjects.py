@@ -88,8 +88,8 @@ def _overlap_case(first: str, second: str) -> Case:
     trace.publish("%.a.b", "x")
     trace.ask("STREAM.NAMES", {"subject": second})
     trace.ask("STREAM.NAMES", {"subject": first, "offset": 1})
-    trace.look("%T")
-    trace.look()
+    trace.request_stream_info("%T")
+    trace.request_stream_info()
     title = f"One stream has the subject {first}, and a second stream requests the subject {second}."
     return trace.case(f"streams/subjects/{first}+{second}", title, "STR-CRT-005", "STR-INF-012", "STR-CFG-003")
 
@@ -103,7 +103,7 @@ def _transform(source: str, destination: str, storage: str) -> Case:
     trace.update(storage=storage, subject_transform=transform)
     for subject in _WORDS:
         trace.publish(subject, "x", headers={"Nats-Expected-Last-Subject-Sequence": "0"})
-    trace.look()
+    trace.request_stream_info()
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.z.>"})
     title = f"A stream has a subject transform from the source {source!r} to the destination {destination!r}."
     name = f"streams/transforms/{source}->{destination}"
@@ -123,7 +123,7 @@ def _republish_case(republish: Object, storage: str) -> Case:
     trace.publish("%.a", "four", headers={"Nats-Rollup": "sub"})
     trace.update(storage=storage, allow_rollup_hdrs=True)
     trace.publish("%.a", "silent")
-    trace.look()
+    trace.request_stream_info()
     title = f"A stream has the republish configuration {label(republish)}."
     name = f"streams/republish/{label(republish)}"
     return trace.case(name, title, "STR-RPB-001", "STR-RPB-002", "STR-RPB-003", "STR-CFG-024")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from refjs.cluster.group_bodies import GroupBodies, is_index
+from refjs.cluster.group_bodies import GroupBodies, is_index_snapshot
 from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.raft.encoding import decode_snapshot
 from refjs.replica.stream_bodies import StreamBodies
@@ -117,7 +117,7 @@ def saved_places_of(servers: Servers, name: str) -> dict[int, list[Place]]:
     assert isinstance(bodies, GroupBodies)
     checkpoint = b"" if bodies._log is None else bodies._log.read_checkpoint()
     state = decode_snapshot(checkpoint).data if checkpoint else b""
-    messages = bodies.copy_store(state, DEFAULT).messages() if is_index(state) else []
+    messages = bodies.copy_store(state, DEFAULT).messages() if is_index_snapshot(state) else []
     return {
         each.seq: [_place_of(bodies.segments, servers.drives[name], abs(each.location))]
         for each in messages

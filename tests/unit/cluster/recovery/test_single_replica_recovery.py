@@ -11,7 +11,7 @@ import pytest
 from refjs.cluster.group_bodies import GroupBodies
 from refjs.cluster.messages import GroupMessage
 from refjs.raft.durable_state import DiskStore
-from refjs.storage.parity import guard_size
+from refjs.storage.parity import parity_size
 from refjs.types.log_line import Level
 from refjs.types.profile import DEFAULT
 from refjs.types.units import SECOND
@@ -46,7 +46,7 @@ def log_of(net: ClusterNet, server: str) -> str:
 
 def beginning(log: bytes) -> int:
     """Return the offset of the checkpoint in a log file, which follows the 32-byte header and the guard."""
-    return 32 + guard_size(int.from_bytes(log[16:24], "little"))
+    return 32 + parity_size(int.from_bytes(log[16:24], "little"))
 
 
 def write_as_version_3(net: ClusterNet, server: str) -> None:

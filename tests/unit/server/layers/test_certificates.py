@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from cryptography.x509.oid import NameOID
 
-from refjs.account.certificate import same_name
+from refjs.account.certificate import is_same_dn
 from refjs.server.layers.certificates import names_of
 from refjs.server.layers.tls import TlsConfigError, TlsSettings, client_context
 from refjs.server.options import ServerOptions, TlsConfig
@@ -84,9 +84,9 @@ def test_certificate_subject_is_formatted_and_matched_to_users(
     names = names_of(ssl.PEM_cert_to_DER_cert(pair.cert_file.read_text()))
     assert names.subject == shown
     for user in users:
-        assert any(same_name(user, form) for form in names.subject_forms), user
+        assert any(is_same_dn(user, form) for form in names.subject_forms), user
     for unknown in ("CN=jo", "CN=joe,C=FR", "joe", "", "CN=joe,,C=DE", "=joe"):
-        assert not any(same_name(unknown, form) for form in names.subject_forms), unknown
+        assert not any(is_same_dn(unknown, form) for form in names.subject_forms), unknown
 
 
 def test_server_picks_a_certificate_type_that_the_client_supports(authority: Authority) -> None:

@@ -8,7 +8,7 @@ from itertools import pairwise
 from typing import cast
 
 from refjs.server.machine.gauges import resident
-from refjs.server.machine.memory import MemoryTrimmer, give_back, keep_between_turns
+from refjs.server.machine.memory import MemoryTrimmer, give_back, retain_freed_memory
 
 
 class Loop:
@@ -104,7 +104,7 @@ def test_releasing_memory_keeps_live_objects_intact() -> None:
 
 def test_freed_memory_is_returned_despite_allocator_tuning() -> None:
     """After 100 MB of small allocations are freed, most of that memory is returned to the system."""
-    keep_between_turns()
+    retain_freed_memory()
     before = resident()
     pieces = [bytes(100_000) for _ in range(1_000)]
     held = resident() - before

@@ -11,7 +11,7 @@ from nats.js.errors import APIError, NoStreamResponseError, ServiceUnavailableEr
 from refjs.control import AsyncControl, Control, ControlError
 from refjs.control.operations import ACTIONS, OPERATIONS
 from refjs.control.rules import Action
-from refjs.control.traffic import from_client
+from refjs.control.traffic import classify_inbound
 from tests.support.manual import sections
 from tests.support.waiting import until_async
 from tests.unit.testing.control.helpers import Shop, coroutine
@@ -55,7 +55,7 @@ def test_fault_names_match_the_operation_table_and_the_simulator() -> None:
 )
 def test_subject_is_parsed_into_kind_stream_and_consumer(subject: str, expected: tuple[str, str, str, int]) -> None:
     """Rules find the kind, the stream and the consumer in every form of subject."""
-    seen = from_client(subject.encode())
+    seen = classify_inbound(subject.encode())
     assert (seen.kind, seen.stream, seen.consumer, seen.seq) == expected
 
 

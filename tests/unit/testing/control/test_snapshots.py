@@ -154,5 +154,5 @@ def test_volatile_disk_loses_only_unsynced_appends() -> None:
     disk.append("a/old", b"4")
     disk.append("a/new", b"5")
     assert (disk.list("a/"), disk.list("a/o"), disk.list("b")) == (["a/new", "a/old"], ["a/old"], [])
-    disk.lose_unsynced()
-    assert (disk.image(), disk.list(""), image) == ({"a/old": b"123"}, ["a/old"], {"a/old": b"12"})
+    disk.discard_unsynced()
+    assert (disk.file_contents(), disk.list(""), image) == ({"a/old": b"123"}, ["a/old"], {"a/old": b"12"})
