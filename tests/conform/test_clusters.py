@@ -139,6 +139,13 @@ def test_a_faulty_cluster_is_reported(
     assert "--start" in scripts.reproduction_script(failure, None)
 
 
+@pytest.mark.parametrize("copies", [{"mirror": {"name": "S"}}, {"sources": [{"name": "S"}]}])
+def test_random_names_of_the_consumer_of_a_copy_are_no_difference(copies: dict[str, object]) -> None:
+    """That consumer is durable on a work queue, so the lists of consumers show it."""
+    steps = create(retention="workqueue"), request("STREAM.CREATE.T", {"name": "T", **copies})
+    assert first_difference(Cores(THREE, DEFAULT, seed=7), *steps) is None
+
+
 def test_an_impossible_action_is_skipped() -> None:
     """A shrunk trace may start a server although none is down."""
     assert first_difference(Cores(THREE, DEFAULT), Action(do=Verb.START, server=ABSENTEE), REMOVE_LEADER) is None

@@ -7,6 +7,7 @@ may return any of several errors, or nothing.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, final
 
@@ -40,6 +41,8 @@ _VARYING: Final = frozenset(
         "lag",
     }
 )
+_COPY_CONSUMER: Final = re.compile(r"^(JS_MIRROR_|JS_SRC_|\$JS\.[MS]\.)[\w-]+$")
+"""Matches the random name and deliver subject of the consumer through which a mirror or source reads (STR-MIR-009)."""
 _JSZ_FIELDS: Final = ("streams", "consumers", "messages", "bytes")
 _ADVISORY: Final = "$JS.EVENT.ADVISORY."
 _CHANGES: Final = ("CREATED", "UPDATED", "DELETED")
@@ -166,7 +169,7 @@ class Viewer:
         if isinstance(value, list):
             return [self._strip_varying_fields(each) for each in value]
         if not isinstance(value, dict):
-            return value
+            return _COPY_CONSUMER.sub(r"\1*", value) if isinstance(value, str) else value
         view = {name: self._strip_varying_fields(each) for name, each in value.items() if name not in _VARYING}
         if isinstance(value.get("cluster"), dict):
             view["cluster"] = self._group_view(value)

@@ -36,7 +36,7 @@ from refjs.types.units import MILLISECOND, SECOND, Nanos
 STRETCHED: Final = (3, 5, 8)
 """The factors by which a trace's delays are multiplied at the playback speeds ``FAST``, ``SLOWER`` and ``SLOWEST``."""
 UNSTRETCHED: Final = (1, 1, 1)
-"""Traces from files are not slowed down, because ``stretched`` cannot scale some durations, such as message TTLs."""
+"""Traces from files are not slowed down, because ``stretch_times`` cannot scale durations such as message TTLs."""
 RESTARTING: Final = (1, 2, 3)
 """The factors for traces with restarts in a hunt. They are small, because few of those traces depend on timing."""
 _PATIENCE: Final = (
