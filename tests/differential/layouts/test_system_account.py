@@ -18,7 +18,7 @@ from tests.differential.layouts.service_client import CALLOUT
 from tests.differential.monitoring import Json, comparable
 from tests.differential.system_client import SystemClient
 from tests.differential.test_monitoring import PAGES
-from tests.differential.test_system_request_responses_match_nats_server import ABOUT_ACCOUNTS, CONFIG, OF_SERVER
+from tests.differential.test_system_requests import ABOUT_ACCOUNTS, CONFIG, OF_SERVER
 
 pytestmark = pytest.mark.layouts("cluster", "operator", "callout", "leaf")
 
