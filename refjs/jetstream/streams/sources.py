@@ -48,6 +48,8 @@ IDENTITY: Final = b"Nats-Stream-Identity"
 
 _SILENCE_MAX: Final[Nanos] = 10 * SECOND
 _ANSWER_MAX: Final[Nanos] = 5 * SECOND
+_FIRST_ANSWER_MAX: Final[Nanos] = 1 * SECOND
+"""The timeout of the first request in a cluster. After a restart, the origin may not have a leader yet."""
 _RETRY_FIRST: Final[Nanos] = 1 * SECOND
 _RETRY_MAX: Final[Nanos] = 60 * SECOND
 _STALLS_MAX: Final = 3
@@ -259,7 +261,9 @@ class SourceReader(Worker):
             if not request.knows_sourcing:
                 request.name += f"-{self._engine.rng.token(_TOKEN).decode()}"
             self._request(request.subject(), inbox, block, request.body())
-        self._wait_in_phase(_Phase.ANSWER, _ANSWER_MAX)
+        is_first = self._heard is None and not self._failures and self.source.external is None
+        may_be_electing = is_first and not self._engine.cluster_view.is_standalone
+        self._wait_in_phase(_Phase.ANSWER, _FIRST_ANSWER_MAX if may_be_electing else _ANSWER_MAX)
 
     def _copy_request(self, deliver: Subject) -> CopyRequest:
         request = CopyRequest(self.source.name, self._name, deliver.decode(), filters_of(self.source))
