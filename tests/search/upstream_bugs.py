@@ -164,6 +164,30 @@ def ack_all_after_max_deliver(client: Client) -> tuple[object, object]:
     return client.api("CONSUMER.INFO.V.C")["ack_floor"]["stream_seq"], 2
 
 
+def deliver_after_switch_to_interest(client: Client) -> tuple[object, object]:
+    """After an update to interest retention, a delivery without acks must remove the message."""
+    client.create("Z1")
+    client.update("Z1", retention="interest")
+    client.consume("Z1", ack_policy="none")
+    client.ask("Z1.a", b"x")
+    client.ask("$JS.API.CONSUMER.MSG.NEXT.Z1.C")
+    time.sleep(_SETTLE_SECONDS)
+    return client.api("STREAM.INFO.Z1")["state"]["messages"], 0
+
+
+def ack_after_removing_sample_freq(client: Client) -> tuple[object, object]:
+    """After an update removes ``sample_freq``, an ack must not produce a metric."""
+    client.api("STREAM.CREATE.Z3", name="Z3", subjects=["$JS.EVENT.METRIC.CONSUMER.ACK.Z2.C"])
+    client.create("Z2")
+    client.consume("Z2", sample_freq="100")
+    client.consume("Z2")
+    client.ask("Z2.a", b"x")
+    client.ask("$JS.API.CONSUMER.MSG.NEXT.Z2.C")
+    client.ask("$JS.ACK.Z2.C.1.1.1.1.0", b"+ACK")
+    time.sleep(_SETTLE_SECONDS)
+    return client.api("STREAM.INFO.Z3")["state"]["messages"], 0
+
+
 def create_after_restore(client: Client) -> tuple[object, object]:
     """A create request must succeed if the stream was restored with that configuration and empty ``metadata``."""
     client.create("W")
@@ -290,6 +314,8 @@ BUGS: Final[tuple[Callable[[Client], tuple[object, object]], ...]] = (
     pull_negative_batch,
     redeliver_after_zero_backoff,
     ack_all_after_max_deliver,
+    deliver_after_switch_to_interest,
+    ack_after_removing_sample_freq,
     create_after_restore,
     copy_without_api_prefix,
     copy_with_null_transform,
