@@ -19,10 +19,13 @@ from typing import Final, TypeAlias, final
 
 Process: TypeAlias = "subprocess.Popen[bytes]"
 
-HAS_GROUPS: Final = hasattr(os, "killpg") and hasattr(signal, "SIGKILL")
-"""Whether the operating system has process groups and Unix signals. Windows has neither."""
 _POLL_SECONDS: Final = 0.01
 _CHILDREN_SECONDS: Final = 5.0
+
+
+def has_process_groups() -> bool:
+    """Return whether the operating system has process groups and Unix signals. Windows has neither."""
+    return hasattr(os, "killpg") and hasattr(signal, "SIGKILL")
 
 
 def launch(
@@ -37,9 +40,9 @@ def launch(
             stderr=output,
             cwd=cwd,
             env=env,
-            start_new_session=HAS_GROUPS,
+            start_new_session=has_process_groups(),
         )
-    if HAS_GROUPS:
+    if has_process_groups():
         _watchdog.watch(process.pid)
     return process
 
@@ -70,7 +73,7 @@ def wait_for_group_exit(process: Process, seconds: float) -> bool:
 
 def kill_group(process: Process) -> None:
     """Kill a process and its children, and wait for the process to end."""
-    if HAS_GROUPS:
+    if has_process_groups():
         signal_group(process, signal.SIGKILL)
     else:
         process.kill()
@@ -149,5 +152,5 @@ class _Watchdog:
 
 _watchdog: Final = _Watchdog()
 atexit.register(_watchdog.stop)
-if HAS_GROUPS:
+if has_process_groups():
     os.register_at_fork(after_in_child=_watchdog.close_pipe_after_fork)

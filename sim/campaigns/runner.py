@@ -81,7 +81,7 @@ def campaign(
         except ModuleNotFoundError as error:
             raise NoClusterError(missing_extra_message("a Dask cluster", "campaign")) from error
         try:
-            yield from cluster.on_cluster(play_seed, seeds, scheduler)
+            yield from cluster.run_on_cluster(play_seed, seeds, scheduler)
         except ConnectionError as error:
             raise NoClusterError(str(error)) from error
     elif jobs == 1:

@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple, NoReturn, final
 
-from refjs.processes.supervisor import HAS_GROUPS, Process, kill_group, launch, signal_group
+from refjs.processes.supervisor import Process, has_process_groups, kill_group, launch, signal_group
 from refjs.testing.sockets import LOOPBACK
 from refjs.types.units import Nanos
 from sim.bad_input import BadInputError
@@ -26,7 +26,7 @@ _LOG_TAIL: Final = 4096
 
 def parse_command(text: str, option: str) -> tuple[str, ...]:
     """Split a command line like a shell, or raise ``BadInputError`` if it cannot start a server."""
-    if not HAS_GROUPS:
+    if not has_process_groups():
         raise BadInputError(f"{option} needs Unix signals; on Windows, run the command in WSL")
     try:
         words = shlex.split(text)

@@ -86,7 +86,7 @@ def test_server_refusing_clients_is_hung_only_if_no_connection_responds(
     def reached(*_target: object) -> Iterator[object]:
         yield in_process(), Pool()
 
-    monkeypatch.setattr(reproduction, "reached", reached)
+    monkeypatch.setattr(reproduction, "open_target_server", reached)
     vector = json.loads((corpus.VECTORS / "configuration/max_connections.json").read_text())
     attempt = reproduction.run_reproduction_once(
         {"vector": vector, "symptom": ["recv", "value", "", "-ERR", ""]}, None, "server"

@@ -62,7 +62,7 @@ class OwnedServer:
     """
 
     def __init__(self, command: str, url: str | None = None, *, name: str = "oracle") -> None:
-        if not supervisor.HAS_GROUPS:
+        if not supervisor.has_process_groups():
             raise TargetError("Starting a server needs Unix signals. Start it yourself and pass its URL instead.")
         adapted = _ADAPTED.search(command)
         self._adapter = adapted["adapter"] if adapted else ""
