@@ -195,6 +195,11 @@ def has_schedule_pattern(block: bytes) -> bool:
     return bool(get(block, _PATTERN))
 
 
+def added_size(entry: Publish) -> int:
+    """Return the size of the rollup header that the stream adds to ``entry``, or 0 if it adds none."""
+    return len(_ROLLS_UP + b": sub" + CRLF) if needs_rollup_header(entry.body[: entry.header_size]) else 0
+
+
 def needs_rollup_header(block: bytes) -> bool:
     """Return whether a message with these headers is a schedule to which the stream adds a rollup header."""
     return has_schedule_pattern(block) and not has(block, _ROLLS_UP)

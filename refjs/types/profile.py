@@ -87,6 +87,8 @@ class Profile:
     """The default ``inactive_threshold`` depends only on the request, not on an existing consumer (CON-CFG-022)."""
     keeps_work_queue_filter: bool
     """An update cannot remove the filter of a work queue consumer while another consumer exists (STR-RET-002)."""
+    fast_batch_reports_quota: bool
+    """An account's storage limit fails a fast batch message like any other store error (STR-FST-011)."""
     exhausts_on_timeout: bool
     """A message reaches ``max_deliver`` when its last ack wait ends, without a further pull request (CON-ACK-013)."""
     reports_reserved_replicas: bool
@@ -195,6 +197,7 @@ def profile(release: str) -> Profile:
         shows_connect_line=version >= (2, 15, 4),
         checks_source_filter_early=version >= (2, 15, 4),
         strict_jwts=version >= (2, 15, 4),
+        fast_batch_reports_quota=version >= (2, 15, 4),
         exhausts_on_timeout=version >= (2, 15, 4),
     )
 

@@ -157,8 +157,18 @@ class FastBatches:
                 self._engine.fast_batches_open += 1
                 self._extend_idle_deadline(batch)
 
-    def receive(self, config: StreamConfig, message: Publish, reply: Subject, original_reply: Subject) -> None:
-        """Handle a message of a fast batch. ``original_reply`` differs from ``reply`` after a service import."""
+    def receive(
+        self,
+        config: StreamConfig,
+        message: Publish,
+        reply: Subject,
+        original_reply: Subject,
+        refusal: ApiError | None = None,
+    ) -> None:
+        """Handle a message of a fast batch. ``original_reply`` differs from ``reply`` after a service import.
+
+        ``refusal`` is the error of an account limit that the message would exceed.
+        """
         step = parse_batch_reply(original_reply)
         error = self._check_message(config, message, step)
         if error is not None or step is None:
@@ -173,7 +183,7 @@ class FastBatches:
             if step.operation == _PING:
                 self._send_flow_ack(reply, batch)
         elif self._is_in_sequence(batch, step, reply):
-            self._handle_operation(batch, step, message, reply)
+            self._handle_operation(batch, step, message if refusal is None else Refused(refusal), reply)
 
     def _check_message(self, config: StreamConfig, message: Publish, step: _Step | None) -> ApiError | None:
         if config.sealed:
@@ -228,7 +238,7 @@ class FastBatches:
             return False
         return True
 
-    def _handle_operation(self, batch: _Batch, step: _Step, message: Publish, reply: Subject) -> None:
+    def _handle_operation(self, batch: _Batch, step: _Step, message: Publish | Refused, reply: Subject) -> None:
         if step.operation == _PING:
             self._answer_ping(batch, step.seq, reply)
         elif step.operation == _END:
@@ -239,9 +249,11 @@ class FastBatches:
             batch.undecided += 1
             if step.operation == _COMMIT:
                 batch.end = reply
-            self._propose(
-                without_level_header(message), lambda outcome: self._on_store_outcome(batch, step, reply, outcome)
-            )
+            if isinstance(message, Refused):
+                self._on_store_outcome(batch, step, reply, message)
+            else:
+                stored = without_level_header(message)
+                self._propose(stored, lambda outcome: self._on_store_outcome(batch, step, reply, outcome))
 
     def _answer_ping(self, batch: _Batch, seq: Seq, reply: Subject) -> None:
         """Reply to a fast batch publisher's ping with the latest flow control ack (STR-FST-006).

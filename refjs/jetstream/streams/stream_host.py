@@ -14,6 +14,7 @@ from refjs.engine.engine import Engine
 from refjs.engine.observer import apply_and_notify
 from refjs.engine.request_info import FAST_BATCH, original_reply
 from refjs.engine.router import Router
+from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.jetstream.account_quota import AccountQuota
 from refjs.jetstream.consumers.acks import Answer
@@ -57,7 +58,7 @@ from refjs.replica.metadata_entries import AssignStream
 from refjs.replica.outcomes import BatchStored, ConsumerMade, GroupOutcome, PublishOutcomes, is_rollup
 from refjs.storage.body_store import LostBodyError
 from refjs.storage.log import Log
-from refjs.stream import copying, counter
+from refjs.stream import copying, counter, schedules
 from refjs.stream.copied import Copied, PassOver
 from refjs.stream.entries import (
     Configure,
@@ -338,16 +339,25 @@ class StreamHost(SweptStream):
         refused = check_file_message_size(self.replica.stream.config.storage, message)
         if refused is None and is_due and not config.sealed:
             refused = self._check_storage_limits([message])
-        if refused is not None:
+        is_fast = control.endswith(FAST_BATCH) and self.engine.profile.fast_batches
+        if is_fast and (refused is None or self._can_report_in_batch(refused)):
+            self.fast_batches.receive(config, message, reply, control, refused)
+        elif refused is not None:
             self._refuse(reply, refused)
-        elif control.endswith(FAST_BATCH) and self.engine.profile.fast_batches:
-            self.fast_batches.receive(config, message, reply, control)
         elif needs_care and headers.get(published.headers(), atomic_batches.ID) and self.engine.profile.atomic_batches:
             self._batches.receive(config, message, b"" if config.no_ack else reply)
         elif needs_care and (refused := check_without_interest(self.replica, message)) is not None:
             self._refuse(reply, refused)
         else:
             self._propose_messages(message, [reply])
+
+    def _can_report_in_batch(self, error: ApiError) -> bool:
+        """Return whether a fast batch reports ``error`` itself (STR-FST-011).
+
+        A batch reports its outcomes in order, so no earlier outcome may be outstanding.
+        """
+        is_of_account = error.is_kind(table.ACCOUNT_RESOURCES_EXCEEDED)
+        return is_of_account and self.engine.profile.fast_batch_reports_quota and not self._answers
 
     def _refuse(self, reply: Subject, error: ApiError) -> None:
         if reply and not self.replica.stream.config.no_ack:
@@ -357,6 +367,8 @@ class StreamHost(SweptStream):
         """Return an error if storing the messages would exceed the account's or the server's storage limit."""
         config = self.replica.stream.config
         size = sum(stored_size(config.storage, each.subject, each.header_size, each.body) for each in messages)
+        if config.allow_msg_schedules:
+            size += sum([schedules.added_size(each) for each in messages])
         return check_storage_quota(self.engine, self.account, self.quota, config, size)
 
     def stored_as(self, subject: Subject) -> Subject:

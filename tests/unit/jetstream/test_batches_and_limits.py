@@ -11,17 +11,20 @@ import pytest
 from refjs.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
 from refjs.engine.options import BrokerOptions
 from refjs.testing.virtual import VirtualClient, VirtualServer
+from refjs.types.profile import DEFAULT, profile
 from refjs.wire import client as wire
 from refjs.wire import headers
 
 _LIMIT: Final = 300
 
 
-def _client() -> VirtualClient:
+def _client(release: str = DEFAULT.release) -> VirtualClient:
     """Return a client whose account may store 300 bytes and has a stream that allows batches."""
     limits = JetStreamLimits(max_memory=_LIMIT)
     account = AccountConfig("A", users=(UserConfig(name="a", password="p"),), jetstream=limits)
-    client = VirtualServer(BrokerOptions(security=SecurityConfig(accounts=(account,)))).connect()
+    client = VirtualServer(
+        BrokerOptions(security=SecurityConfig(accounts=(account,)), profile=profile(release))
+    ).connect()
     client.send(wire.connect(b'{"verbose":false,"headers":true,"user":"a","pass":"p"}') + wire.sub(b"R.>", b"1"))
     config = {"name": "B", "subjects": ["b"], "storage": "memory", "allow_atomic": True, "allow_batched": True}
     client.send(wire.pub(b"$JS.API.STREAM.CREATE.B", json.dumps(config).encode()))
@@ -79,9 +82,9 @@ def test_batch_over_the_per_subject_limit_stores_nothing() -> None:
 
 
 @pytest.mark.req("STR-FST-011", "ERR-10002")
-def test_fast_batch_message_over_the_account_limit_is_rejected() -> None:
+def test_fast_batch_message_over_the_account_limit_leaves_the_batch_open_in_2_15_1() -> None:
     """The message is rejected like any other publish, and its batch sequence can be used again."""
-    client = _client()
+    client = _client("2.15.1")
     client.send(wire.pub(b"b", b"x", b"R.f.9.fail.1.0.$FI"))
     client.receive()
     client.send(wire.pub(b"b", b"x" * _LIMIT, b"R.f.9.fail.2.1.$FI"))

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import msgspec
 import pytest
 
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.compare import json_body_of
 from refjs.conform.traces.run import play_on_refjs
-from refjs.conform.traces.trace import ARCHIVE, Upload
+from refjs.conform.traces.trace import ARCHIVE, Setup, Upload
 
 
 def error_code(trace: TraceBuilder, lane: str) -> Json:
@@ -240,3 +241,32 @@ def test_batch_can_cancel_its_own_message_only_if_that_is_a_schedule(*, is_sched
     commit = {"Nats-Batch-Id": "b", "Nats-Batch-Sequence": "2", "Nats-Batch-Commit": "1"}
     cancel = {"Nats-Schedule-Next": "purge", "Nats-Scheduler": "%.a"}
     assert error_code(trace, trace.publish("%.b", headers=commit | cancel)) == code
+
+
+def limit_storage(trace: TraceBuilder, max_storage: int) -> None:
+    """Restart the server with one account, which may store ``max_storage`` bytes in files."""
+    accounts = [{"name": "A", "limits": {"max_storage": max_storage}}]
+    trace.restart(setup=msgspec.convert({"accounts": accounts}, Setup))
+
+
+@pytest.mark.req("STR-FST-007", "STR-FST-011")
+def test_fast_batch_message_above_the_account_limit_gets_a_batch_error() -> None:
+    """A plain error would not tell the publisher which message was refused, and would leave a gap in the batch."""
+    trace = TraceBuilder()
+    limit_storage(trace, 60)
+    trace.create(storage="file", allow_batched=True)
+    trace.publish_fast("%.a", "x", "b.10.ok.1.0")
+    lane = trace.publish_fast("%.a", "x", "b.10.ok.2.1")
+    [reply] = map(json_body_of, play_on_refjs(trace.trace())[lane])
+    assert (reply["type"], reply["seq"], reply["error"]["err_code"]) == ("err", 2, 10002)
+
+
+@pytest.mark.req("STR-SCH-004")
+@pytest.mark.parametrize(("max_storage", "code"), [(130, 10002), (140, None)])
+def test_added_rollup_header_counts_towards_the_account_limit(max_storage: int, code: int | None) -> None:
+    """The schedule takes 119 bytes as it is published, and 137 as it is stored."""
+    trace = TraceBuilder()
+    limit_storage(trace, max_storage)
+    trace.create(storage="file", allow_msg_schedules=True)
+    lane = trace.publish("%.a", headers={"Nats-Schedule": "@hourly", "Nats-Schedule-Target": "%.t"})
+    assert error_code(trace, lane) == code
