@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import socketserver
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 _INFO = b'INFO {"server_id":"E","server_name":"E","version":"0.0.1","max_payload":1048576,"headers":true}\r\n'
@@ -17,6 +18,10 @@ class _Client(socketserver.StreamRequestHandler):
     """A connection that responds only to PING."""
 
     def handle(self) -> None:
+        with suppress(ConnectionError):  # The traceback of a reset connection would look like the crash report.
+            self._serve()
+
+    def _serve(self) -> None:
         self.wfile.write(_INFO)
         for line in self.rfile:
             if line.startswith(b"PUB $JS.API.INFO "):
