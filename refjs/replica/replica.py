@@ -70,7 +70,7 @@ from refjs.stream.snapshot import (
 )
 from refjs.stream.store import MessageStore
 from refjs.stream.stream import Stream
-from refjs.subject.grammar import has_no_empty_tokens, is_subset
+from refjs.subject.grammar import has_no_empty_tokens, is_subset, is_valid_pattern
 from refjs.subject.interest import Interest
 from refjs.types.config import Retention, StreamConfig
 from refjs.types.message import StoredMessage
@@ -266,6 +266,9 @@ class Replica:
             elif all(is_subset(each, pattern) for each in filters):
                 left = next_matching(store, [pattern], 0)
                 consumer.purged(store.last_seq + 1 if left is None else left.seq)
+                if not is_valid_pattern(pattern):  # An inner ``>`` moves the consumer past messages that stay.
+                    self.late_counts.forget(consumer)
+                    consumer.num_pending = count_from(store, consumer.filters, consumer.next_seq)
             elif any(is_subset(each, pattern) or is_subset(pattern, each) for each in filters):
                 consumer.purged(store.first_seq)
 

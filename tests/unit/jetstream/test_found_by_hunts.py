@@ -270,3 +270,15 @@ def test_added_rollup_header_counts_towards_the_account_limit(max_storage: int, 
     trace.create(storage="file", allow_msg_schedules=True)
     lane = trace.publish("%.a", headers={"Nats-Schedule": "@hourly", "Nats-Schedule-Target": "%.t"})
     assert error_code(trace, lane) == code
+
+
+@pytest.mark.req("CON-PRG-003")
+def test_purge_with_an_inner_full_wildcard_leaves_no_skipped_message_pending() -> None:
+    """Such a filter removes nothing, but it moves the consumer as if it ended at the ``>``."""
+    trace = TraceBuilder()
+    trace.create()
+    trace.publish("%.b")
+    trace.ask("CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": {"name": "C", "filter_subject": "%.b"}})
+    trace.ask("STREAM.PURGE.%S", {"filter": "%.>.a"})
+    lane = trace.ask("CONSUMER.INFO.%S.C")
+    assert json_body_of(play_on_refjs(trace.trace())[lane][0])["num_pending"] == 0
