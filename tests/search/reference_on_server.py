@@ -172,7 +172,9 @@ class ServerJudge:
             again, _ = self._compare(played)
             if again.kind != verdict.kind:
                 return Verdict(verdict.judged)
-        if verdict.failure and (bug := self._find_known_bug(played)):
+        # A message may expire before the trace ends, and the bug that it showed is then no longer visible.
+        cut = Trace(steps=played.steps, end=played.steps[-1].at if played.steps else 0)
+        if verdict.failure and (bug := self._find_known_bug(played) or self._find_known_bug(cut)):
             self.known[bug] += 1
             return Verdict(verdict.judged)
         return verdict

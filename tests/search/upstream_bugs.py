@@ -188,6 +188,17 @@ def ack_after_removing_sample_freq(client: Client) -> tuple[object, object]:
     return client.api("STREAM.INFO.Z3")["state"]["messages"], 0
 
 
+def expect_sequence_after_refused_batch(client: Client) -> tuple[object, object]:
+    """A refused atomic batch must not change the last sequence that a fast batch can expect."""
+    client.create("Z4", allow_atomic=True, allow_batched=True)
+    client.ask("Z4.a", b"x", "Nats-Batch-Id: b\r\nNats-Batch-Sequence: 1")
+    commit = "Nats-Batch-Id: b\r\nNats-Batch-Sequence: 2\r\nNats-Batch-Commit: 1"
+    client.ask("Z4.a", b"x", f"{commit}\r\nNats-Expected-Stream: other")
+    client.send("Z4.a", b"x", "Nats-Expected-Last-Sequence: 0", reply="nobody.f.10.fail.1.2.$FI")
+    time.sleep(_SETTLE_SECONDS)
+    return client.api("STREAM.INFO.Z4")["state"]["messages"], 1
+
+
 def create_after_restore(client: Client) -> tuple[object, object]:
     """A create request must succeed if the stream was restored with that configuration and empty ``metadata``."""
     client.create("W")
@@ -316,6 +327,7 @@ BUGS: Final[tuple[Callable[[Client], tuple[object, object]], ...]] = (
     ack_all_after_max_deliver,
     deliver_after_switch_to_interest,
     ack_after_removing_sample_freq,
+    expect_sequence_after_refused_batch,
     create_after_restore,
     copy_without_api_prefix,
     copy_with_null_transform,
