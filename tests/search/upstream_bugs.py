@@ -299,6 +299,17 @@ def recover_start_beyond_end(client: Client, *, is_restarted: bool) -> object:
     return client.api("CONSUMER.INFO.P.C")["ack_floor"]["stream_seq"]
 
 
+def recover_mirrored_work_queue(client: Client, *, is_restarted: bool) -> object:
+    """A work queue must keep the unacknowledged messages that precede the start sequence of its mirror."""
+    if not is_restarted:
+        client.create("Z5", retention="workqueue")
+        for _ in range(3):
+            client.ask("Z5.a", b"x")
+        client.copy("Z6", mirror={"name": "Z5", "opt_start_seq": 3})
+    time.sleep(2 * _SETTLE_SECONDS)
+    return client.api("STREAM.INFO.Z5")["state"]["messages"]
+
+
 def recover_consumer_limits(client: Client, *, is_restarted: bool) -> object:
     """A durable consumer must not get an ``inactive_threshold`` from a restart."""
     if not is_restarted:
@@ -344,6 +355,7 @@ RESTART_BUGS: Final[dict[Callable[..., object], object]] = {
     recover_sealed_markers: True,
     recover_mirror_window: _HOUR,
     recover_start_beyond_end: 9,
+    recover_mirrored_work_queue: 2,
     recover_consumer_limits: None,
     recover_empty_stream: "0001-01-01T00:00:00Z",
 }
