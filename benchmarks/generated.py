@@ -20,17 +20,9 @@ class Headline(NamedTuple):
 
 
 _SERVER: Final = ("refjs", "refjs compiled", "nats-server")
-HEADLINES: Final = (
-    *(
-        Headline(f"{row}, msg/s", "evidence/benchmarks.md", row, _SERVER)
-        for row in ("`pub` to `sub`", "`js pub async`", "`js consume`", "`js ordered`", "three replicas: `js pub sync`")
-    ),
-    Headline(
-        "simulated clusters, two minutes of chaos each, runs/s",
-        "evidence/benchmarks.md",
-        "simulator: 3 servers, chaos of 120 s, 5 pub/s",
-        ("interpreted", "compiled", ""),
-    ),
+HEADLINES: Final = tuple(
+    Headline(f"{row}, msg/s", "evidence/benchmarks.md", row, _SERVER)
+    for row in ("`pub` to `sub`", "`js pub async`", "`js consume`", "`js ordered`", "three replicas: `js pub sync`")
 )
 _RULE: Final = re.compile(r"\|[-: |]+\|")
 
