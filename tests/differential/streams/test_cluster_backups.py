@@ -17,7 +17,6 @@ from tests.support.waiting import until
 
 pytestmark = pytest.mark.peer
 
-TIMEOUT_SECONDS: Final = 30.0
 REFUSED: Final[list[Json]] = [
     {"subjects": ["q"], "num_replicas": 5},
     {"subjects": ["q"], "placement": {"tags": ["zz"]}},
