@@ -119,7 +119,10 @@ class Stream:
         return None
 
     def check_stored_form(self, entry: Publish) -> ApiError | None:
-        """Return an error if an otherwise valid message has no counter total, or is too large as it would be stored."""
+        """Return an error if a message passes the header checks, but cannot be stored.
+
+        That happens if its counter has no valid total, or if added headers make it exceed ``max_msg_size``.
+        """
         conditions = _conditions_of(entry)
         if conditions is None or self._check_publish(entry, conditions) is not None:
             return None

@@ -160,7 +160,7 @@ def cluster_trace_to_json(trace: ClusterTrace) -> Json:
 
 
 def cluster_trace_from_json(value: Json) -> ClusterTrace:
-    """Return the trace that ``cluster_trace_to_json`` has converted.
+    """Decode a cluster trace from JSON.
 
     Raise ``TraceError`` if ``value`` is not a trace.
     """

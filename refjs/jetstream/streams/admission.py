@@ -75,8 +75,8 @@ def check_file_message_size(storage: StorageKind, message: Publish) -> ApiError 
 
 
 def check_without_interest(replica: Replica, message: Publish) -> ApiError | None:
-    """Return an error if no consumer wants a message that could not have been stored either (STR-SEQ-002).
+    """Validate a message that an interest stream would skip, as if the stream were going to store it (STR-SEQ-002).
 
-    The leader asks this before it proposes the message. Replicas cannot, because in older logs it uses up a sequence.
+    Only the leader makes this check. In older logs, an invalid message of this kind uses up a sequence number.
     """
     return None if replica.is_wanted(message.subject) else replica.stream.check_stored_form(message)

@@ -332,7 +332,7 @@ class Routes:
         self._refresh_cluster_state()
 
     def attempted(self) -> None:
-        """End ``wait_for_first_attempts`` if the first attempt of every route has finished."""
+        """Wake ``wait_for_first_attempts`` once every route has tried to connect at least once."""
         if not self._all_tried.is_set() and all(remote.was_attempted for remote in self._remotes.values()):
             self._all_tried.set()
 
