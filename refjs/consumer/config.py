@@ -100,12 +100,13 @@ def with_defaults(
 def replica_count(config: ConsumerConfig, stream: StreamConfig) -> int:
     """Return the number of replicas that a consumer requests (CLU-PLC-005).
 
-    An ephemeral consumer on a stream with limits retention has one replica by default. Durable consumers, and all
-    consumers on interest or work queue streams, default to the stream's replica count. A consumer never has more
-    replicas than its stream, even if the stream was scaled down later.
+    A consumer on an interest or work queue stream always has the stream's replica count. On other streams, that count
+    is the default for a durable consumer, and an ephemeral consumer has one replica by default. A consumer never has
+    more replicas than its stream, even if the stream was scaled down later.
     """
-    inherits = config.durable_name or stream.retention is not Retention.LIMITS
-    return min(config.num_replicas, stream.num_replicas) or (stream.num_replicas if inherits else 1)
+    if stream.retention is not Retention.LIMITS:
+        return stream.num_replicas
+    return min(config.num_replicas, stream.num_replicas) or (stream.num_replicas if config.durable_name else 1)
 
 
 def check(config: ConsumerConfig, stream: StreamConfig, profile: Profile = DEFAULT) -> ApiError | None:

@@ -17,8 +17,8 @@ def follower_consumer_info(
 ) -> ConsumerInfo:
     """Return a consumer's info as a follower reports it, given the cluster info of the consumer's stream."""
     config = consumer.config
-    if group is not None and config.num_replicas > stream.num_replicas:  # The stream was scaled down (CLU-CHG-002).
-        config = replace(config, num_replicas=stream.num_replicas)
+    if group is not None and config.num_replicas and not config.direct:  # The stream may have been scaled since.
+        config = replace(config, num_replicas=replica_count(config, stream))
     return ConsumerInfo(
         stream_name=stream.name,
         name=consumer.name,

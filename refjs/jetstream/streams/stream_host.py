@@ -131,8 +131,10 @@ class StreamHost(SweptStream):
         self.log: Log[GroupEntry]
         self.log, self.replica = engine.logs.open_group(assignment, config, engine.profile)
         engine.free_discarded(self.replica.stream.store.discarded)  # The replay may have purged the stream.
-        self._forgotten = [each.name for each in self.replica.consumers.values() if each.config.mem_storage]
-        """The memory-storage consumers that existed before a server restart and must now be deleted (CON-CFG-024)."""
+        self._forgotten = [
+            each.name for each in self.replica.consumers.values() if each.config.mem_storage or each.config.direct
+        ]
+        """The consumers that do not survive a server restart and must now be deleted (CON-CFG-024, CON-CFG-029)."""
 
     # -- leadership ---------------------------------------------------------------------------------------------
 

@@ -289,6 +289,22 @@ def test_acked_work_queue_message_is_removed_from_every_replica(net: ClusterNet,
     net.check()
 
 
+@pytest.mark.req("CLU-CHG-001", "CLU-PLC-005")
+@pytest.mark.parametrize(("retention", "replicas"), [("limits", 1), ("interest", 3), ("workqueue", 3)])
+def test_scale_up_scales_single_replica_consumer_unless_retention_is_limits(
+    net: ClusterNet, clients: list[Client], retention: str, replicas: int
+) -> None:
+    """The consumers of an interest or work queue stream must have as many replicas as the stream."""
+    config = {"name": "W", "subjects": ["w"], "retention": retention}
+    clients[0].api("STREAM.CREATE.W", config)
+    durable = {"durable_name": "d", "ack_policy": "explicit", "num_replicas": 1}
+    clients[0].api("CONSUMER.CREATE.W.d", {"stream_name": "W", "config": durable})
+    clients[0].api("STREAM.UPDATE.W", {**config, "num_replicas": 3})
+    net.run(5 * SECOND)
+    shown = clients[0].api("CONSUMER.INFO.W.d")
+    assert (shown["config"]["num_replicas"], 1 + len(shown["cluster"].get("replicas", ()))) == (replicas, replicas)
+
+
 def race(net: ClusterNet, clients: list[Client], stream: dict[str, object], *configs: dict[str, str]) -> list[int]:
     """Create consumers of a new stream concurrently on all servers. Return the error codes, with 0 for success."""
     body = {"name": "R", "subjects": ["r.*"], "num_replicas": 3, **stream}

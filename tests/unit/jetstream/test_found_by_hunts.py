@@ -9,6 +9,7 @@ from refjs.conform.matching import Json
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.compare import json_body_of
 from refjs.conform.traces.run import play_on_refjs
+from refjs.conform.traces.setup import Account
 from refjs.conform.traces.trace import ARCHIVE, Setup, Upload
 
 
@@ -148,6 +149,20 @@ def test_interest_stream_keeps_messages_of_consumer_lost_in_restart(*, has_sibli
     trace.restart(kill=True)
     created = trace.ask("CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": config})
     assert json_body_of(play_on_refjs(trace.trace())[created][0])["num_pending"] == 1
+
+
+@pytest.mark.req("CON-CFG-029", "CON-API-016")
+def test_restart_removes_the_direct_consumer_of_a_mirror() -> None:
+    """The mirror creates a new consumer after the restart, and the account counts only that one."""
+    trace = TraceBuilder()
+    trace.restart(setup=Setup(accounts=(Account(name="A"),)))
+    trace.create(storage="file")
+    trace.ask("STREAM.CREATE.%C", {"name": "%C", "storage": "file", "mirror": {"name": "%S"}})
+    trace.wait(500)
+    trace.restart()
+    trace.wait(500)
+    usage = trace.ask("INFO")
+    assert json_body_of(play_on_refjs(trace.trace())[usage][0])["consumers"] == 1
 
 
 @pytest.mark.req("STR-DIR-009")
