@@ -163,6 +163,31 @@ def test_shrinking_keeps_all_config_changes_or_none(*, needs_key: bool) -> None:
     assert (len(setups_of(ended.value.value.trace)), len(restarts_of(ended.value.value.trace))) == (3 * needs_key,) * 2
 
 
+def test_trace_that_needs_its_restart_is_shrunk_in_few_rounds() -> None:
+    """Each round restarts the server, so the number of rounds decides whether a hunt has time to shrink the trace."""
+    trace = TraceBuilder()
+    trace.create(storage="file", max_msgs=100, description="d")
+    publishes = [trace.publish("%.a", headers={"Note": "1"}) for _ in range(40)]
+    trace.restart(kill=True)
+    lane = trace.request_stream_info()
+
+    def differs(played: Trace) -> Finding | None:
+        lanes = {getattr(step, "lane", "") for step in played.steps}
+        shown = restarts_of(played) and {publishes[17], lane} <= lanes and not lanes.isdisjoint(publishes[30:])
+        return Finding(played, Mismatch(lane, "[0]", 1, 2), {}, {}) if shown else None
+
+    first = differs(trace.trace())
+    assert first is not None
+    task, rounds = shrink(first), 1
+    batch = next(task)
+    with pytest.raises(StopIteration) as ended:  # noqa: PT012 (the task ends inside the loop)
+        while True:
+            batch, rounds = task.send([differs(each) for each in batch.traces]), rounds + 1
+    steps = ended.value.value.trace.steps
+    assert (len(steps), any(getattr(step, "headers", None) for step in steps)) == (4, False)
+    assert rounds <= 12
+
+
 @pytest.mark.long
 def test_cases_needing_a_config_file_are_skipped_without_one(monkeypatch: pytest.MonkeyPatch) -> None:
     """The search reports each kind of set-up as not tried, and finds nothing."""

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from refjs.conform.generator.clients import CLIENTS, OTHER_ACCOUNT, PATTERNS, RAW
 from refjs.conform.generator.draft import Draft, Option
+from refjs.conform.generator.streams import IMPORTED_SERVICES
 from refjs.conform.traces.setup import Account, Import, Limits, Setup, User
 
 _QUIET_MS: Final = 240
@@ -32,6 +33,7 @@ def set_up_accounts(draft: Draft) -> None:
         imports=tuple(each for each in imports if draft.has(Option.IMPORTS) and draft.happens(0.7)),
         users=tuple(_draw_user(draft, each) for each in (*CLIENTS, RAW) if draft.has(Option.PERMISSIONS)),
     )
+    draft.notes_of_kind(IMPORTED_SERVICES).extend(each.subject for each in first.imports if each.kind == "service")
     if not draft.has(Option.JETSTREAM) and draft.has("limits for clients", 0.3):
         first = _limit_clients(draft, first)
     draft.restart(setup=Setup(accounts=(first, Account(name=OTHER_ACCOUNT))))

@@ -15,6 +15,7 @@ from refjs.conform.traces.differences import UNSETTLED
 from refjs.conform.traces.trace import ARCHIVE, Upload
 from refjs.types.config import Retention
 
+IMPORTED_SERVICES: Final = "imported services"
 COPY: Final = "%C"
 _ENABLED: Final = 0.13
 _OWN: Final = ("name", "subjects", "storage", "mirror", "sources", "compression")
@@ -123,7 +124,9 @@ def draw_api_headers(draft: Draft) -> dict[str, str]:
 
 def create_stream(draft: Draft) -> None:
     """Create a stream that does not exist, or repeat the request for one that does."""
-    names = ["%S", *[COPY] * draft.has(Option.COPIES), *["%T"] * draft.has("second stream", 0.25)]
+    # A stream on the subjects of an imported service would race with that service for the first reply.
+    has_second = draft.has("second stream", 0.25) and not draft.notes_of_kind(IMPORTED_SERVICES)
+    names = ["%S", *[COPY] * draft.has(Option.COPIES), *["%T"] * has_second]
     missing = [name for name in names if name not in draft.streams()]
     draft.stream_name = missing[0] if missing else draft.stream_name
     is_repeated = not missing and bool(draft.config) and draft.happens(0.6)

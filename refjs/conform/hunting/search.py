@@ -34,8 +34,13 @@ from refjs.types.profile import profile
 _ERRORS: Final = 20
 """A search gives up after this number of internal errors."""
 _RESERVE: Final = 0.15
-_RESERVE_MAX: Final = 40.0
-"""The fraction of a search's time, and the most seconds, that are left for confirming and shrinking the last traces."""
+_RESERVE_SECONDS: Final = 40.0
+_RESERVE_IF_LONG: Final = 0.06
+"""The time that is left for confirming and shrinking the last traces.
+
+A short search leaves the first fraction of its time. A long one leaves these seconds or the second fraction, whichever
+is more, because shrinking a trace with restarts can take minutes.
+"""
 _CRASH_SHARE: Final = 0.15
 _CRASH_SECONDS_MIN: Final = 90.0
 """Finding the cause of one crash may take this fraction of the search's time, or this many seconds if that is more."""
@@ -200,7 +205,7 @@ class Searcher:
         target = target._replace(expect=drawn.expect, at_first=_TIMED_AT_FIRST, passed=self._causes.passed)
         scheduler = Scheduler(target.comparison(task.need))
         triage = Triage(scheduler, self._causes, self._send_cause)
-        reserve = min(_RESERVE * task.seconds, _RESERVE_MAX)
+        reserve = min(_RESERVE * task.seconds, max(_RESERVE_SECONDS, _RESERVE_IF_LONG * task.seconds))
         cases = takewhile(lambda _: not self._is_over(reserve), self._cases(server, drawn))
 
         def listen() -> bool:

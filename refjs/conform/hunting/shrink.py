@@ -27,6 +27,7 @@ from refjs.conform.traces.trace import (
     Send,
     Step,
     Trace,
+    has_restarts,
     is_server_config_step,
 )
 
@@ -57,13 +58,14 @@ class _Edit(NamedTuple):
     path: tuple[str, ...] = ()
 
 
-def shrink(finding: Finding) -> Task[Finding | None]:
+def shrink(finding: Finding, *, is_batched: bool = True) -> Task[Finding | None]:
     """Return the finding with the smallest trace that still shows the same difference.
 
     Returns None if the difference cannot be reproduced. Whole steps are removed from the trace first, and then fields,
     headers and pauses are removed from the remaining steps.
 
     Most differences need neither the restarts nor the timing of their trace, and shrink much faster without them.
+    ``is_batched`` says that the traces of a batch are played concurrently.
     """
     trace, symptom = finding.trace, symptom_of(finding)
     steps = [step for step in trace.steps if not isinstance(step, Restart) and not step.account]
@@ -71,7 +73,7 @@ def shrink(finding: Finding) -> Task[Finding | None]:
         (plain,) = yield Batch([Trace(steps=steps, end=trace.end)], UNTIMED)
         if has_symptom(plain, symptom) and (small := (yield from _shrink_at_speed(plain, UNTIMED))):
             return small
-    small = yield from _shrink_at_speed(finding, URGENT)
+    small = yield from _shrink_at_speed(finding, URGENT, is_batched=is_batched)
     return small or (yield from _confirm_symptom(trace, symptom))
 
 
@@ -80,7 +82,7 @@ def _confirm_symptom(trace: Trace, symptom: Symptom) -> Task[Finding | None]:
     return found if has_symptom(found, symptom) else None
 
 
-def _shrink_at_speed(finding: Finding, speed: int) -> Task[Finding | None]:
+def _shrink_at_speed(finding: Finding, speed: int, *, is_batched: bool = False) -> Task[Finding | None]:
     """Shrink a trace at ``speed``, and return the result if it is confirmed."""
     small, symptom = finding, symptom_of(finding)
     idle = [
@@ -95,7 +97,8 @@ def _shrink_at_speed(finding: Finding, speed: int) -> Task[Finding | None]:
         size = None
         while size != _trace_size(small.trace):
             size = _trace_size(small.trace)
-            small = yield from _try_edits(small, symptom, list(choose(small.trace)), speed)
+            attempt = _try_edits_at_once if has_restarts(small.trace) and is_batched else _try_edits
+            small = yield from attempt(small, symptom, list(choose(small.trace)), speed)
     return (yield from _confirm_symptom(small.trace, symptom))
 
 
@@ -114,7 +117,7 @@ def shrink_while(trace: Trace, fails: Callable[[Trace], bool]) -> Trace:
             failing.append(candidate)
         return finding(candidate) if candidate in failing else None
 
-    task = shrink(finding(trace))
+    task = shrink(finding(trace), is_batched=False)
     try:
         batch = next(task)
         while True:
@@ -146,6 +149,30 @@ def _try_edits(finding: Finding, symptom: Symptom, edits: Sequence[_Edit], speed
         if size == 1:
             break
         size = (size + 1) // 2
+    return finding
+
+
+def _try_edits_at_once(finding: Finding, symptom: Symptom, edits: Sequence[_Edit], speed: int) -> Task[Finding]:
+    """Apply many of the edits after which the server still shows the same difference, in only two rounds.
+
+    A round with a restart takes seconds, however many traces it has. The first round therefore tries portions of
+    several sizes together. The second round combines ever more of the portions that kept the difference.
+    """
+    if not edits:
+        return finding
+    trace, sizes = finding.trace, sorted({len(edits), (len(edits) + 3) // 4, 1}, reverse=True)
+    portions = [edits[start : start + size] for size in sizes for start in range(0, len(edits), size)]
+    findings = yield Batch([_apply_edits(trace, portion) for portion in portions], speed)
+    combined: list[list[_Edit]] = []
+    for portion, found in zip(portions, findings, strict=True):
+        done = combined[-1] if combined else []
+        further = [edit for edit in portion if edit not in done]
+        if further and has_symptom(found, symptom):
+            finding = finding if combined else found
+            combined.append([*done, *further])
+    if len(combined) > 1:
+        findings = yield Batch([_apply_edits(trace, each) for each in combined[1:]], speed)
+        finding = next((found for found in reversed(findings) if has_symptom(found, symptom)), finding)
     return finding
 
 

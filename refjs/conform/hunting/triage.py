@@ -12,6 +12,7 @@ from dataclasses import field
 from enum import Enum, unique
 from typing import Final, NamedTuple, final
 
+from refjs.conform.hunting import known_bugs
 from refjs.conform.hunting.causes import Cause, Causes, trace_avoiding_cause
 from refjs.conform.hunting.scheduler import SLOWER, SLOWEST, Batch, Scheduler, Task, confirm_difference
 from refjs.conform.hunting.shrink import shrink
@@ -65,6 +66,8 @@ class _Group:
     """The differences that have appeared once."""
     confirming: bool = False
     confirmed: _Difference | None = None
+    resembles_known_bug: bool = False
+    """Whether the confirmed difference matches a known bug of nats-server before its trace is shrunk."""
 
 
 @final
@@ -138,15 +141,22 @@ class Triage:
             cause = self._causes.explain(cut(finding))
             if cause is None:
                 group.confirmed = difference._replace(finding=finding)
+                group.resembles_known_bug = known_bugs.match(cut(finding)) is not None
             else:
                 self._replay_without_cause(difference, cause)
         self._confirm_next(group)
         self._shrink_next()
 
     def _shrink_next(self) -> None:
-        """Start to shrink confirmed differences, beginning with new symptoms and with the largest groups."""
+        """Start to shrink confirmed differences, beginning with new symptoms and with the largest groups.
+
+        The differences that resemble a known bug come last. Any other one is reported even if it is never shrunk, and
+        some known bugs can be recognised only in a shrunk trace.
+        """
         known = Counter(cause.symptom for cause in self._causes)
-        for group in sorted(self._groups.values(), key=lambda each: (known[each.symptom], -len(each.seen))):
+        for group in sorted(
+            self._groups.values(), key=lambda each: (each.resembles_known_bug, known[each.symptom], -len(each.seen))
+        ):
             is_free = len(self._shrinking) < _SHRINKING and group.symptom not in self._shrinking
             if is_free and group.confirmed is not None:
                 self._shrinking[group.symptom] = group
