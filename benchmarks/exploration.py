@@ -35,7 +35,10 @@ def main() -> None:
         operations["all"] += data.count(b"PUB ")
         receive(port, connection, data)
 
-    plans = search.generate_plans(Rng(args.seed), corpus, search.fuzzable_scenarios(), read_seed_corpus(), is_new=True)
+    names = vars(search)  # Version 0.3.0 has other names for these two functions.
+    generate = names.get("generate_plans") or names["plans"]
+    scenarios = names.get("fuzzable_scenarios") or names["runnable"]
+    plans = generate(Rng(args.seed), corpus, scenarios(), read_seed_corpus(), is_new=True)
     with infrequent_gc(), patch.object(Port, "received", count):
         while seconds["all"] < args.seconds:
             began, before = process_time(), operations["all"]
