@@ -66,7 +66,8 @@ class Expiry:
         if not self.honours_ttl:
             self.honours_ttl = True
             for message in self._store.messages():
-                self.add(message)
+                if message.header_size and message.find_loss() is None:  # A damaged message has no readable TTL.
+                    self.add(message)
 
     def forget(self, seq: Seq) -> None:
         """Record that the message at ``seq`` was removed."""

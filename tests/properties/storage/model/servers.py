@@ -13,6 +13,7 @@ from refjs.cluster.replica_health import ReplicaHealth
 from refjs.engine.events import SyncDisk
 from refjs.engine.options import BrokerOptions
 from refjs.jetstream.streams.stream_host import StreamHost
+from refjs.raft.config import RaftRules
 from refjs.storage.cipher import Keyring
 from refjs.types.rng import Rng
 from refjs.types.units import SECOND, Nanos, ServerId
@@ -49,7 +50,8 @@ class Servers(ClusterNet):
             drive.capacity = capacity
         self.fate = Fate.LOST
         """What the next power failure leaves of the unsynced writes."""
-        super().__init__(size, seed=seed, keys=keys, **options)
+        # ``refjs serve`` always has this rule. Without it, a wiped server can elect a leader that lacks entries.
+        super().__init__(size, seed=seed, keys=keys, rules=RaftRules(guard_empty_votes=True), **options)
 
     def start(self, name: str) -> Node:
         self.failing[name] = self.drives[name]

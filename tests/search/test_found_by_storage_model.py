@@ -1,0 +1,21 @@
+"""The shrunk traces in ``found`` once failed under the storage model's faults."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from refjs.conform.traces import trace
+from tests.search import storage
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("name", "seed", "fault"),
+    [("ttl-enabled-after-damage", 88, "damage everywhere"), ("wiped-server-votes", 146, "wipe")],
+)
+def test_trace_that_once_failed_now_passes_under_its_fault(name: str, seed: int, fault: str) -> None:
+    """The model raises an exception for a failure. The seed must still choose the fault that the trace needs."""
+    verdict = storage.decide(trace.read(Path(__file__).with_name("found") / f"{name}.json"), seed)
+    assert fault in verdict.features
