@@ -49,7 +49,7 @@ CONSUMER_ENVELOPE: Final = ("durable_name", "name")
 """The fields of a consumer's configuration that ``Account`` handles in place of the reference."""
 _READS: Final = ("INFO", "STREAM.LIST", "CONSUMER.LIST.*")
 _REQUEST: Final = re.compile(r"\$JS\.API\.((?:[A-Z]+\.)+)([\w-]+)(?:\.([\w-]+))?(?:\.(.+))?", re.ASCII)
-_FAST: Final = re.compile(r".+\.([^.]+)\.(-?\d+)\.(fail|ok)\.(\d+)\.([0-4])\.\$FI")
+_FAST: Final = re.compile(r".+\.([^.]+)\.(?:(-?\d+)|[a-z]+)\.(fail|ok)\.(\d+)\.([0-4])\.\$FI")
 _ONLY_IN_REFERENCE: Final = {"deadline", "messages", "status", "contents", "received_bytes", "heartbeats"}
 
 Reply: TypeAlias = "Sequence[Fields] | PullRequest | None"
@@ -343,7 +343,8 @@ def _read_step(inbox: str) -> FastStep:
     found = _FAST.fullmatch(inbox)
     if found is None:
         raise UnmodelledError("the reply subject of a fast batch")
-    return FastStep(found[1], int(found[4]), get_args(Operation)[int(found[5])], int(found[2]), found[3])
+    flow = int(found[2] or 0)  # A flow that is not a number selects the default, as 0 does.
+    return FastStep(found[1], int(found[4]), get_args(Operation)[int(found[5])], flow, found[3])
 
 
 def _read_delay(text: bytes) -> int:

@@ -199,6 +199,14 @@ def expect_sequence_after_refused_batch(client: Client) -> tuple[object, object]
     return client.api("STREAM.INFO.Z4")["state"]["messages"], 1
 
 
+def pull_last_outside_filter(client: Client) -> tuple[object, object]:
+    """A ``last_per_subject`` consumer must not get a message that a transform has moved outside its filter."""
+    client.create("Z5", storage="memory", subject_transform={"src": "Z5.a", "dest": "elsewhere"})
+    client.ask("Z5.a", b"x")
+    client.consume("Z5", filter_subject="Z5.>", deliver_policy="last_per_subject")
+    return client.ask("$JS.API.CONSUMER.MSG.NEXT.Z5.C", b'{"expires":500000000}')[:12], b"NATS/1.0 408"
+
+
 def create_after_restore(client: Client) -> tuple[object, object]:
     """A create request must succeed if the stream was restored with that configuration and empty ``metadata``."""
     client.create("W")
@@ -339,6 +347,7 @@ BUGS: Final[tuple[Callable[[Client], tuple[object, object]], ...]] = (
     deliver_after_switch_to_interest,
     ack_after_removing_sample_freq,
     expect_sequence_after_refused_batch,
+    pull_last_outside_filter,
     create_after_restore,
     copy_without_api_prefix,
     copy_with_null_transform,
