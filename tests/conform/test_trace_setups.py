@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
@@ -141,6 +142,18 @@ def test_only_traces_with_compatible_restarts_are_batched(monkeypatch: pytest.Mo
     assert batches == [["stop", "stop kill"], ["kill"], ["aes", "aes stop"], ["chacha"], ["stop stop"]]
 
 
+def shrink_and_count_rounds(trace: Trace, differs: Callable[[Trace], Finding | None]) -> tuple[Trace, int]:
+    """Shrink ``trace``, and return the result and the number of batches that were played."""
+    first = differs(trace)
+    assert first is not None
+    task, rounds = shrink(first), 1
+    batch = next(task)
+    with pytest.raises(StopIteration) as ended:  # noqa: PT012 (the task ends inside the loop)
+        while True:
+            batch, rounds = task.send([differs(each) for each in batch.traces]), rounds + 1
+    return ended.value.value.trace, rounds
+
+
 @pytest.mark.parametrize("needs_key", [False, True])
 def test_shrinking_keeps_all_config_changes_or_none(*, needs_key: bool) -> None:
     """A server would lose its streams if only the set-up with ``prev_key`` were removed."""
@@ -153,14 +166,8 @@ def test_shrinking_keeps_all_config_changes_or_none(*, needs_key: bool) -> None:
         shown = any(getattr(step, "lane", "") == lane for step in played.steps) and (setups_of(played) or not needs_key)
         return Finding(played, Mismatch(lane, "[0]", 1, 2), {}, {}) if shown else None
 
-    first = differs(trace.trace())
-    assert first is not None
-    task = shrink(first)
-    batch = next(task)
-    with pytest.raises(StopIteration) as ended:  # noqa: PT012 (the task ends inside the loop)
-        while True:
-            batch = task.send([differs(each) for each in batch.traces])
-    assert (len(setups_of(ended.value.value.trace)), len(restarts_of(ended.value.value.trace))) == (3 * needs_key,) * 2
+    small, _ = shrink_and_count_rounds(trace.trace(), differs)
+    assert (len(setups_of(small)), len(restarts_of(small))) == (3 * needs_key,) * 2
 
 
 def test_trace_that_needs_its_restart_is_shrunk_in_few_rounds() -> None:
@@ -176,14 +183,8 @@ def test_trace_that_needs_its_restart_is_shrunk_in_few_rounds() -> None:
         shown = restarts_of(played) and {publishes[17], lane} <= lanes and not lanes.isdisjoint(publishes[30:])
         return Finding(played, Mismatch(lane, "[0]", 1, 2), {}, {}) if shown else None
 
-    first = differs(trace.trace())
-    assert first is not None
-    task, rounds = shrink(first), 1
-    batch = next(task)
-    with pytest.raises(StopIteration) as ended:  # noqa: PT012 (the task ends inside the loop)
-        while True:
-            batch, rounds = task.send([differs(each) for each in batch.traces]), rounds + 1
-    steps = ended.value.value.trace.steps
+    small, rounds = shrink_and_count_rounds(trace.trace(), differs)
+    steps = small.steps
     assert (len(steps), any(getattr(step, "headers", None) for step in steps)) == (4, False)
     assert rounds <= 12
 
