@@ -34,13 +34,11 @@ from refjs.types.profile import profile
 _ERRORS: Final = 20
 """A search gives up after this number of internal errors."""
 _RESERVE: Final = 0.15
+"""The fraction of its time that a short search reserves for confirming and shrinking its last differences."""
 _RESERVE_SECONDS: Final = 40.0
+"""The number of seconds that a search of medium length reserves instead."""
 _RESERVE_IF_LONG: Final = 0.06
-"""The time that is left for confirming and shrinking the last traces.
-
-A short search leaves the first fraction of its time. A long one leaves these seconds or the second fraction, whichever
-is more, because shrinking a trace with restarts can take minutes.
-"""
+"""The fraction that a long search reserves. Shrinking a trace with restarts can take minutes."""
 _CRASH_SHARE: Final = 0.15
 _CRASH_SECONDS_MIN: Final = 90.0
 """Finding the cause of one crash may take this fraction of the search's time, or this many seconds if that is more."""

@@ -155,8 +155,9 @@ def _try_edits(finding: Finding, symptom: Symptom, edits: Sequence[_Edit], speed
 def _try_edits_at_once(finding: Finding, symptom: Symptom, edits: Sequence[_Edit], speed: int) -> Task[Finding]:
     """Apply many of the edits after which the server still shows the same difference, in only two rounds.
 
-    A round with a restart takes seconds, however many traces it has. The first round therefore tries portions of
-    several sizes together. The second round combines ever more of the portions that kept the difference.
+    A round with a restart takes seconds, however many traces it has. The first round therefore tries groups of
+    edits of several sizes. Of the groups that kept the difference, the second round tries the first two together, the
+    first three together, and so on.
     """
     if not edits:
         return finding

@@ -150,8 +150,8 @@ class Triage:
     def _shrink_next(self) -> None:
         """Start to shrink confirmed differences, beginning with new symptoms and with the largest groups.
 
-        The differences that resemble a known bug come last. Any other one is reported even if it is never shrunk, and
-        some known bugs can be recognised only in a shrunk trace.
+        Differences that already match a known bug are shrunk last. The others would be reported as new bugs if time ran
+        out, although shrinking might show that they are known too.
         """
         known = Counter(cause.symptom for cause in self._causes)
         for group in sorted(
