@@ -222,8 +222,13 @@ class ClusterLogs(Logs):
             raft.campaign_soon(group.turn(), self.now)
         if is_initial_member and raft.last_index == 0 and not is_new:
             self._founders.add(group, assignment, self.now)
+        self._founders.forget_unopened(assignment.group)
         self.follow(assignment)
         return log, Replica(config, assignment.timestamp, profile, group.body_store)
+
+    def defer_opening(self, assignment: AssignStream) -> None:
+        if self._options.me in assignment.initial_members and assignment.group not in self.groups:
+            self._founders.add_unopened(assignment, is_new=self._is_new_stream(assignment))
 
     def _is_initial_member(self, assignment: AssignStream) -> bool:
         has_left = self._read_revision(_left_marker_file(assignment.group)) > 0
@@ -476,7 +481,7 @@ class ClusterLogs(Logs):
             group.led_since = 0
         elif not group.led_since:
             group.led_since = self.now
-        if self._founders.waiting:
+        if self._founders.waiting or self._founders.unopened:
             self._founders.postpone_election(group, self.now)
             if group.name == META and group.catch_up.is_current(self.now):
                 self._founders.release(self.now)
@@ -508,6 +513,7 @@ class ClusterLogs(Logs):
         return lines
 
     def drop_group(self, assignment: AssignStream) -> None:
+        self._founders.forget_unopened(assignment.group)
         group = self.groups.pop(assignment.group, None)
         if group is not None:
             group.dropped = True

@@ -5,6 +5,9 @@ from the beginning, so it first sees the stream as it was created. The stream ma
 If the founders elected a leader among themselves, that leader would acknowledge messages that the real group never
 gets. Its entries would also reuse the terms and indexes of the real group's entries. The founders therefore wait until
 their metadata is current.
+
+A server does not open a group while the account has JetStream disabled. That wait can end before the group is opened.
+Otherwise, a founder could later wait for new replicas that have no log either.
 """
 
 from __future__ import annotations
@@ -44,11 +47,28 @@ class WaitingFounders:
 
     def __init__(self) -> None:
         self.waiting: dict[str, _Waiting] = {}
+        self.unopened: dict[str, AssignStream] = {}
+        """The latest assignments of the groups that are not open, until ``release`` has examined them."""
+        self._released: set[str] = set()
+        """The groups that are not open, and that need not wait when they are opened."""
+
+    def add_unopened(self, assignment: AssignStream, *, is_new: bool) -> None:
+        """Take note of the latest assignment of a group that is not open. A new stream has no earlier log to lose."""
+        if is_new:
+            self._released.add(assignment.group)
+        else:
+            self.unopened[assignment.group] = assignment
+
+    def forget_unopened(self, name: str) -> None:
+        """Forget that a group was not open, because it has been opened or deleted."""
+        self.unopened.pop(name, None)
+        self._released.discard(name)
 
     def add(self, group: Group, assignment: AssignStream, now: Nanos) -> None:
         """Postpone the first election of a group until ``release``."""
-        self.waiting[group.name] = _Waiting(group, assignment, now)
-        self.postpone_election(group, now)
+        if group.name not in self._released:
+            self.waiting[group.name] = _Waiting(group, assignment, now)
+            self.postpone_election(group, now)
 
     def postpone_election(self, group: Group, now: Nanos) -> None:
         """Postpone a waiting group's election again, because any Raft message can have reset its timer."""
@@ -68,6 +88,10 @@ class WaitingFounders:
 
     def release(self, now: Nanos) -> None:
         """Allow the elections of the groups that have only their founders. The metadata must be current."""
+        for name, assignment in self.unopened.items():
+            if set(assignment.initial_members).issuperset(assignment.replica_servers()):
+                self._released.add(name)
+        self.unopened.clear()
         for name, each in list(self.waiting.items()):
             if each.group.dropped:
                 del self.waiting[name]

@@ -65,6 +65,9 @@ class Logs(ABC):
         """Report that this server cannot read an index page. Return whether it is replaced without a restart."""
         return False
 
+    def defer_opening(self, assignment: AssignStream) -> None:  # noqa: B027 - only Raft groups have founders
+        """Take note of a stream that is not opened now, because its account has JetStream disabled."""
+
     def mark_unassigned(self, assignment: AssignStream) -> None:  # noqa: B027 - only standalone servers need the mark
         """Mark the log of a stream that is being restored from a backup and is not yet in the JetStream metadata."""
 

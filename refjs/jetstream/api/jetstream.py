@@ -358,6 +358,7 @@ class JetStream(AccountWatcher):
     def _make_dormant(self, assignment: AssignStream) -> None:
         """Record the assignment and the subjects of a stream that is stored but not served."""
         self._dormant[assignment.account, assignment.name] = assignment
+        self._engine.logs.defer_opening(assignment)
         taken = self._taken.setdefault(assignment.account, Interest())
         for subject in _subjects_of(assignment.config):
             taken.insert(subject, assignment.name)

@@ -1,4 +1,4 @@
-# R10: a bug in the core. The only founder never opened the stream, and waits for two new replicas that have no log.
+# R10: the only founder had not opened the stream, and then waited for two new replicas that had no log.
 scenario: concurrent_admin
 seed: 3281019374
 setup: {servers: 5, latency_ns: 1000000, weather: {jitter_ns: 100000, loss_ppm: 0, duplicate_ppm: 0, fifo: false}, shape: lan, routes_end: true, quicker: 8, snapshot_entries: 200, tags: {n1: [east, west], n2: [east, west], n3: [east], n4: [east, west], n5: [west]}}
