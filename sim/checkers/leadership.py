@@ -10,7 +10,7 @@ from typing import Final
 from refjs.cluster.handover import PAUSE_TIMEOUT
 from refjs.cluster.logs import META
 from refjs.types.units import MILLISECOND, Nanos
-from sim.checkers.evidence import Evidence, Publish, describe_pull_request
+from sim.checkers.evidence import DELETIONS, Evidence, Publish, describe_pull_request
 from sim.checkers.verdict import Finding, Kind, Verdict, conclude, seconds, violation
 from sim.histories.records import CONNECTION_BROKE, Action, Elected, Mark, Marked, Outcome, Pulled, PullEnded
 from sim.plans.actions import Backup, Converse, Meddle, Play
@@ -202,7 +202,24 @@ def _find_unanswered_pulls(evidence: Evidence, pulls: list[Pulled]) -> list[Find
         if (pull.client, pull.pull) not in over and got[pull.client, pull.pull] < pull.batch
         if following.at - pull.at >= timeout
         if not any(pull.at - evidence.bounds.leader_ns <= end <= following.at for end in ends)
+        if not _may_have_reached_dead_server(evidence, pull)
     ]
+
+
+def _may_have_reached_dead_server(evidence: Evidence, pull: Pulled) -> bool:
+    """Return whether a pull request for a deleted consumer may have been routed to a server that is gone.
+
+    The only response to such a request is the status 503, which requires that no server has interest in its subject. A
+    server that disappears without closing its routes still counts as interested.
+    """
+    if evidence.plan is None or (evidence.plan.setup is not None and evidence.plan.setup.routes_end):
+        return False
+    names = (pull.consumer, pull.consumer.partition("/")[0])
+    return (
+        any(mark.mark is Mark.GONE and mark.at <= pull.at for mark in evidence.marks)
+        and any(each.record.target in names and each.invoked <= pull.at for each in evidence.asked(*DELETIONS))
+        and evidence.may_be_gone(pull.consumer)
+    )
 
 
 def _crash_times(evidence: Evidence) -> list[Nanos]:

@@ -9,7 +9,8 @@ from msgspec.structs import replace
 
 from sim.checkers.catalogue import PROPERTY_IDS, check_history
 from sim.checkers.determinism import check_same_history
-from sim.checkers.evidence import Bounds
+from sim.checkers.evidence import Bounds, collect
+from sim.checkers.leadership import check_answers_after_heal
 from sim.checkers.verdict import Kind
 from sim.histories.records import (
     AckConfirmed,
@@ -48,6 +49,8 @@ from sim.histories.records import (
     VectorPlayed,
     Voted,
 )
+from sim.plans.plan import Plan
+from sim.world.setup import Setup
 from tests.sim.histories import (
     CONSUMER,
     SECOND,
@@ -583,6 +586,17 @@ def test_pull_without_messages_or_a_final_status_is_flagged() -> None:
             "but at 54.000 s, the client gave up with 1 message and no status"
         ),
     )
+
+
+@pytest.mark.parametrize("lacking", ["", "deletion", "dead server", "open route"])
+def test_unanswered_pull_is_excused_only_if_a_dead_server_may_have_received_it(lacking: str) -> None:
+    """The consumer must have been deleted, and a server must be gone without closing its routes."""
+    pulls = [Pulled(at * SECOND, "c1", CONSUMER, number, 2) for number, at in enumerate((50, 54), start=1)]
+    deletion = [] if lacking == "deletion" else requested(Action.DELETE_CONSUMER, CONSUMER, 40 * SECOND)
+    gone = [] if lacking == "dead server" else [Marked(5, Mark.GONE, "n2")]
+    evidence = collect(history(gone, quiet(10, 60 * SECOND), deletion, pulls), Bounds(pull_ns=4 * SECOND))
+    evidence.plan = Plan(1, 60_000, setup=Setup(routes_end=lacking == "open route"))
+    assert len(check_answers_after_heal(evidence).findings) == bool(lacking)
 
 
 def test_slow_consumer_info_is_flagged_unless_a_server_failed() -> None:

@@ -1,4 +1,4 @@
-# L3: a false alarm. A pull request for a deleted consumer gets no 503, because a dead server's route is still open.
+# L3: a pull request for a deleted consumer counted as unanswered, although a dead server's open route had swallowed it.
 scenario: configurations
 seed: 2324307827
 setup: {servers: 3, latency_ns: 1000000, weather: {jitter_ns: 100000, loss_ppm: 0, duplicate_ppm: 0, fifo: false}, shape: lan, routes_end: false, quicker: 8, snapshot_entries: 20, snapshot_part: 4096}
