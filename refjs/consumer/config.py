@@ -109,10 +109,13 @@ def replica_count(config: ConsumerConfig, stream: StreamConfig) -> int:
     return min(config.num_replicas, stream.num_replicas) or (stream.num_replicas if config.durable_name else 1)
 
 
-def check(config: ConsumerConfig, stream: StreamConfig, profile: Profile = DEFAULT) -> ApiError | None:
+def check(
+    config: ConsumerConfig, stream: StreamConfig, profile: Profile = DEFAULT, over_quota: ApiError | None = None
+) -> ApiError | None:
     """Return the first validation error in a consumer configuration, or None (CON-CFG-032).
 
-    The caller must first fill in the consumer's defaults with ``with_defaults``.
+    The caller must first fill in the consumer's defaults with ``with_defaults``. ``over_quota`` is the error for a
+    limit of the server or the account that the configuration exceeds.
     """
     return (
         _check_names(config)
@@ -120,6 +123,7 @@ def check(config: ConsumerConfig, stream: StreamConfig, profile: Profile = DEFAU
         or check_ack_and_backoff(config, profile)
         or _check_description(config)
         or check_push_pull_settings(config, stream)
+        or over_quota
         or _check_stream_limits(config, stream)
         or check_direct(config)
         or check_filters(config)

@@ -31,7 +31,7 @@ from refjs.jetstream.streams.incremental import may_precount_pending, precount_p
 from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.replica.entries import CreateConsumer, ForConsumer
 from refjs.replica.outcomes import GroupOutcome
-from refjs.types.config import ConsumerConfig, Retention
+from refjs.types.config import ConsumerConfig, Retention, StreamConfig
 from refjs.types.plain import encode_config
 from refjs.types.profile import Profile
 
@@ -143,13 +143,7 @@ class ConsumerApi:
     ) -> ApiError | None:
         """Return an error if the consumer cannot be created or updated (CON-API-004, CON-API-009, CON-API-010)."""
         stream_config, profile = stream.replica.stream.config, self._engine.profile
-        batch_max = self._streams.quota.request_batch_max
-        if 0 < batch_max < config.max_batch:
-            return table.CONSUMER_MAX_REQUEST_BATCH_EXCEEDED.filled(batch_max)
-        limit = self._streams.quota.find_ack_pending_max(stream_config, config)
-        if 0 < limit < config.max_ack_pending:
-            return table.CONSUMER_MAX_PENDING_ACK_EXCESS.filled(limit)
-        error = rules.check(config, stream_config, profile)
+        error = rules.check(config, stream_config, profile, self._check_quota(config, stream_config))
         if error is not None:
             return error
         known = stream.replica.consumers.get(name)
@@ -180,6 +174,14 @@ class ConsumerApi:
             return None
         refused = rules.check_unique(config, stream_config, others, profile) or rules.check_update(known.config, config)
         return refused or self._check_deliver_subject(known.config, config)
+
+    def _check_quota(self, config: ConsumerConfig, stream_config: StreamConfig) -> ApiError | None:
+        """Return an error if ``max_batch`` or ``max_ack_pending`` exceeds a limit of the server or the account."""
+        batch_max = self._streams.quota.request_batch_max
+        if 0 < batch_max < config.max_batch:
+            return table.CONSUMER_MAX_REQUEST_BATCH_EXCEEDED.filled(batch_max)
+        limit = self._streams.quota.find_ack_pending_max(stream_config, config)
+        return table.CONSUMER_MAX_PENDING_ACK_EXCESS.filled(limit) if 0 < limit < config.max_ack_pending else None
 
     def _check_deliver_subject(self, old: ConsumerConfig, new: ConsumerConfig) -> ApiError | None:
         """Reject a change of the deliver subject while the current deliver subject has a subscriber (CON-CFG-037)."""
