@@ -193,6 +193,7 @@ _RELEASE_FOR_CONSUMER: Final = 11
 _REMOVE_UNNEEDED: Final = 12
 _FORGET_CONSUMER: Final = 13
 _BATCH_WITH_ROLLUPS: Final = 14
+_MIRRORED_WITH_ID: Final = 15
 
 
 @final
@@ -270,7 +271,7 @@ def _write_rare(writer: Writer, entry: _OtherEntry) -> None:
             writer.text(entry.name)
             write_consumer_entry(writer, entry.entry)
         case Copied():
-            writer.u64(_COPIED)
+            writer.u64(_MIRRORED_WITH_ID if entry.remembers_id else _COPIED)
             write_copied(writer, entry)
         case PassOver():
             writer.u64(_PASS_OVER)
@@ -328,8 +329,10 @@ def _read_entry(reader: Reader) -> GroupEntry:
     if kind == _RESTORE_PART:
         messages = [read_message(reader) for _ in range(reader.count())]
         return RestorePart(messages, reader.u64(), reader.blobs(), reader.i64(), more=reader.flag())
-    if kind == _COPIED:
-        return read_copied(reader)
+    if kind in {_COPIED, _MIRRORED_WITH_ID}:
+        copied = read_copied(reader)
+        copied.remembers_id = kind == _MIRRORED_WITH_ID
+        return copied
     if kind == _PASS_OVER:
         return PassOver(reader.u64())
     raise CorruptData(f"unknown kind of group entry: {kind}")

@@ -230,7 +230,7 @@ class Replica:
             self.positions.note(entry)
             return Removed(0)
         consumers = self.interested(message.subject)
-        outcome = copy(stream, message, seq, wanted=self.is_wanted(message.subject))
+        outcome = copy(stream, message, seq, wanted=self.is_wanted(message.subject), remembers_id=entry.remembers_id)
         if not isinstance(outcome, Refused):
             self.positions.note(entry)
         self._notify_published(outcome, consumers)

@@ -30,9 +30,12 @@ class Copied:
     ``previous`` is the sequence that the previously copied message had in the origin stream, or 0 if there is none.
     ``identity`` identifies the origin stream, and changes if that stream is deleted and created again. ``identity`` is
     empty if the origin stream's server does not report stream identities.
+
+    With ``remembers_id``, a mirror adds the message's ID to its duplicate window (STR-MIR-007). It needs
+    ``Capability.STORE_FORMAT_8``.
     """
 
-    __slots__ = ("identity", "key", "message", "previous", "seq")
+    __slots__ = ("identity", "key", "message", "previous", "remembers_id", "seq")
 
     def __init__(self, key: str, previous: Seq, seq: Seq, identity: bytes, message: Publish) -> None:
         self.key = key
@@ -40,6 +43,7 @@ class Copied:
         self.seq = seq
         self.identity = identity
         self.message = message
+        self.remembers_id = False
 
 
 @final

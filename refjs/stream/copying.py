@@ -25,11 +25,12 @@ def refusal(stream: Stream, entry: Publish, *, mirrored: bool) -> ApiError | Non
     return _check_copied_message(stream, entry, rollup, mirrored=mirrored)
 
 
-def copy(stream: Stream, entry: Publish, seq: Seq, *, wanted: bool) -> PublishOutcome:
+def copy(stream: Stream, entry: Publish, seq: Seq, *, wanted: bool, remembers_id: bool = False) -> PublishOutcome:
     """Store a message that a mirror or source has copied from its origin stream.
 
     For a mirror, ``seq`` is the message's sequence in the origin stream. For a source, ``seq`` is 0, because the
-    message gets a new sequence.
+    message gets a new sequence. A mirror never drops a duplicate. With ``remembers_id``, it still records the message's
+    ID, which counts after the mirror is promoted (STR-MIR-007).
     """
     conditions = _conditions_of(entry)
     rollup, msg_id = _rollup_of(stream, conditions), b"" if conditions is None else conditions.msg_id
@@ -50,7 +51,9 @@ def copy(stream: Stream, entry: Publish, seq: Seq, *, wanted: bool) -> PublishOu
     if seq:
         stream.store.pass_over(seq)
     stream.last_msg_id = msg_id
-    if msg_id and not seq:
+    if remembers_id:
+        stream.window.forget(entry.timestamp)
+    if msg_id and (not seq or (remembers_id and not stream.window.find(msg_id, entry.timestamp))):
         stream.window.remember(msg_id, stream.store.last_seq + 1, entry.timestamp)
     if not wanted:
         return stream.skip(entry.timestamp, rollup)

@@ -38,6 +38,8 @@ class Capability(Enum):
     """The note with pins and fast batches (``cluster.handover``), and repeated pulls (``cluster.pull_recovery``)."""
     DECIDERS = "deciders"
     """API requests that name the only server that may act on them (``engine.decider``)."""
+    STORE_FORMAT_8 = "store-format-8"
+    """The log entry with ``Copied.remembers_id``."""
 
 
 Capabilities: TypeAlias = frozenset[Capability]

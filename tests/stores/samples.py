@@ -111,6 +111,7 @@ def fill(ask: Ask, replicas: int, storage: str = "file", *, sweeps: bool = True)
         compress(ask, kept_as)
         leave_strays(ask, kept_as)
         use_format_7(ask, kept_as)
+        use_format_8(ask, kept_as)
 
 
 def use_format_7(ask: Ask, kept_as: Json) -> None:
@@ -126,6 +127,16 @@ def use_format_7(ask: Ask, kept_as: Json) -> None:
         consumer = {"durable_name": "lost", "ack_policy": "explicit", "mem_storage": True}
         assert "error" not in api(ask, "CONSUMER.CREATE.KEPT.lost", {"stream_name": "KEPT", "config": consumer})
         ask("KEPT", b"kept", b"")
+
+
+def use_format_8(ask: Ask, kept_as: Json) -> None:
+    """Store a mirror that remembers the IDs of the messages that it has copied, and promote it."""
+    config: Json = {"name": "PROMOTED", "duplicate_window": 3600 * SECOND, **kept_as}
+    last = api(ask, "STREAM.INFO.ORDERS")["state"]["last_seq"]
+    mirror = {"name": "ORDERS", "opt_start_seq": last - 2}
+    assert "error" not in api(ask, "STREAM.CREATE.PROMOTED", {**config, "mirror": mirror})
+    assert any(api(ask, "STREAM.INFO.PROMOTED")["state"]["last_seq"] == last for _ in range(1000))
+    assert "error" not in api(ask, "STREAM.UPDATE.PROMOTED", config)
 
 
 def leave_strays(ask: Ask, kept_as: Json) -> None:

@@ -3,7 +3,7 @@
 ``version_1`` was written by commit 786e1ac, with the program in ``samples``. ``version_2`` adds incremental removals,
 ``version_3`` a columnar index, and ``version_4`` the messages of memory streams beside the logs of their groups.
 ``version_5`` has salted checksums, Raft log files as segments, compact index pages and compressed segments.
-``version_7`` adds only two kinds of log entry, so it has two samples.
+``version_7`` and ``version_8`` add only kinds of log entry, so each has two samples.
 
 A version that changes the format adds a folder here and a line to docs/run-the-server/durability.md. The older folders
 stay.
@@ -98,3 +98,11 @@ def test_samples_exist_for_the_first_and_the_current_format() -> None:
     assert [folder.name for folder in VERSIONS][:1] == ["version_1"]
     assert {path.name for path in VERSIONS[0].iterdir()} == set(KINDS)
     assert VERSIONS[-1].name == f"version_{FORMAT}"
+
+
+@pytest.mark.parametrize("home", sorted(Path(__file__).with_name("version_8").iterdir()), ids=lambda home: home.name)
+def test_stored_mirror_of_format_8_remembers_the_ids_that_it_copied(home: Path) -> None:
+    """The sample's mirror was promoted, so it takes publishes."""
+    again = reopened(home)("PROMOTED", b"", headers.build(b"", [(b"Nats-Msg-Id", b"order-39")]))
+    assert again is not None
+    assert json.loads(again.payload) == {"stream": "PROMOTED", "seq": 40, "duplicate": True}

@@ -40,16 +40,22 @@ def check_storage_quota(
     engine: Engine, account: Account, quota: AccountQuota, config: StreamConfig, size: int
 ) -> ApiError | None:
     """Return and log an error if ``size`` more bytes would exceed the server's or the account's limit (CFG-JS-007)."""
-    if not has_disk_space(engine, config.storage, size):
-        return table.INSUFFICIENT_RESOURCES
-    if quota.is_server_exhausted(config.storage, size):
-        log_server_limit(engine, config.storage)
-        return table.INSUFFICIENT_RESOURCES
-    if not quota.would_exceed_limit(config, size):
-        return None
+    error = check_server_storage(engine, quota, config.storage, size)
+    if error is not None or not quota.would_exceed_limit(config, size):
+        return error
     text = f'JetStream {_storage_name(config.storage)} resource limits exceeded for account: "{account.name}"'
     engine.log_rate_limited(Level.WARN, text)
     return table.ACCOUNT_RESOURCES_EXCEEDED
+
+
+def check_server_storage(engine: Engine, quota: AccountQuota, storage: StorageKind, size: int) -> ApiError | None:
+    """Return an error if ``size`` more bytes would fill the disk or exceed the server's limit."""
+    if not has_disk_space(engine, storage, size):
+        return table.INSUFFICIENT_RESOURCES
+    if quota.is_server_exhausted(storage, size):
+        log_server_limit(engine, storage)
+        return table.INSUFFICIENT_RESOURCES
+    return None
 
 
 def log_server_limit(engine: Engine, storage: StorageKind) -> None:

@@ -80,6 +80,10 @@ class SourcingGroup(StreamGroup):
     def check_can_store(self, message: Publish) -> ApiError | None:
         """Return an error if the stream cannot currently store ``message``, and otherwise None."""
 
+    @abstractmethod
+    def can_remember_mirrored_ids(self) -> bool:
+        """Return whether the stream has a duplicate window, and all its replicas understand ``Copied.remembers_id``."""
+
 
 @unique
 class _Phase(Enum):
@@ -384,7 +388,9 @@ class SourceReader(Worker):
             self._pause_copying(message, refused)
             return
         self._in_flight.append(seq)
-        self._group.propose(Copied(self.key, previous, seq, self._identity, message), self._applied)
+        entry = Copied(self.key, previous, seq, self._identity, message)
+        entry.remembers_id = self.key == MIRROR and self._group.can_remember_mirrored_ids()
+        self._group.propose(entry, self._applied)
 
     def _transform_subject(self, subject: Subject) -> Subject:
         for transform in self._transforms:

@@ -23,6 +23,7 @@ from refjs.jetstream.consumers.consumer_host import ConsumerHost, PendingChanges
 from refjs.jetstream.streams import atomic_batches
 from refjs.jetstream.streams.admission import (
     check_file_message_size,
+    check_server_storage,
     check_storage_quota,
     check_without_interest,
     headers_to_store,
@@ -178,7 +179,8 @@ class StreamHost(SweptStream):
 
     def _start_serving(self) -> None:
         forgotten, self._forgotten = self._forgotten, []
-        keeps = self.replica.stream.config.retention is Retention.INTEREST and self._has_format_7()
+        is_interest = self.replica.stream.config.retention is Retention.INTEREST
+        keeps = is_interest and self._all_understand(Capability.STORE_FORMAT_7)
         for name in forgotten:
             self.propose(DeleteConsumer(name, keeps_messages=keeps))
         self._listen()
@@ -339,14 +341,15 @@ class StreamHost(SweptStream):
         message = Publish(subject, published.header_size, published.body, self.timestamp())
         config = self.replica.stream.config
         refused = check_file_message_size(self.replica.stream.config.storage, message)
+        is_atomic = needs_care and bool(headers.get(published.headers(), atomic_batches.ID))
         if refused is None and is_due and not config.sealed:
-            refused = self._check_storage_limits([message])
+            refused = self._check_storage_limits([message], is_atomic=is_atomic)
         is_fast = control.endswith(FAST_BATCH) and self.engine.profile.fast_batches
         if is_fast and (refused is None or self._can_report_in_batch(refused)):
             self.fast_batches.receive(config, message, reply, control, refused)
         elif refused is not None:
             self._refuse(reply, refused)
-        elif needs_care and headers.get(published.headers(), atomic_batches.ID) and self.engine.profile.atomic_batches:
+        elif is_atomic and self.engine.profile.atomic_batches:
             self._batches.receive(config, message, b"" if config.no_ack else reply)
         elif needs_care and (refused := check_without_interest(self.replica, message)) is not None:
             self._refuse(reply, refused)
@@ -365,12 +368,15 @@ class StreamHost(SweptStream):
         if reply and not self.replica.stream.config.no_ack:
             self._acks.refuse(reply, error)
 
-    def _check_storage_limits(self, messages: list[Publish]) -> ApiError | None:
+    def _check_storage_limits(self, messages: list[Publish], *, is_atomic: bool = False) -> ApiError | None:
         """Return an error if storing the messages would exceed the account's or the server's storage limit."""
         config = self.replica.stream.config
         size = sum(stored_size(config.storage, each.subject, each.header_size, each.body) for each in messages)
         if config.allow_msg_schedules:
             size += sum([schedules.added_size(each) for each in messages])
+        # A standalone server drops a message without interest before it checks the account's limit (STR-ACC-002).
+        if not is_atomic and self.engine.cluster_view.is_standalone and not self.replica.is_wanted(messages[0].subject):
+            return check_server_storage(self.engine, self.quota, config.storage, size)
         return check_storage_quota(self.engine, self.account, self.quota, config, size)
 
     def stored_as(self, subject: Subject) -> Subject:
@@ -383,6 +389,9 @@ class StreamHost(SweptStream):
         )
         over = due and self._check_storage_limits([message])
         return over or copying.refusal(stream, message, mirrored=stream.config.mirror is not None)
+
+    def can_remember_mirrored_ids(self) -> bool:
+        return self.replica.stream.config.duplicate_window > 0 and self._all_understand(Capability.STORE_FORMAT_8)
 
     def propose(self, entry: GroupEntry, answer: Answer | None = None) -> None:
         """Propose a log entry, and call ``answer`` with the result after this replica applies the entry."""
@@ -612,15 +621,16 @@ class StreamHost(SweptStream):
         is_due = self.quota.is_watched and self.quota.count_bytes_and_precheck(
             sum([len(each.body) for each in messages])
         )
-        entry = make_batch_entry(self.replica.stream, messages, self.timestamp(), has_format_7=self._has_format_7())
-        decided = (self._check_storage_limits(messages) if is_due else None) or entry
+        has_format_7 = self._all_understand(Capability.STORE_FORMAT_7)
+        entry = make_batch_entry(self.replica.stream, messages, self.timestamp(), has_format_7=has_format_7)
+        decided = (self._check_storage_limits(messages, is_atomic=True) if is_due else None) or entry
         if isinstance(decided, PublishBatch):
             self.propose(decided, partial(self._acks.reply_to_batch_commit, reply, batch_id) if reply else None)
         elif reply:
             self._acks.refuse(reply, decided)
 
-    def _has_format_7(self) -> bool:
-        return self.engine.cluster_view.all_understand(Capability.STORE_FORMAT_7, self.assignment.group)
+    def _all_understand(self, capability: Capability) -> bool:
+        return self.engine.cluster_view.all_understand(capability, self.assignment.group)
 
     def _on_markers_stored(self, markers: list[Stored]) -> None:
         """Wake consumers for the delete markers that expiry created, and republish the markers if configured."""

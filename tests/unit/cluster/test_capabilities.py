@@ -109,3 +109,21 @@ def test_a_batch_rolls_up_a_full_subject_only_if_all_replicas_read_format_7(
     answer = client.request("S", b"second", headers.build(b"", [*batch, (b"Nats-Rollup", b"sub")]))
     assert answer is not None
     assert json.loads(answer.payload).get("error", {}).get("err_code") == code
+
+
+@pytest.mark.req("STR-MIR-007")
+@pytest.mark.parametrize(("lacking", "seq"), [(set(), 1), ({Capability.STORE_FORMAT_8}, 2)])
+def test_a_mirror_remembers_message_ids_only_if_all_replicas_read_format_8(lacking: set[Capability], seq: int) -> None:
+    """A replica that runs 0.3.0 could not apply the entry, so the former mirror stores the retry as in that version."""
+    net = cluster()
+    client, block = net.connect("n1"), headers.build(b"", [(b"Nats-Msg-Id", b"1")])
+    config = {"name": "M", "num_replicas": 3, "duplicate_window": 3600 * 10**9}
+    client.api("STREAM.CREATE.S", {"name": "S"})
+    client.api("STREAM.CREATE.M", {**config, "mirror": {"name": "S"}})
+    net.step(net.elect("/M"), PeerFound(ServerId(net.followers("/M")[0]), ALL_CAPABILITIES - lacking))
+    client.request("S", b"first", block)
+    net.run(10**9)
+    client.api("STREAM.UPDATE.M", config)
+    answer = client.request("M", b"retry", block)
+    assert answer is not None
+    assert json.loads(answer.payload)["seq"] == seq

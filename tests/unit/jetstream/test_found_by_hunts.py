@@ -9,7 +9,7 @@ from refjs.conform.matching import Json
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.compare import json_body_of
 from refjs.conform.traces.run import play_on_refjs
-from refjs.conform.traces.setup import Account
+from refjs.conform.traces.setup import Account, Limits
 from refjs.conform.traces.trace import ARCHIVE, Setup, Upload
 
 
@@ -297,3 +297,49 @@ def test_purge_with_an_inner_full_wildcard_leaves_no_skipped_message_pending() -
     trace.ask("STREAM.PURGE.%S", {"filter": "%.>.a"})
     lane = trace.ask("CONSUMER.INFO.%S.C")
     assert json_body_of(play_on_refjs(trace.trace())[lane][0])["num_pending"] == 0
+
+
+@pytest.mark.req("STR-MIR-007", "STR-MIR-011")
+@pytest.mark.parametrize(("window", "is_duplicate"), [(3600 * 10**9, True), (0, False)])
+def test_promoted_mirror_drops_duplicates_of_the_messages_that_it_copied(window: int, *, is_duplicate: bool) -> None:
+    """A publisher that fails over to the former mirror can retry safely, also after a restart."""
+    trace = TraceBuilder()
+    trace.create(storage="file")
+    trace.publish("%.a", headers={"Nats-Msg-Id": "1"})
+    config: dict[str, Json] = {"name": "%C", "storage": "file"}
+    trace.ask("STREAM.CREATE.%C", {**config, "duplicate_window": window, "mirror": {"name": "%S"}})
+    trace.wait(500)
+    trace.ask("STREAM.UPDATE.%C", {**config, "duplicate_window": 3600 * 10**9, "subjects": ["c%"]})
+    trace.restart(kill=True)
+    retried = trace.publish("c%", headers={"Nats-Msg-Id": "1"})
+    assert json_body_of(play_on_refjs(trace.trace())[retried][0]).get("duplicate", False) is is_duplicate
+
+
+@pytest.mark.req("STR-ACC-002", "STR-SEQ-002")
+@pytest.mark.parametrize(("subject", "batch", "code"), [("%.a", "", 10002), ("%.b", "", None), ("%.b", "b", 10002)])
+def test_account_limit_spares_a_single_message_without_interest(subject: str, batch: str, code: int | None) -> None:
+    """A standalone server drops such a message before it checks the limit, unless it is in an atomic batch."""
+    commit = {"Nats-Batch-Id": batch, "Nats-Batch-Sequence": "1", "Nats-Batch-Commit": "1"} if batch else {}
+    trace = TraceBuilder()
+    trace.restart(setup=Setup(accounts=(Account(name="A", limits=Limits(max_storage=100)),)))
+    trace.create(storage="file", retention="interest", allow_atomic=True)
+    trace.ask("CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": {"filter_subject": "%.a"}})
+    assert error_code(trace, trace.publish(subject, text="x" * 500, headers=commit)) == code
+
+
+@pytest.mark.req("CON-CFG-032")
+@pytest.mark.parametrize(
+    ("fault", "code"),
+    [
+        ({"max_deliver": 1, "backoff": [10**9, 10**9]}, 10116),
+        ({"rate_limit_bps": 8}, 10086),
+        ({"sample_freq": "x"}, 10121),
+    ],
+)
+def test_account_limit_for_ack_pending_is_checked_with_the_stream_limits(fault: dict[str, Json], code: int) -> None:
+    """The delivery settings are checked before the limit, and the remaining settings after it."""
+    trace = TraceBuilder()
+    trace.restart(setup=Setup(accounts=(Account(name="A", limits=Limits(max_ack_pending=2)),)))
+    trace.create()
+    config: Json = {"ack_policy": "explicit", "max_ack_pending": 3, **fault}
+    assert error_code(trace, trace.ask("CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": config})) == code
