@@ -32,6 +32,8 @@ def launch(
     command: Sequence[str], log: Path, *, cwd: Path | None = None, env: Mapping[str, str] | None = None
 ) -> Process:
     """Start a process that appends its output to ``log``. Call ``kill_group`` or ``unwatch`` when it has ended."""
+    if has_process_groups():
+        _watchdog.start()  # If this process were killed while it starts the watchdog, the server would survive.
     with log.open("ab") as output:
         process = subprocess.Popen(  # noqa: S603 - the caller's own command
             command,
@@ -104,10 +106,13 @@ class _Watchdog:
         self._programs: list[Process] = []
         """The watchdog of this process comes last. Any before it belong to the processes that forked this one."""
 
-    def watch(self, group: int) -> None:
+    def start(self) -> None:
         with self._lock:
             if self._pipe is None:
                 self._start_process()
+
+    def watch(self, group: int) -> None:
+        with self._lock:
             self._write_to_pipe(group)
 
     def forget(self, group: int) -> None:
