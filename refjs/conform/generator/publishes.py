@@ -15,6 +15,8 @@ _PAYLOADS: Final = ("", "x", "x", "hello", "a longer message, of 36 characters..
 _SIZES: Final = (600, 5_000, 20_000, 70_000)
 _PAST: Final = "@at 2020-01-01T00:00:00Z"
 _DISTANT: Final = ("@at 2100-01-01T00:00:00Z", "@every 1h", "0 0 0 29 2 *")
+_OUTSIDE: Final = "n%.a"
+"""A subject that no stream captures."""
 _FIRED_MS: Final = 700
 """The time within which a server publishes a scheduled message that is already due."""
 _ODD_VALUES: Final = ("", " ", "x", "0", "-1", "+1", "1.5", " 1", "18446744073709551616")
@@ -71,6 +73,7 @@ _ALLOWED_BY: Final = {
 }
 """The headers that a stream must allow, with the probability that a publish then has them."""
 _OF_COUNTERS: Final = ("Nats-Stream-Source", "Nats-Counter-Sources")
+_CONDITIONS: Final = tuple(name for name in HEADERS if name.startswith("Nats-Expected-Last"))
 _ENABLED: Final = {
     "Nats-Msg-Id": 0.3,
     "Nats-Expected-Last-Subject-Sequence": 0.2,
@@ -97,12 +100,25 @@ def _draw_headers(draft: Draft, subject: str, table: Mapping[str, Callable[[Draf
     return headers
 
 
+def _draw_condition(draft: Draft, subject: str) -> dict[str, str]:
+    """Return a condition that usually holds for the stored messages. Earlier messages of a batch may contradict it."""
+    name = draft.pick(*_CONDITIONS)
+    if draft.forbids(name):
+        return {}
+    if not name.endswith("-Subject"):
+        return {name: HEADERS[name](draft, subject)}
+    other = values.draw_literal_subject(draft)
+    return {name: other, name.removesuffix("-Subject"): _draw_nearby_seq(draft, _last_seq_on(draft, other))}
+
+
 def _publish_message(
     draft: Draft, lane: str, extra: Mapping[str, str], copies: int = 1, subject: str = ""
 ) -> dict[str, str]:
     """Publish to the current stream with random headers besides ``extra``, and return all headers."""
     subject = subject or values.draw_literal_subject(draft)
     is_batched = "Nats-Batch-Id" in extra or lane.endswith("$FI")
+    if is_batched and draft.has(Option.HEADERS) and draft.has("conditions in batches", 0.4) and draft.happens(0.45):
+        extra = {**_draw_condition(draft, subject), **extra}
     odds = 0.4 if draft.config.get("allow_msg_schedules") else 0.15 * draft.has("schedules in batches", 0.1)
     if is_batched and draft.profile.api_level > 1 and draft.happens(odds):
         extra = {**extra, **_schedule_headers(draft, subject, _DISTANT)}
@@ -181,7 +197,7 @@ def _schedule_headers(draft: Draft, subject: str, times: Sequence[str]) -> dict[
     if draft.happens(0.25 if scheduled else 0.05):
         scheduler = str(draft.pick(*scheduled)) if scheduled and draft.happens(0.7) else values.pattern(draft)
         return {
-            "Nats-Schedule-Next": draft.pick(*_ODD_VALUES) if draft.should_use_boundary(0.2) else "purge",
+            "Nats-Schedule-Next": draft.pick(*_ODD_VALUES) if draft.happens(0.1) else "purge",
             "Nats-Scheduler": scheduler,
         }
     scheduled.append(subject)
@@ -189,4 +205,7 @@ def _schedule_headers(draft: Draft, subject: str, times: Sequence[str]) -> dict[
     headers["Nats-Schedule-Target"] = (
         values.pattern(draft) if draft.should_use_boundary() else values.draw_literal_subject(draft)
     )
-    return headers | _draw_headers(draft, subject, SCHEDULE_HEADERS)
+    headers |= _draw_headers(draft, subject, SCHEDULE_HEADERS)
+    if draft.happens(0.08):
+        headers[draft.pick("Nats-Schedule-Target", "Nats-Schedule-Source")] = _OUTSIDE
+    return headers

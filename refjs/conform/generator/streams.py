@@ -31,6 +31,10 @@ _COMPANIONS: Final[dict[str, Object]] = {
     "subject_delete_marker_ttl": {"allow_msg_ttl": True},
 }
 """The fields without which another field is refused or has no effect."""
+_BATCH_FLAGS: Final = frozenset({"allow_atomic", "allow_batched"})
+_CHECKED_IN_BATCHES: Final = frozenset(
+    {"allow_msg_counter", "allow_msg_schedules", "subject_transform", "max_msg_size"}
+)
 _PEER: Final[Json] = {"peer": "nobody"}
 
 
@@ -49,6 +53,10 @@ def _draw_config(draft: Draft) -> Object:
         "subjects": _draw_subjects(draft),
         "storage": "file" if is_file else "memory",
     }
+    # A server checks a batch with other code than a single publish, so batches meet these settings more often.
+    has_batches = not _BATCH_FLAGS.isdisjoint(draft.settings)
+    if has_batches:
+        config |= draw_fields(draft, STREAM_CONFIG, 0.25, without=STREAM_CONFIG.fields.keys() - _CHECKED_IN_BATCHES)
     config |= draw_fields(
         draft, STREAM_CONFIG, _ENABLED, without=_OWN if draft.should_use_boundary() else _NOT_AT_FIRST
     )
@@ -58,7 +66,7 @@ def _draw_config(draft: Draft) -> Object:
         config["compression"] = draw_value(draft, "compression", STREAM_CONFIG.fields["compression"])
     if draft.has("retention", 0.4 if draft.has(Option.CONSUMERS) else 0.12):
         config["retention"] = draft.pick("interest", "interest", "workqueue")
-    if draft.has("full stream", 0.12):
+    if draft.has("full stream", 0.3 if has_batches else 0.12):
         limit = draft.pick("max_msgs", "max_bytes", "max_msgs_per_subject")
         config |= {
             limit: draw_value(draft, limit, STREAM_CONFIG.fields[limit]),
