@@ -58,14 +58,14 @@ class _Edit(NamedTuple):
     path: tuple[str, ...] = ()
 
 
-def shrink(finding: Finding, *, is_batched: bool = True) -> Task[Finding | None]:
+def shrink(finding: Finding, *, is_urgent: bool = True) -> Task[Finding | None]:
     """Return the finding with the smallest trace that still shows the same difference.
 
     Returns None if the difference cannot be reproduced. Whole steps are removed from the trace first, and then fields,
     headers and pauses are removed from the remaining steps.
 
     Most differences need neither the restarts nor the timing of their trace, and shrink much faster without them.
-    ``is_batched`` says that the traces of a batch are played concurrently.
+    With ``is_urgent``, a trace with restarts is shrunk in fewer rounds, at the cost of more traces in each.
     """
     trace, symptom = finding.trace, symptom_of(finding)
     steps = [step for step in trace.steps if not isinstance(step, Restart) and not step.account]
@@ -73,7 +73,7 @@ def shrink(finding: Finding, *, is_batched: bool = True) -> Task[Finding | None]
         (plain,) = yield Batch([Trace(steps=steps, end=trace.end)], UNTIMED)
         if has_symptom(plain, symptom) and (small := (yield from _shrink_at_speed(plain, UNTIMED))):
             return small
-    small = yield from _shrink_at_speed(finding, URGENT, is_batched=is_batched)
+    small = yield from _shrink_at_speed(finding, URGENT, is_urgent=is_urgent)
     return small or (yield from _confirm_symptom(trace, symptom))
 
 
@@ -82,7 +82,7 @@ def _confirm_symptom(trace: Trace, symptom: Symptom) -> Task[Finding | None]:
     return found if has_symptom(found, symptom) else None
 
 
-def _shrink_at_speed(finding: Finding, speed: int, *, is_batched: bool = False) -> Task[Finding | None]:
+def _shrink_at_speed(finding: Finding, speed: int, *, is_urgent: bool = False) -> Task[Finding | None]:
     """Shrink a trace at ``speed``, and return the result if it is confirmed."""
     small, symptom = finding, symptom_of(finding)
     idle = [
@@ -97,7 +97,7 @@ def _shrink_at_speed(finding: Finding, speed: int, *, is_batched: bool = False) 
         size = None
         while size != _trace_size(small.trace):
             size = _trace_size(small.trace)
-            attempt = _try_edits_at_once if has_restarts(small.trace) and is_batched else _try_edits
+            attempt = _try_edits_at_once if has_restarts(small.trace) and is_urgent else _try_edits
             small = yield from attempt(small, symptom, list(choose(small.trace)), speed)
     return (yield from _confirm_symptom(small.trace, symptom))
 
@@ -117,7 +117,7 @@ def shrink_while(trace: Trace, fails: Callable[[Trace], bool]) -> Trace:
             failing.append(candidate)
         return finding(candidate) if candidate in failing else None
 
-    task = shrink(finding(trace), is_batched=False)
+    task = shrink(finding(trace), is_urgent=False)
     try:
         batch = next(task)
         while True:

@@ -163,7 +163,9 @@ class Triage:
                 self._scheduler.resume(self._shrink_difference(group, group.confirmed))
 
     def _shrink_difference(self, group: _Group, difference: _Difference) -> Task[None]:
-        found = yield from shrink(cut(difference.finding))
+        finding = cut(difference.finding)
+        # Fewer rounds cost more CPU time. That pays only for a difference that would otherwise be reported as new.
+        found = yield from shrink(finding, is_urgent=known_bugs.match(finding, is_shrunk=True) is None)
         del self._shrinking[group.symptom]
         group.confirmed = None
         self.dropped[Dropped.UNSTABLE] += found is None
