@@ -16,7 +16,9 @@ from refjs.cli.main import main
 from refjs.conform.clusters import actions
 from refjs.conform.clusters.actions import ABSENTEE, LEADER, Action, ClusterTrace, Layout, Verb, Via
 from refjs.conform.clusters.comparison import Comparison, Difference
+from refjs.conform.clusters.operator import Operator
 from refjs.conform.clusters.servers import Cores, Processes
+from refjs.conform.clusters.views import field
 from refjs.conform.deviation import Deviation, Severity
 from refjs.conform.generator.faulty_requests import REQUESTS
 from refjs.conform.generator.operators import ActionGenerator
@@ -144,6 +146,19 @@ def test_random_names_of_the_consumer_of_a_copy_are_no_difference(copies: dict[s
     """That consumer is durable on a work queue, so the lists of consumers show it."""
     steps = create(retention="workqueue"), request("STREAM.CREATE.T", {"name": "T", **copies})
     assert first_difference(Cores(THREE, DEFAULT, seed=7), *steps) is None
+
+
+def test_consumers_are_listed_without_a_meta_leader() -> None:
+    """The stream's leader answers, so the list does not need the quorum of the metadata group."""
+    operator = Operator(Cores(THREE, DEFAULT))
+    operator.wait(30 * SECOND)
+    operator.perform_action(create(placement={"tags": ["b"]}), "")
+    operator.stop("n1")
+    operator.stop("n2")
+    operator.wait(30 * SECOND)
+    requests = [(f"$JS.API.{each}", b"") for each in ("CONSUMER.NAMES.S", "CONSUMER.LIST.S", "STREAM.NAMES")]
+    replies = operator.request(operator.connect("n3"), requests, 5 * SECOND)
+    assert [field(each, "error", "err_code") for each in replies] == [None, None, 10008]
 
 
 def test_an_impossible_action_is_skipped() -> None:

@@ -42,7 +42,7 @@ class Difference(NamedTuple):
     expected: Json
     actual: Json
     situation: str
-    """The numbers of servers that are down and killed, and each stream's state, such as ``S R2 short leaderless``."""
+    """The state of the servers and of each stream, such as ``2 down, 1 killed, no meta leader, S R2 short``."""
 
     @property
     def symptom(self) -> str:
@@ -214,6 +214,7 @@ class Comparison:
     def _describe_cluster_state(self) -> str:
         overview = self.overview
         facts = [f"{len(overview.down)} down", f"{len(overview.killed)} killed"]
+        facts += ["no meta leader"] * (not overview.meta_leader)
         for name, each in overview.streams.items():
             states = {"moving": each.is_moving, "short": len(each.peers) < each.config.num_replicas}
             states["leaderless"] = not each.leader
