@@ -95,6 +95,10 @@ class SimulatedLink(Link):
             operator.operate(server, up=up)
             self._pause(takes // 2)
 
+    def wait_for_whole_second(self) -> None:
+        """Wait until the simulation's clock shows a whole second."""
+        self._pause(-self.now() % SECOND)
+
     def close_all(self) -> None:
         """Close all connections, and restart any servers that the conformance test stopped."""
         for conn in list(self._lines):

@@ -40,6 +40,7 @@ from sim.clients.scripts import (
     Script,
     has_consumers,
     has_mirrors_or_sources,
+    has_recurring_schedule,
     has_short_waits,
     has_timers,
     messages_received_by,
@@ -291,6 +292,8 @@ class ScriptPlayer:
             self._operator.set_up(None)
             self._is_set_up = False
             link.restart_all(self._recovery_ms * MILLISECOND)
+        if has_recurring_schedule(pair.faulted):
+            link.wait_for_whole_second()  # The firing times are whole seconds, and so is the reference server's start.
         trace = replace(pair.faulted, end=pair.faulted.end + (0 if self._is_standalone else _TOLERANCE_OF_CLUSTERS_MS))
         prefix = f"{SCRIPT_PREFIX}{link.now() // MILLISECOND % _PREFIXES:06d}"  # as long as on the reference server
         are_added = iter([step.client == ADDED for step in trace.steps if isinstance(step, Restart)])

@@ -152,6 +152,11 @@ def has_timers(trace: Trace) -> bool:
     return depends_on_time(trace) or _TIMER.search(msgspec.json.encode(trace)) is not None
 
 
+def has_recurring_schedule(trace: Trace) -> bool:
+    """Return whether a trace publishes a schedule that fires every few seconds."""
+    return re.search(rb"@every \ds", msgspec.json.encode(trace)) is not None
+
+
 def has_consumers(trace: Trace) -> bool:
     """Return whether a trace uses consumers, including the internal consumers of mirrors and sources."""
     return _CONSUMING.search(msgspec.json.encode(trace)) is not None

@@ -137,11 +137,23 @@ class Comparison:
     def _pass_timers(self, until: int) -> None:
         """Wait until ``until``, and compare the state just before and just after each timer of the reference."""
         while (due := self._reference.next_deadline()) is not None and due < until:
+            self._check_expiry_race(due)
             self._playback.wait_until(due - _JUST_BEFORE)
             self._compare_state()
             self._playback.wait_until(due)
             self._settle()
         self._playback.wait_until(until)
+
+    def _check_expiry_race(self, due: int) -> None:
+        """Stop if a stream and its copy both expire a message at ``due``, and the origin then stores a marker.
+
+        The copy stores a marker of its own only if its timer fires before the origin's marker arrives.
+        """
+        for copier in self._reference.copiers.values():
+            if copier.origin and copier.origin.stream.config.subject_delete_marker_ttl:
+                deadlines = copier.origin.stream.next_deadline(), copier.destination.stream.next_deadline()
+                has_markers = copier.destination.stream.config.subject_delete_marker_ttl
+                require(not has_markers or deadlines != (due, due), "a race between two delete markers")
 
     def _finish(self) -> None:
         self._pass_timers(self._playback.due())

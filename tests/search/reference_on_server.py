@@ -15,6 +15,8 @@ from collections.abc import Sequence
 from contextlib import closing
 from typing import Final
 
+from msgspec.structs import replace
+
 from refjs.conform.generator.draft import Option
 from refjs.conform.hunting import known_bugs
 from refjs.conform.link import SocketLink
@@ -69,6 +71,7 @@ class ServerPlayback(Playback):
 
     def close(self) -> None:
         """Delete the trace's streams, and close the connections."""
+        send_step(self._link, "trace", self._player, self.unsent)  # The player expects a PONG for its last bytes.
         self._link.send("trace", self._player.cleanup())
         await_pongs(self._link, self._players, 10 * SECOND)
         self._link.close_all()
@@ -81,6 +84,8 @@ class ServerComparison(Comparison):
         super().__init__(trace, playback, Server)
         self._may_lag = False
         """Whether a timer that nats-server fires much later than the reference is about to fire, or has fired."""
+        self.times: list[int] = []
+        """The time at which each step was played."""
         self._skips: set[str] = set()
         """The consumers that may have searched past messages without delivering them."""
 
@@ -130,6 +135,7 @@ class ServerComparison(Comparison):
         # The reference does not know the exact timestamps that the server has assigned.
         require("{time " not in encode(Trace(steps=[step], end=0)), "the timestamp of a message")
         super()._check_supported(step)
+        self.times.append(self._playback.now)
 
     def _apply(self, step: Step, messages: Sequence[Publish]) -> None:
         copiers = len(self._reference.copiers)
@@ -167,25 +173,29 @@ class ServerJudge:
 
     def decide(self, trace: Trace, _seed: int) -> Verdict:
         """Return the first difference, if every attempt shows it and no known bug explains it."""
-        verdict, played = self._compare(trace)
+        verdict, played, delayed = self._compare(trace)
         for _ in range(_ATTEMPTS - 1 if verdict.failure else 0):
-            again, _ = self._compare(played)
+            again = self._compare(played)[0]
             if again.kind != verdict.kind:
                 return Verdict(verdict.judged)
         # A message may expire before the trace ends, and the bug that it showed is then no longer visible.
         cut = Trace(steps=played.steps, end=played.steps[-1].at if played.steps else 0)
-        if verdict.failure and (bug := self._find_known_bug(played) or self._find_known_bug(cut)):
+        if verdict.failure and (bug := next(filter(None, map(self._find_known_bug, (played, cut, delayed))), "")):
             self.known[bug] += 1
             return Verdict(verdict.judged)
         return verdict
 
-    def _compare(self, trace: Trace) -> tuple[Verdict, Trace]:
-        """Return the verdict, and the part of the trace that was played."""
+    def _compare(self, trace: Trace) -> tuple[Verdict, Trace, Trace]:
+        """Return the verdict, and the part of the trace that was played, with its planned and its actual times."""
         with closing(ServerPlayback(trace, self.url)) as playback:
             comparison = ServerComparison(trace, playback)
             verdict = comparison.decide()
-        following = trace.steps[comparison.played :]
-        return verdict, Trace(steps=trace.steps[: comparison.played], end=following[0].at if following else trace.end)
+        steps, following = trace.steps[: comparison.played], trace.steps[comparison.played :]
+        times = [(each - comparison.times[0]) // MILLISECOND for each in comparison.times]
+        delayed = Trace(
+            steps=[replace(s, at=at) for s, at in zip(steps, times, strict=True)], end=max(times, default=0)
+        )
+        return verdict, Trace(steps=steps, end=following[0].at if following else trace.end), delayed
 
     def _find_known_bug(self, trace: Trace) -> str:
         """Return the ID of the known bug that the conformance suite finds at the end of ``trace``, or ""."""

@@ -32,6 +32,8 @@ class Playback:
         self.prefix = player.recording.prefix
         self.prepared = self.acted = 0
         """The times at which the player prepared the latest step, and at which the server handled it."""
+        self.unsent = b""
+        """The part of the latest step that has not been written, because the judge stopped between two messages."""
         self._inspections: list[Step] = []
         self._inspector = Player(Trace(steps=self._inspections, end=0), f"inspector{self.prefix}")
         self._players = {"trace": self._player, "inspector": self._inspector}
@@ -64,7 +66,9 @@ class Playback:
         data = self._player.start_next_step(self.prepared - self._ahead)
         published = list(_split_publishes(data, next(reversed(self._player.recording.lanes), "")))
         writes = [(part, [message]) for part, message in published]
+        self.unsent = data
         for part, messages in writes if separately and len(writes) > 1 else [(data, [each for _, each in published])]:
+            self.unsent = self.unsent[len(part) :]
             self._write(part)
             yield messages
 

@@ -212,3 +212,15 @@ def test_durable_consumer_of_a_copy_in_memory_outlasts_a_restart(copies: dict[st
         builder.restart()
         builder.publish("%.a")
     assert_agreement(builder)
+
+
+@pytest.mark.parametrize(("ttl", "stopped_by"), [(SECOND, "a race between two delete markers"), (0, "")])
+def test_judge_stops_only_if_a_copy_and_its_origin_both_store_a_marker(ttl: int, stopped_by: str) -> None:
+    """Both streams expire the message at the same time, and either timer may fire first."""
+    builder = TraceBuilder()
+    builder.create(subject_delete_marker_ttl=SECOND)
+    copy: Json = {"name": "%C", "allow_msg_ttl": True, "subject_delete_marker_ttl": ttl, "sources": [{"name": "%S"}]}
+    builder.ask("STREAM.CREATE.%C", copy)
+    builder.publish("%.a", headers={"Nats-TTL": "2s"})
+    comparison = Comparison(builder.trace())
+    assert (comparison.decide().failure, comparison.stopped_by) == ("", stopped_by)

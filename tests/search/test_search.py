@@ -13,8 +13,9 @@ from refjs.conform.traces import trace
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.trace import Trace
 from refjs.testing.peer import RealServer
+from sim.plans.actions import Ending
 from tests.released_server import release_of
-from tests.search import upstream_bugs
+from tests.search import simulator, upstream_bugs
 from tests.search.in_process import search
 from tests.search.judge import Judge, Verdict
 from tests.search.pairs import Pairs, features_of
@@ -62,3 +63,15 @@ def test_the_reproductions_show_their_bugs_on_nats_server(nats_server_binary: Pa
     with RealServer(binary=nats_server_binary) as server, closing(upstream_bugs.Client(server.port)) as client:
         results = {bug.__name__: bug(client) for bug in upstream_bugs.BUGS}
     assert [name for name, (actual, expected) in results.items() if actual == expected] == []
+
+
+def test_recurring_schedule_fires_at_the_same_time_in_the_simulator() -> None:
+    """The firing time is a whole second, and the judge's plan begins between two of them."""
+    builder = TraceBuilder()
+    builder.create(allow_msg_schedules=True)
+    builder.publish("%.b", headers={"Nats-Schedule": "@every 1s", "Nats-Schedule-Target": "%.a"})
+    builder.wait(1200)
+    builder.publish("%.c")
+    plan = simulator.plan_for(builder.trace(), 0, (1, 1), Ending.KILL, 0)
+    verdict = simulator.judge_plan(builder.trace(), plan, 0)
+    assert (verdict.failure, verdict.judged.steps) == ("", builder.steps)
