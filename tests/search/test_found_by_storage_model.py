@@ -13,7 +13,11 @@ from tests.search import storage
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("name", "seed", "fault"),
-    [("ttl-enabled-after-damage", 88, "damage everywhere"), ("wiped-server-votes", 146, "wipe")],
+    [
+        ("ttl-enabled-after-damage", 88, "damage everywhere"),
+        ("wiped-server-votes", 146, "wipe"),
+        ("schedule-damaged-everywhere", 25, "damage everywhere"),
+    ],
 )
 def test_trace_that_once_failed_now_passes_under_its_fault(name: str, seed: int, fault: str) -> None:
     """The model raises an exception for a failure. The seed must still choose the fault that the trace needs."""

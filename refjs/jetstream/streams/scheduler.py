@@ -13,6 +13,7 @@ from typing import Final, final
 from refjs.engine.engine import Engine
 from refjs.engine.timers import Timer
 from refjs.jetstream.disk_space import has_disk_space
+from refjs.storage.body_store import LostBodyError
 from refjs.stream.cron import Offset
 from refjs.stream.entries import Fire
 from refjs.stream.schedules import ZONE, find_loss, format_schedule_next, pattern_of, target_subject, time_zone_name
@@ -91,7 +92,7 @@ class Scheduler:
         assert self._stream is not None
         # If the schedule message cannot be read from disk, make the schedule due immediately, so that
         # ``_fire_schedule`` reports the lost message.
-        if message.find_loss() is not None:
+        if not _is_readable(message):
             heappush(self._due, (0, message.seq))
             return
         block = message.headers()
@@ -149,3 +150,15 @@ class Scheduler:
         stored_as = self._stored_as(target)
         renamed = stored_as if stored_as != target else b""
         self._propose(Fire(schedule.seq, format_schedule_next(following, ahead), timestamp, renamed))
+
+
+def _is_readable(message: StoredMessage) -> bool:
+    """Return whether the body of a schedule can be read.
+
+    A new leader loads its schedules in the turn in which it applies entries, and a failed read raises an error then.
+    That error would mark the replica as broken, although loading a schedule changes no replicated state.
+    """
+    try:
+        return message.find_loss() is None
+    except LostBodyError:
+        return False
