@@ -73,7 +73,9 @@ FOCUSES: Final[tuple[Mapping[str, bool], ...]] = (
 def test_a_server_behaves_like_the_reference() -> None:
     """Every reply, delivery, status and counter of a generated trace equals that of the reference."""
     seen, steps, judged = Counter[str](), 0, 0
-    for number in range(TRACES):
+    for number in range(2 * TRACES):
+        if number >= TRACES and MUST_BE_REACHED.issubset(seen):  # Each change of the generator moves the rare results.
+            break
         trace = generate_trace(0, number, {**JUDGE.fixed, **FOCUSES[number % len(FOCUSES)]}).trace
         comparison = Comparison(trace)
         verdict = comparison.decide()
