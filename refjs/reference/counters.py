@@ -64,12 +64,15 @@ def add_sourced(message: Message, last: Message | None, origin: str, origin_subj
     increment = read_total(message) - int(totals.setdefault(origin, {}).get(origin_subject, "0"))
     totals[origin][origin_subject] = str(read_total(message))
     message = message.with_header_set("Nats-Incr", str(increment))
-    message = message.with_header_set(_SOURCES, json.dumps(totals, sort_keys=True, separators=(",", ":")))
+    text = json.dumps(totals, sort_keys=True, separators=(",", ":"), ensure_ascii=False)
+    escaped = re.sub("[<>&]", lambda found: f"\\u{ord(found[0]):04x}", text)  # STR-API-023
+    message = message.with_header_set(_SOURCES, escaped)
     return replace(message, payload=b'{"val":"%d"}' % (read_total(last) + increment))
 
 
 def _read_sources(message: Message | None) -> dict[str, dict[str, str]]:
     """Return the origins' totals. A client can put any text into the header, and other text counts as no totals."""
     text = message.header(_SOURCES) if message else ""
-    totals = rf'\{{"[^"\\]*":"{_INTEGER}"(,"[^"\\]*":"{_INTEGER}")*\}}'
-    return json.loads(text) if re.fullmatch(rf'\{{"[^"\\]*":{totals}(,"[^"\\]*":{totals})*\}}', text) else {}
+    name = r'"([^"\\]|\\u00[0-9a-f]{2})*"'
+    totals = rf'\{{{name}:"{_INTEGER}"(,{name}:"{_INTEGER}")*\}}'
+    return json.loads(text) if re.fullmatch(rf"\{{{name}:{totals}(,{name}:{totals})*\}}", text) else {}

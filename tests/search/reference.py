@@ -172,7 +172,7 @@ class Comparison:
         self._compare_state()
 
     def _find_copying_lag(self) -> int:
-        lag = 0
+        lag, fed = 0, list[object]()
         for key, copier in self._reference.copiers.items():
             is_stuck = bool(copier.consumer and copier.consumer.undelivered())
             state = copier.origin, copier.last_copied, is_stuck
@@ -187,6 +187,9 @@ class Comparison:
                 self._has_late_copies |= is_late
             elif copier.consumer and position != copier.last_copied and copier.consumer.config.durable:
                 lag = max(lag, _RELEASE)
+            if position != copier.last_copied:
+                require(copier.destination not in fed, "a race between two sources")
+                fed.append(copier.destination)
             self.seen["copied"] += position != copier.last_copied
         return lag
 

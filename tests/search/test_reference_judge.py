@@ -224,3 +224,14 @@ def test_judge_stops_only_if_a_copy_and_its_origin_both_store_a_marker(ttl: int,
     builder.publish("%.a", headers={"Nats-TTL": "2s"})
     comparison = Comparison(builder.trace())
     assert (comparison.decide().failure, comparison.stopped_by) == ("", stopped_by)
+
+
+@pytest.mark.parametrize("subject", ["%.\u00e9", "%.a&b"])
+def test_sourced_counter_encodes_the_origin_subject_like_the_server(subject: str) -> None:
+    """``Nats-Counter-Sources`` is JSON, in which only a few characters are escaped. The second increment reads it."""
+    builder = TraceBuilder()
+    builder.create(allow_msg_counter=True)
+    builder.ask("STREAM.CREATE.%C", {"name": "%C", "allow_msg_counter": True, "sources": [{"name": "%S"}]})
+    for _ in range(2):
+        builder.publish(subject, text="", headers={"Nats-Incr": "1"})
+    assert_agreement(builder)
