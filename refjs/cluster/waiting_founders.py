@@ -6,8 +6,9 @@ If the founders elected a leader among themselves, that leader would acknowledge
 gets. Its entries would also reuse the terms and indexes of the real group's entries. The founders therefore wait until
 their metadata is current.
 
-A server does not open a group while the account has JetStream disabled. That wait can end before the group is opened.
-Otherwise, a founder could later wait for new replicas that have no log either.
+A server does not open a stream's files while JetStream is disabled for the stream's account. If its metadata becomes
+current during that time and lists only the founders, the server does not wait when it later opens the stream. It could
+otherwise wait forever for replicas that were added in the meantime and have no log either.
 """
 
 from __future__ import annotations
@@ -48,19 +49,22 @@ class WaitingFounders:
     def __init__(self) -> None:
         self.waiting: dict[str, _Waiting] = {}
         self.unopened: dict[str, AssignStream] = {}
-        """The latest assignments of the groups that are not open, until ``release`` has examined them."""
+        """The latest assignment of each unopened stream that ``release`` has not examined yet, by group name."""
         self._released: set[str] = set()
-        """The groups that are not open, and that need not wait when they are opened."""
+        """The groups of the unopened streams whose first election will not be postponed."""
 
     def add_unopened(self, assignment: AssignStream, *, is_new: bool) -> None:
-        """Take note of the latest assignment of a group that is not open. A new stream has no earlier log to lose."""
+        """Record the latest assignment of a stream that this server has not opened because JetStream is disabled.
+
+        ``is_new`` means that the stream was created after this server started, so the server cannot have lost its log.
+        """
         if is_new:
             self._released.add(assignment.group)
         else:
             self.unopened[assignment.group] = assignment
 
     def forget_unopened(self, name: str) -> None:
-        """Forget that a group was not open, because it has been opened or deleted."""
+        """Discard what ``add_unopened`` recorded for a group, after its stream has been opened or deleted."""
         self.unopened.pop(name, None)
         self._released.discard(name)
 

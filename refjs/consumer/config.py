@@ -114,8 +114,8 @@ def check(
 ) -> ApiError | None:
     """Return the first validation error in a consumer configuration, or None (CON-CFG-032).
 
-    The caller must first fill in the consumer's defaults with ``with_defaults``. ``over_quota`` is the error for a
-    limit of the server or the account that the configuration exceeds.
+    The caller must first fill in the consumer's defaults with ``with_defaults``. If the configuration exceeds a limit
+    of the server or the account, the caller passes that error as ``over_quota``.
     """
     return (
         _check_names(config)

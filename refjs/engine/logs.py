@@ -66,7 +66,7 @@ class Logs(ABC):
         return False
 
     def defer_opening(self, assignment: AssignStream) -> None:  # noqa: B027 - only Raft groups have founders
-        """Take note of a stream that is not opened now, because its account has JetStream disabled."""
+        """Record that this server will open a stream only after JetStream is enabled for the stream's account."""
 
     def mark_unassigned(self, assignment: AssignStream) -> None:  # noqa: B027 - only standalone servers need the mark
         """Mark the log of a stream that is being restored from a backup and is not yet in the JetStream metadata."""

@@ -293,7 +293,8 @@ class ScriptPlayer:
             self._is_set_up = False
             link.restart_all(self._recovery_ms * MILLISECOND)
         if has_recurring_schedule(pair.faulted):
-            link.wait_for_whole_second()  # The firing times are whole seconds, and so is the reference server's start.
+            # Recurring schedules fire on whole seconds. The reference server begins a trace on a whole second too.
+            link.wait_for_whole_second()
         trace = replace(pair.faulted, end=pair.faulted.end + (0 if self._is_standalone else _TOLERANCE_OF_CLUSTERS_MS))
         prefix = f"{SCRIPT_PREFIX}{link.now() // MILLISECOND % _PREFIXES:06d}"  # as long as on the reference server
         are_added = iter([step.client == ADDED for step in trace.steps if isinstance(step, Restart)])

@@ -74,7 +74,8 @@ def test_a_server_behaves_like_the_reference() -> None:
     """Every reply, delivery, status and counter of a generated trace equals that of the reference."""
     seen, steps, judged = Counter[str](), 0, 0
     for number in range(2 * TRACES):
-        if number >= TRACES and MUST_BE_REACHED.issubset(seen):  # Each change of the generator moves the rare results.
+        # After a change of the generator, the first traces may not produce every rare result.
+        if number >= TRACES and MUST_BE_REACHED.issubset(seen):
             break
         trace = generate_trace(0, number, {**JUDGE.fixed, **FOCUSES[number % len(FOCUSES)]}).trace
         comparison = Comparison(trace)

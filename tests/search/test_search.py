@@ -66,7 +66,7 @@ def test_the_reproductions_show_their_bugs_on_nats_server(nats_server_binary: Pa
 
 
 def test_recurring_schedule_fires_at_the_same_time_in_the_simulator() -> None:
-    """The firing time is a whole second, and the judge's plan begins between two of them."""
+    """A recurring schedule fires on whole seconds, but the simulator's plan starts the trace at 2.5 s."""
     builder = TraceBuilder()
     builder.create(allow_msg_schedules=True)
     builder.publish("%.b", headers={"Nats-Schedule": "@every 1s", "Nats-Schedule-Target": "%.a"})

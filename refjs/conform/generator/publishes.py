@@ -101,7 +101,10 @@ def _draw_headers(draft: Draft, subject: str, table: Mapping[str, Callable[[Draf
 
 
 def _draw_condition(draft: Draft, subject: str) -> dict[str, str]:
-    """Return a condition that usually holds for the stored messages. Earlier messages of a batch may contradict it."""
+    """Return ``Nats-Expected-Last-*`` headers for a message in a batch.
+
+    An expected sequence usually matches the stored messages, but ignores the earlier messages of the same batch.
+    """
     name = draft.pick(*_CONDITIONS)
     if draft.forbids(name):
         return {}

@@ -53,7 +53,7 @@ def _draw_config(draft: Draft) -> Object:
         "subjects": _draw_subjects(draft),
         "storage": "file" if is_file else "memory",
     }
-    # A server checks a batch with other code than a single publish, so batches meet these settings more often.
+    # A server validates batches and single publishes separately, so traces with batches use these settings more often.
     has_batches = not _BATCH_FLAGS.isdisjoint(draft.settings)
     if has_batches:
         config |= draw_fields(draft, STREAM_CONFIG, 0.25, without=STREAM_CONFIG.fields.keys() - _CHECKED_IN_BATCHES)

@@ -164,7 +164,7 @@ class Triage:
 
     def _shrink_difference(self, group: _Group, difference: _Difference) -> Task[None]:
         finding = cut(difference.finding)
-        # Fewer rounds cost more CPU time. That pays only for a difference that would otherwise be reported as new.
+        # Urgent shrinking ends sooner but uses more CPU time, so use it only if the difference matches no known bug.
         found = yield from shrink(finding, is_urgent=known_bugs.match(finding, is_shrunk=True) is None)
         del self._shrinking[group.symptom]
         group.confirmed = None

@@ -155,8 +155,8 @@ class Scheduler:
 def _is_readable(message: StoredMessage) -> bool:
     """Return whether the body of a schedule can be read.
 
-    A new leader loads its schedules in the turn in which it applies entries, and a failed read raises an error then.
-    That error would mark the replica as broken, although loading a schedule changes no replicated state.
+    A new leader loads its schedules directly after it applies log entries. At that point, a failed read raises
+    ``LostBodyError``, which would make the replica rebuild the whole stream. Only this one schedule is lost.
     """
     try:
         return message.find_loss() is None
