@@ -92,8 +92,8 @@ def choose(
 ) -> list[str] | ApiError:
     """Choose the servers for a stream. Prefer the servers in ``keep``, in order, and then online servers.
 
-    A server that already holds the stream needs no additional free space. An offline server may be chosen if a majority
-    of the chosen servers is online, because the stream is then available and the offline server catches up later.
+    A server that already holds the stream needs no additional free space, and counts as online. An offline server may
+    be chosen if a majority of the chosen servers is online, because the offline server can catch up later.
     ``taken`` lists the ``unique_tag`` values that the stream's other replicas already use.
     """
     if len(candidates) < config.num_replicas:
@@ -116,8 +116,7 @@ def choose(
     if len(fit) < config.num_replicas:
         return table.INSUFFICIENT_RESOURCES if keep and reasons.overloaded else reasons.error()
     chosen = fit[: config.num_replicas]
-    is_new_group = not taken and not any(each.server in keep for each in chosen)
-    if is_new_group and 2 * sum(each.online for each in chosen) <= len(chosen):
+    if not taken and 2 * sum(each.online or each.server in keep for each in chosen) <= len(chosen):
         reasons.offline = True
         return reasons.error()
     return [str(each.server) for each in chosen]

@@ -63,6 +63,9 @@ class Cluster:
         """Start a server again. It catches up with every group that has a leader (CLU-REC-001)."""
         self.down.discard(server)
         self.waiting = set() if self.has_quorum(self.servers) else self.waiting | {server}
+        for stream in self.streams.values():  # A stream may have waited for this server since another was removed.
+            if len(stream.servers) < stream.num_replicas and not self.waiting:
+                stream.servers = self.choose(stream.num_replicas, stream.tags, stream.servers) or stream.servers
 
     def has_quorum(self, group: Iterable[str]) -> bool:
         """Return whether more than half of a group's servers are up, so that the group has a leader."""
@@ -93,18 +96,20 @@ class Cluster:
     def choose(self, count: int, tags: Sequence[str], keep: Sequence[str] = (), without: str = "") -> list[str]:
         """Return ``count`` servers that have all ``tags``, or an empty list if there are too few (CLU-PLC-001).
 
-        The servers in ``keep`` come first, because they have the messages. Servers that are up come next.
+        The servers in ``keep`` come first, because they have the messages. Servers that are up come next. Together,
+        those two kinds must form a majority of the chosen servers (CLU-PLC-002).
         """
         suitable = [name for name, own in self.servers.items() if set(tags) <= set(own) and name != without]
         suitable.sort(key=lambda name: (name not in keep, name in self.down, name not in self.preferred))
-        return sorted(suitable[:count]) if len(suitable) >= count else []
+        usable = [name for name in suitable[:count] if name in keep or name not in self.down]
+        return sorted(suitable[:count]) if len(suitable) >= count and len(usable) > count / 2 else []
 
     def add_stream(self, name: str, num_replicas: int = 1, tags: Sequence[str] = ()) -> ApiError | None:
         """Create a stream with a new name, on servers of which a majority is up (CLU-PLC-002)."""
         if not self.has_quorum(self.servers):
             return UNAVAILABLE
         servers = self.choose(num_replicas, tags)
-        if not self.has_quorum(servers):
+        if not servers:
             return NO_PEERS
         self.streams[name] = Assignment(num_replicas, list(tags), servers)
         return None

@@ -52,6 +52,14 @@ def test_scale_down_drops_offline_servers_first() -> None:
 
 
 @pytest.mark.req("CLU-PLC-002")
+def test_an_offline_server_joins_a_stream_only_if_the_other_servers_are_a_majority() -> None:
+    """A stream with two replicas would have no leader until the new server starts."""
+    servers = [server("a"), server("b", online=False), server("c", online=False)]
+    assert isinstance(choose(StreamConfig(num_replicas=2), servers, ["a"], ANYHOW), ApiError)
+    assert choose(StreamConfig(num_replicas=3), servers, ["a", "b"], ANYHOW) == ["a", "b", "c"]
+
+
+@pytest.mark.req("CLU-PLC-002")
 def test_placement_error_lists_why_servers_were_skipped() -> None:
     """The reasons for skipping servers use nats-server's order and wording."""
     servers = [server("a", "x"), server("b", room=5), server("c", online=False)]
