@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from refjs.reference import counters, retention
+from refjs.reference import counters, markers, retention
 from refjs.reference.config import SECOND, ConsumerConfig, Source
 from refjs.reference.consumer import Consumer
 from refjs.reference.jetstream import JetStream
@@ -100,7 +100,7 @@ class Copier:
         copy = copy.without_headers("Nats-Stream-Source").with_headers(("Nats-Stream-Source", header))
         copy = replace(copy, seq=stream.last_seq + 1, timestamp=self.destination.now)
         if not stream.config.allow_msg_counter:
-            return copy
+            return markers.raise_ttl(stream.config, copy)
         last = stream.find_last(subject)
         if not original.header("Nats-Incr") or counters.check_total(stream.config, last):
             return None

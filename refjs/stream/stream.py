@@ -16,7 +16,7 @@ from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.storage.body_store import BodyStore
 from refjs.stream import counter, schedules
-from refjs.stream.counter_sources import with_sources_header
+from refjs.stream.counter_sources import sourced_increment, with_sources_header
 from refjs.stream.duplicate_window import DuplicateWindow, hash_msg_id, is_hashed_msg_id
 from refjs.stream.entries import (
     Configure,
@@ -363,10 +363,25 @@ class Stream:
             return self._apply_counter_increment(entry, conditions.increment)
         if conditions.scheduled and self.config.allow_msg_schedules and not conditions.rollup:
             entry = schedules.with_rollup_header(entry, conditions)
+        return self.raise_ttl(entry, conditions.ttl)
+
+    def raise_ttl(self, entry: Publish, ttl: Nanos) -> Publish:
+        """Return ``entry`` with the delete marker TTL, if its own TTL ``ttl`` is shorter (STR-SDM-004)."""
         marker_ttl = self.config.subject_delete_marker_ttl
-        if 0 < conditions.ttl < marker_ttl and self.config.max_msgs_per_subject != 1:
+        if 0 < ttl < marker_ttl and self.config.max_msgs_per_subject != 1:
             return _with_header(entry, b"Nats-TTL", b"%d" % (marker_ttl // SECOND))
         return entry
+
+    def with_counter_total(self, entry: Publish) -> Publish:
+        """Return an increment in the form in which it would be stored now, or ``entry`` if it would be refused."""
+        conditions = _conditions_of(entry)
+        if conditions is None or not conditions.increment:
+            return entry
+        if conditions.source:
+            sourced = sourced_increment(self.last_of(entry.subject), entry)
+            return sourced if isinstance(sourced, Publish) else entry
+        stored = self._apply_counter_increment(entry, conditions.increment)
+        return stored if isinstance(stored, Publish) else entry
 
     def _apply_counter_increment(self, entry: Publish, increment: bytes) -> Publish | Refused:
         last = self.last_of(entry.subject)

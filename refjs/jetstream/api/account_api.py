@@ -50,12 +50,16 @@ class AccountApi:
             if tier is not None:
                 _count(tier, config, usage, 1)
                 tier.streams += 1
+                tier.consumers -= len(usage.small_consumers)
+            for replicas in usage.small_consumers:  # A consumer counts in the tier of its own replica count.
+                if (own_tier := info.tiers.get(tier_name(replicas))) is not None:
+                    own_tier.consumers += 1
         request.answer(answers.account_info(info, self._engine.profile))
 
     def _last_usage(self, name: str) -> AccountUsage:
         """Return the usage that was last reported for a stream whose servers do not respond."""
         consumers = self._engine.cluster_view.last_consumers(self._streams.assignments[name])
-        return AccountUsage(self._streams.account.remote.stream_bytes.get(name, 0), len(consumers or ()))
+        return AccountUsage(self._streams.account.remote.stream_bytes.get(name, 0), len(consumers or ()), [])
 
 
 def _count(info: AccountInfo, config: StreamConfig, usage: AccountUsage, reservations: int) -> None:

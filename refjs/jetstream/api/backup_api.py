@@ -91,8 +91,7 @@ class BackupApi:
     def _assign_stream(self, request: ApiRequest, config: StreamConfig, upload: Upload) -> None:
         """Assign the stream to a new Raft group, whose leader receives the backup from the client (STR-RST-004)."""
         streams, engine = self._streams, self._engine
-        refused = streams.quota.check_new(config)
-        chosen = refused or engine.logs.choose(config, [])
+        chosen = engine.logs.choose(config, [])
         if isinstance(chosen, ApiError):
             request.refuse(chosen)
             return
@@ -119,5 +118,5 @@ class BackupApi:
         filled = rules.with_defaults(config, profile, pedantic=False, others=self._streams.configs)
         if isinstance(filled, ApiError):
             return filled
-        is_taken = name in self._streams.assignments
-        return check_filters(filled) or (table.STREAM_NAME_EXIST_RESTORE_FAILED if is_taken else filled)
+        refused = check_filters(filled) or self._streams.quota.check_new(filled)
+        return refused or (table.STREAM_NAME_EXIST_RESTORE_FAILED if name in self._streams.assignments else filled)

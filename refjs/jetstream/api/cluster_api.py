@@ -34,16 +34,16 @@ class ClusterApi:
 
     def step_down(self, request: ApiRequest) -> None:
         """Transfer the leadership of a stream and its consumers to another server (CLU-CHG-006)."""
-        priority_options = decode_step_down(request.body, self._engine.profile)
+        asked = decode_step_down(request.body, self._engine.profile)
         host = self._streams.hosts.get(request.tokens[0])
         if host is None:
             request.refuse(table.STREAM_NOT_FOUND)
         elif len(request.tokens) > 1 and request.tokens[1] not in host.consumers:
             request.refuse(table.CONSUMER_NOT_FOUND)
-        elif isinstance(priority_options, ApiError):
-            request.refuse(priority_options)
+        elif isinstance(asked, ApiError):  # With one replica, the request succeeds whatever its body is.
+            _send_response(request, asked if len(host.assignment.replica_servers()) > 1 else None)
         else:
-            _send_response(request, self._cluster_view.hand_over(host.assignment.group, priority_options))
+            _send_response(request, self._cluster_view.hand_over(host.assignment.group, asked))
 
     # -- peer sets and moves --------------------------------------------------------------------------------------
 
@@ -115,8 +115,8 @@ class ClusterApi:
     def move(self, request: ApiRequest) -> None:
         """Handle an account's request to move one of its own streams to another server (CLU-CHG-009)."""
         if request.tokens[0] == self._streams.account.name:
-            priority_options = decode_stream_move(request.body, self._engine.profile)
-            self._moves.move(self._streams, request.tokens[1], priority_options, request.answer)
+            asked = decode_stream_move(request.body, self._engine.profile)
+            self._moves.move(self._streams, request.tokens[1], asked, request.answer)
 
     def cancel_move_for_account(self, request: ApiRequest) -> None:
         """Handle an account's request to cancel the move of one of its own streams."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final, final
 
 from refjs.api_json import answers
-from refjs.consumer.config import exceeds_consumer_limits
+from refjs.consumer.config import exceeds_consumer_limits, replica_count
 from refjs.engine.cluster_view import ReplyCallback
 from refjs.engine.engine import Engine
 from refjs.jetstream.api.account_streams import AccountStreams
@@ -38,11 +38,13 @@ def beyond(limits: ConsumerLimits) -> str:
 class AccountUsage:
     """A stream's stored bytes and consumer count. Only a standalone server counts direct consumers (STR-API-020)."""
 
-    __slots__ = ("consumers", "size")
+    __slots__ = ("consumers", "size", "small_consumers")
 
-    def __init__(self, size: int, consumers: int) -> None:
+    def __init__(self, size: int, consumers: int, small_consumers: list[int]) -> None:
         self.size = size
         self.consumers = consumers
+        self.small_consumers = small_consumers
+        """The replica count of each consumer that has fewer replicas than the stream."""
 
 
 def of(host: StreamHost, about: str) -> bytes:
@@ -64,14 +66,17 @@ def of(host: StreamHost, about: str) -> bytes:
     writer = Writer()
     writer.u64(host.replica.stream.store.bytes)
     alone = host.engine.cluster_view.is_standalone
-    writer.u64(len([each for each in host.replica.consumers.values() if alone or not each.config.direct]))
+    stream = host.replica.stream.config
+    configs = [each.config for each in host.replica.consumers.values() if alone or not each.config.direct]
+    writer.u64(len(configs))
+    writer.u64s([count for count in [replica_count(each, stream) for each in configs] if count < stream.num_replicas])
     return writer.done()
 
 
 def read_usage(text: bytes) -> AccountUsage:
-    """Decode a stream leader's reply to a usage query."""
+    """Decode a stream leader's reply to a usage query. Version 0.3.0 does not list the small consumers."""
     reader = Reader(text)
-    return AccountUsage(reader.u64(), reader.u64())
+    return AccountUsage(reader.u64(), reader.u64(), [] if reader.at_end() else reader.u64s())
 
 
 def gather(engine: Engine, streams: AccountStreams, about: str, names: list[str], reported: ReplyCallback) -> None:

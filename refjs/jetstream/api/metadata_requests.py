@@ -136,12 +136,8 @@ class MetadataRequests:
         return answers.meta_rescue(name, server_id, before, quorum)
 
     def _step_down(self, body: bytes, answer: _Answer) -> None:
-        priority_options = decode_step_down(body, self._engine.profile)
-        answer(
-            priority_options
-            if isinstance(priority_options, ApiError)
-            else self._cluster_view.hand_over_meta(priority_options)
-        )
+        asked = decode_step_down(body, self._engine.profile)
+        answer(asked if isinstance(asked, ApiError) else self._cluster_view.hand_over_meta(asked))
 
     def _remove_server(self, body: bytes, answer: _Answer) -> None:
         """Remove a server from the cluster, and reply after the removal is committed (CLU-MET-007)."""

@@ -113,14 +113,20 @@ class RequestOwner:
         if lacking is not None:
             return table.CONSUMER_OFFLINE_REASON.filled(lacking)
         if host.leading:
-            # A stream does not exist for clients until its restore completes (STR-RST-004).
-            return None if host.restoring is None else table.STREAM_NOT_FOUND
+            return self._not_found_error(words, host, last)
         reason = self._streams.offline.get(stream)
         if reason is None and is_joining(host):
             return _offline_error(words) if words in _READS else table.CLUSTER_NOT_AVAIL
         if reason is None and not self._engine.cluster_view.damaged(host.assignment):
             return None if words == _SHOWN else table.CLUSTER_NOT_AVAIL
         return table.STREAM_OFFLINE_REASON.filled(reason or "its log is damaged")
+
+    def _not_found_error(self, words: str, host: StreamHost, last: str) -> ApiError | None:
+        """Return an error if a stream's leader must report a missing stream or consumer before it reads the body."""
+        if host.restoring is not None:  # A stream does not exist for clients until its restore completes (STR-RST-004).
+            return table.STREAM_NOT_FOUND
+        is_looked_up = words == "CONSUMER.UNPIN" and not self._engine.cluster_view.is_standalone
+        return table.CONSUMER_NOT_FOUND if is_looked_up and last not in host.replica.consumers else None
 
     def _can_list(self, stream: str) -> bool:
         """Return whether this server can list the consumers of a stream that has no leader."""

@@ -73,7 +73,7 @@ class StreamMoves:
         self._meta = meta
         self._cluster_view = engine.cluster_view
 
-    def move(self, streams: AccountStreams, name: str, priority_options: MoveRequest | ApiError, post: Post) -> None:
+    def move(self, streams: AccountStreams, name: str, asked: MoveRequest | ApiError, post: Post) -> None:
         """Move one replica of a stream to another server (CLU-CHG-009).
 
         If the move request does not name the server to move the replica from, any one of the stream's servers is
@@ -81,10 +81,10 @@ class StreamMoves:
         """
         known = streams.assignments.get(name)
         found: ReassignStream | ApiError = table.STREAM_NOT_FOUND
-        if isinstance(priority_options, ApiError):
-            found = priority_options
+        if isinstance(asked, ApiError):
+            found = asked
         elif known is not None:
-            found = self._plan_move(known, priority_options)
+            found = self._plan_move(known, asked)
         self._propose_move(streams, name, found, leader_info.MOVED, post)
 
     def cancel(self, streams: AccountStreams, name: str, post: Post) -> None:
@@ -123,23 +123,19 @@ class StreamMoves:
         if peers:
             self._meta.propose(make_move_entry(known, known.config, peers, self._engine.now), done)
 
-    def _plan_move(self, known: AssignStream, priority_options: MoveRequest) -> ReassignStream | ApiError:
+    def _plan_move(self, known: AssignStream, asked: MoveRequest) -> ReassignStream | ApiError:
         config = decode_stream_config(known.config)
         if known.move is not None:
             scales = decode_stream_config(known.move.config).num_replicas != config.num_replicas
             return table.STREAM_RECONFIGURE_IN_PROGRESS if scales else table.STREAM_MOVE_IN_PROGRESS
-        gone = (
-            self._cluster_view.find(priority_options.server)
-            if priority_options.server
-            else self._pick_peer_to_replace(known)
-        )
+        gone = self._cluster_view.find(asked.server) if asked.server else self._pick_peer_to_replace(known)
         if not gone:
             return table.CLUSTER_SERVER_NOT_MEMBER
         if gone not in known.peers:
             return table.CLUSTER_PEER_NOT_MEMBER
         left = [peer for peer in known.peers if peer != gone]
         chosen = self._engine.logs.choose(
-            _config_for_extra_peer(config, priority_options.tags), [], without=known.peers, beside=left
+            _config_for_extra_peer(config, asked.tags), [], without=known.peers, beside=left
         )
         if isinstance(chosen, ApiError):
             return chosen

@@ -29,6 +29,7 @@ from refjs.jetstream.streams.subject_mapping import make_transform
 from refjs.replica.outcomes import GroupOutcome
 from refjs.stream.copied import MIRROR, Copied, PassOver, Unexpected
 from refjs.stream.entries import Publish, Refused
+from refjs.stream.expiry import parse_ttl
 from refjs.stream.origins import filters_of, source_key, with_source_header, without_origin_headers
 from refjs.stream.sequence_limits import COPIED_TOO_FAR, LAST_COPIED
 from refjs.subject.account_hash import short_hash
@@ -383,6 +384,9 @@ class SourceReader(Worker):
             reports_origin = subject if self._engine.profile.source_reports_subject else b""
             header_size, body = with_source_header(self.key, seq, reports_origin, self._identity, header_size, body)
         message = Publish(self._group.stored_as(self._transform_subject(subject)), header_size, body, ts)
+        stream = self._group.replica.stream
+        if stream.config.subject_delete_marker_ttl:
+            message = stream.raise_ttl(message, parse_ttl(headers.get(body[:header_size], b"Nats-TTL")))
         refused = self._group.check_can_store(message)
         if refused is not None:
             self._pause_copying(message, refused)

@@ -371,6 +371,8 @@ class StreamHost(SweptStream):
     def _check_storage_limits(self, messages: list[Publish], *, is_atomic: bool = False) -> ApiError | None:
         """Return an error if storing the messages would exceed the account's or the server's storage limit."""
         config = self.replica.stream.config
+        if config.allow_msg_counter:
+            messages = [self.replica.stream.with_counter_total(each) for each in messages]
         size = sum(stored_size(config.storage, each.subject, each.header_size, each.body) for each in messages)
         if config.allow_msg_schedules:
             size += sum([schedules.added_size(each) for each in messages])

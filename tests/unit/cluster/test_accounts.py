@@ -173,6 +173,21 @@ def test_a_stream_is_held_to_the_limit_of_its_tier() -> None:
     assert (_stored(client, "s"), _stored(client, "t")) == (5, 2)
 
 
+@pytest.mark.req("STR-API-021")
+def test_a_consumer_counts_in_the_tier_of_its_own_replica_count() -> None:
+    """Both consumers belong to a stream with three replicas."""
+    tiers = ("R1", JetStreamLimits()), ("R3", JetStreamLimits())
+    account = AccountConfig("A", users=(UserConfig("a", "a"),), jetstream=JetStreamLimits(), jetstream_tiers=tiers)
+    client = cluster(security=SecurityConfig((account,))).connect("n1", "a")
+    client.api("STREAM.CREATE.S", {"name": "S", "num_replicas": 3})
+    for name, replicas in (("C", 0), ("D", 1)):
+        config = {"durable_name": name, "num_replicas": replicas}
+        client.api(f"CONSUMER.CREATE.S.{name}", {"stream_name": "S", "config": config})
+
+    info = client.api("INFO")
+    assert (info["consumers"], [each["consumers"] for each in info["tiers"].values()]) == (2, [1, 1])
+
+
 @pytest.mark.req("CLU-CHG-008")
 @pytest.mark.parametrize(
     ("change", "err_code"),

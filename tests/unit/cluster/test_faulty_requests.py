@@ -64,3 +64,17 @@ def test_consumer_info_and_pause_check_the_body_before_the_api_level(
 def test_a_change_of_peers_in_an_account_without_jetstream_is_refused(net: ClusterNet, template: str) -> None:
     """The error is not "stream not found"."""
     assert error_code(net, "b", template) == 10039
+
+
+@pytest.mark.req("CLU-CHG-006")
+@pytest.mark.parametrize(("replicas", "code"), [(1, None), (3, 10025)])
+def test_a_step_down_reads_its_body_only_if_the_stream_is_replicated(replicas: int, code: int | None) -> None:
+    """A stream with one replica has no election to hold."""
+    client = cluster().connect("n1")
+    client.api("STREAM.CREATE.S", {"name": "S", "num_replicas": replicas})
+    assert client.api("STREAM.LEADER.STEPDOWN.S", {"placement": 7}).get("error", {}).get("err_code") == code
+
+
+def test_an_unpin_of_a_missing_consumer_is_refused_before_its_body_is_read(net: ClusterNet) -> None:
+    """A standalone server reports the missing body instead."""
+    assert net.connect("n1", "a").api("CONSUMER.UNPIN.S.X")["error"]["err_code"] == 10014

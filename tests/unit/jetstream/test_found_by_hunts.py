@@ -343,3 +343,34 @@ def test_account_limit_for_ack_pending_is_checked_with_the_stream_limits(fault: 
     trace.create()
     config: Json = {"ack_policy": "explicit", "max_ack_pending": 3, **fault}
     assert error_code(trace, trace.ask("CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": config})) == code
+
+
+@pytest.mark.req("STR-RST-001")
+@pytest.mark.parametrize(("max_bytes", "code"), [(1000, None), (1001, 10122)])
+def test_a_restore_above_the_account_limit_is_refused_before_the_upload(max_bytes: int, code: int | None) -> None:
+    """The account allows 1,000 bytes for one stream."""
+    trace = TraceBuilder()
+    trace.restart(setup=Setup(accounts=(Account(name="A", limits=Limits(storage_max_stream_bytes=1000)),)))
+    config: Json = {"name": "%S", "storage": "file", "max_bytes": max_bytes}
+    assert error_code(trace, trace.ask("STREAM.RESTORE.%S", {"config": config})) == code
+
+
+@pytest.mark.req("STR-SDM-004")
+def test_a_sourced_message_gets_at_least_the_delete_marker_ttl() -> None:
+    """The message outlives its own TTL of one second."""
+    trace = TraceBuilder()
+    trace.create(allow_msg_ttl=True)
+    trace.ask("STREAM.CREATE.%C", {"name": "%C", "subject_delete_marker_ttl": 10**10, "sources": [{"name": "%S"}]})
+    trace.wait(400)
+    trace.publish("%.a", "x", headers={"Nats-TTL": "1"})
+    trace.wait(2000)
+    assert error_code(trace, trace.ask("STREAM.MSG.GET.%C", {"seq": 1})) is None
+
+
+@pytest.mark.req("STR-ACC-002")
+def test_a_counter_total_counts_towards_the_account_limit() -> None:
+    """The increment has no payload, but the stored message has a total of 100 digits."""
+    trace = TraceBuilder()
+    limit_storage(trace, 220)
+    trace.create(storage="file", allow_msg_counter=True)
+    assert error_code(trace, trace.publish("%.a", "", headers={"Nats-Incr": "9" * 100})) == 10002
