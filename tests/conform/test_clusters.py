@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import json
 import shlex
 import sys
@@ -20,7 +21,7 @@ from refjs.conform.clusters.operator import Operator
 from refjs.conform.clusters.servers import Cores, Processes
 from refjs.conform.clusters.views import field
 from refjs.conform.deviation import Deviation, Severity
-from refjs.conform.generator.faulty_requests import REQUESTS
+from refjs.conform.generator.faulty_requests import REQUESTS, faulty_requests
 from refjs.conform.generator.operators import ActionGenerator
 from refjs.conform.hunting import known_bugs
 from refjs.conform.hunting.cluster_search import ClusterPlayer
@@ -79,6 +80,9 @@ def test_generator_draws_every_action_and_connection_type() -> None:
     ):
         comparison.play(step)
     drawn = [each.draw(comparison.overview) for number in range(60) for each in [ActionGenerator(1, number)] * 40]
+    drawn += [
+        each for number in range(9) for each in ActionGenerator(1, number).draw_faulty_requests(comparison.overview)
+    ]
     comparison.play(Action(do=Verb.STOP, server=LEADER + "S"))
     drawn += [each.draw(comparison.overview) for number in range(60) for each in [ActionGenerator(1, number)] * 40]
     assert {each.do for each in drawn} == set(Verb)
@@ -89,6 +93,33 @@ def test_faulty_request_table_covers_every_api_endpoint() -> None:
     """The table of faulty requests covers every endpoint, including those of the system account."""
     served = {".".join(each.words) for each in (*api_service._FOR_META, *api_service._FOR_STREAM)}
     assert served <= {each.partition(".{")[0] for each in REQUESTS}
+
+
+def compare_with_stream(target: Cores) -> Comparison:
+    """Return a comparison in which the stream S has messages and the consumer C."""
+    comparison = Comparison(target, DEFAULT)
+    consumer = request("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"durable_name": "C"}})
+    assert not comparison.begin()
+    assert not any(map(comparison.play, (create(num_replicas=3), PUBLISH, consumer)))
+    return comparison
+
+
+def test_faulty_requests_change_nothing() -> None:
+    """A request that took effect would race with the others, which are sent at the same time."""
+    comparison = compare_with_stream(Cores(ActionGenerator(1, 0).layout, DEFAULT))
+    before = comparison.overview.streams.copy(), comparison.overview.meta_leader
+    assert comparison.play_at_once([*faulty_requests("S", "C")]) == []
+    comparison.overview.refresh()
+    assert (comparison.overview.streams, comparison.overview.meta_leader) == before
+    assert len(comparison.trace.actions) == 3
+
+
+def test_a_wrong_reply_among_faulty_requests_is_reported_with_only_its_request() -> None:
+    """The cluster under test ignores the header for the API level."""
+    comparison = compare_with_stream(Cores(THREE, dataclasses.replace(DEFAULT, checks_required_api_level=False)))
+    too_new = Action(do=Verb.REQUEST, subject="$JS.API.STREAM.NAMES", headers={"Nats-Required-Api-Level": "99"})
+    difference, *_ = comparison.play_at_once([request("STREAM.INFO.X"), too_new, request("STREAM.DELETE.X")])
+    assert difference.trace.actions[3:] == [too_new]
 
 
 def lose_disks(target: Cores, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -2,7 +2,8 @@
 
 The cluster settles after each action, so actions have no times. An action names a server by its role, because any
 server may win an election or be chosen for a stream. In subjects and bodies, ``{server}`` stands for the name of that
-server, and ``{account}`` for the name or the public key of the account that owns the streams.
+server, ``{server_id}`` for its peer ID, and ``{account}`` for the name or the public key of the account that
+owns the streams.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ IMPORTER: Final = "B"
 IMPORTED_API: Final = "owner.API."
 """The prefix under which the account ``IMPORTER`` imports the owner's JetStream API."""
 SERVER: Final = "{server}"
+SERVER_ID: Final = "{server_id}"
 ACCOUNT: Final = "{account}"
 
 META_LEADER: Final = "the meta leader"
@@ -134,6 +136,7 @@ _PHRASES: Final = {
 def describe_action(action: Action) -> str:
     """Return an imperative phrase for an action, such as ``stop the leader of S``."""
     body = "" if action.json is None else f" with {json.dumps(action.json)}".replace(SERVER, f"<{action.server}>")
+    body = body.replace(SERVER_ID, f"<the ID of {action.server}>")
     return _PHRASES[action.do].format(
         server=action.server,
         tags=json.dumps(action.tags),

@@ -136,9 +136,28 @@ class Comparison:
         self._turns.append(_Turn(action, server, self._placements(action, _MOVE), {}))
         self._current = []
         expected = self._reference.play(self._turns[-1])
+        return self._compare_replies(action, expected, actual) or self._compare(self._turns[-1], roles)
+
+    def play_at_once(self, requests: Sequence[Action]) -> list[Difference]:
+        """Send requests that must change nothing at the same time, and return the differences.
+
+        The trace of a different reply ends with only that request. The trace of any other difference has them all.
+        """
+        found: list[Difference] = []
+        self._current = [*requests]
+        actual = self._target.perform_requests(requests)
+        expected = self._reference.operator.perform_requests(requests)
+        for request, *replies in zip(requests, expected, actual, strict=True):
+            self._current = [request]
+            found += self._compare_replies(request, *replies)
+        self._current = [*requests]
+        found = found or self._compare(self._turns[-1], {})
+        self._current = []
+        return found
+
+    def _compare_replies(self, action: Action, expected: Json, actual: Json) -> list[Difference]:
         viewer = Viewer(self._target, action, {})
-        found = self._find_differences(None, viewer.view_of_reply(expected), viewer.view_of_reply(actual))
-        return [*found] or self._compare(self._turns[-1], roles)
+        return [*self._find_differences(None, viewer.view_of_reply(expected), viewer.view_of_reply(actual))]
 
     def _leader_roles(self, action: Action, server: str) -> dict[str, dict[str, str]]:
         """Return the names under which the leader is compared after a step-down, by stream."""

@@ -5,11 +5,10 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from functools import partial
 from itertools import count
 from typing import Final, final
 
-from refjs.conform.clusters.actions import ACCOUNT, IMPORTED_API, IMPORTER, OWNER, SERVER, Action, Verb, Via
+from refjs.conform.clusters.actions import ACCOUNT, IMPORTED_API, IMPORTER, OWNER, SERVER, SERVER_ID, Action, Verb, Via
 from refjs.conform.clusters.servers import LEAF, Servers
 from refjs.conform.frames import decode_text, encode_header_block, encode_text, parse_status
 from refjs.conform.limits import is_nested_too_deeply
@@ -17,6 +16,7 @@ from refjs.conform.link import TargetError
 from refjs.conform.matching import Json
 from refjs.conform.owned.setups import SYSTEM
 from refjs.conform.session import Session, Subscription
+from refjs.types.peer_id import peer_id
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 from refjs.wire import client as wire
 from refjs.wire.client import MsgReceived, ProtocolError
@@ -29,6 +29,8 @@ _ACCOUNTS: Final = {Via.SYSTEM: SYSTEM, Via.IMPORT: IMPORTER, Via.DISABLED: IMPO
 _OPTIONS: Final = {"verbose": False, "protocol": 1, "headers": True, "no_responders": True}
 _TIMEOUT: Final[Nanos] = 12 * SECOND
 """How long an action waits for its response. A new group may need a whole election timeout."""
+_REFUSAL_TIMEOUT: Final[Nanos] = 6 * SECOND
+"""How long requests that change nothing wait. nats-server sends an incomplete list after four seconds."""
 _POLL: Final[Nanos] = 200 * MILLISECOND
 
 
@@ -93,26 +95,39 @@ class Operator:
         self.stop(server)
         return info
 
-    def _act_as_client(self, action: Action, server: str) -> Json:
+    def perform_requests(self, requests: Sequence[Action]) -> list[Json]:
+        """Send requests that name no server at the same time, and return the response to each."""
+        self.wait(0)
+        self.advisories.clear()
+        inboxes = [self._send_action(self._connect_client(each), each, "") for each in requests]
+        return self._await_responses(inboxes, _REFUSAL_TIMEOUT)
+
+    def _connect_client(self, action: Action) -> str:
         entry = LEAF if action.via is Via.LEAF else self.up[action.entry % len(self.up)]
-        conn, subject = (
-            self.connect(entry, _ACCOUNTS.get(action.via, OWNER)),
-            self._resolve_subject(action.subject, action.via),
-        )
+        conn = self.connect(entry, _ACCOUNTS.get(action.via, OWNER))
         if action.via in (Via.LEAF, Via.IMPORT):
             self._await_route(conn, action.via)
+        return conn
+
+    def _act_as_client(self, action: Action, server: str) -> Json:
+        conn, subject = self._connect_client(action), self._resolve_subject(action.subject, action.via)
         if action.do is Verb.FETCH:
             return self._fetch_and_ack(conn, subject, action.count)
         if action.do is Verb.PUBLISH:
             return self._publish(conn, action)
         if action.do is Verb.RESTORE:
             return self._back_up_and_restore(conn, subject)
-        body = "" if action.json is None else json.dumps(action.json).replace(SERVER, server)
-        return self._await_response(self._send_request(conn, subject, body.encode(), _encode_headers(action.headers)))
+        return self._await_responses([self._send_action(conn, action, server)], _TIMEOUT)[0]
 
-    def _await_response(self, inbox: bytes) -> Json:
-        self.wait(_TIMEOUT, partial(self._responses.__contains__, inbox))
-        return _response_json(self._responses.pop(inbox, None))
+    def _send_action(self, conn: str, action: Action, server: str) -> bytes:
+        body = "" if action.json is None else json.dumps(action.json)
+        body = body.replace(SERVER, server).replace(SERVER_ID, peer_id(server))
+        subject = self._resolve_subject(action.subject, action.via)
+        return self._send_request(conn, subject, body.encode(), _encode_headers(action.headers))
+
+    def _await_responses(self, inboxes: Sequence[bytes], timeout: Nanos) -> list[Json]:
+        self.wait(timeout, lambda: all(each in self._responses for each in inboxes))
+        return [_response_json(self._responses.pop(each, None)) for each in inboxes]
 
     def _resolve_subject(self, subject: str, via: Via) -> str:
         domain = self.servers.layout.domain
@@ -138,9 +153,8 @@ class Operator:
             if "Nats-Batch-Id" in headers:
                 headers["Nats-Batch-Sequence"] = str(number)
                 headers |= {"Nats-Batch-Commit": "1"} if number == action.count else {}
-            response = self._await_response(
-                self._send_request(conn, action.subject, b"message", _encode_headers(headers))
-            )
+            inbox = self._send_request(conn, action.subject, b"message", _encode_headers(headers))
+            (response,) = self._await_responses([inbox], _TIMEOUT)
             if response is None or number == action.count:
                 return response
         return None
@@ -217,9 +231,7 @@ class Operator:
 
     def request(self, conn: str, requests: Sequence[tuple[str, bytes]], timeout: Nanos) -> list[Json]:
         """Send requests together, and return the first response to each."""
-        inboxes = [self._send_request(conn, subject, body) for subject, body in requests]
-        self.wait(timeout, lambda: all(each in self._responses for each in inboxes))
-        return [_response_json(self._responses.pop(each, None)) for each in inboxes]
+        return self._await_responses([self._send_request(conn, *each) for each in requests], timeout)
 
     def _send_request(self, conn: str, subject: str, body: bytes, block: bytes = b"") -> bytes:
         inbox = b"%b.%d" % (_inbox_prefix(conn), next(self._numbers))

@@ -9,11 +9,11 @@ from typing import Final, TypeAlias, TypeVar, final
 from msgspec.structs import replace
 
 from refjs.conform.clusters import actions
-from refjs.conform.clusters.actions import ACCOUNT, IMPORTER, OWNER, SERVER, Action, Layout, Verb, Via
+from refjs.conform.clusters.actions import ACCOUNT, IMPORTER, OWNER, SERVER, SERVER_ID, Action, Layout, Verb, Via
 from refjs.conform.clusters.operator import API
 from refjs.conform.clusters.overview import Overview, StreamFacts
 from refjs.conform.clusters.servers import CLUSTER
-from refjs.conform.generator.faulty_requests import REQUESTS, faulty_requests
+from refjs.conform.generator.faulty_requests import faulty_requests
 from refjs.conform.matching import Json
 from refjs.conform.traces.setup import Account, Import, Limits, Setup
 from refjs.types.config import Retention, StorageKind
@@ -52,8 +52,11 @@ class ActionGenerator:
         self._is_odd = self._happens(0.4)
         self._has_outages = any(kind in _OUTAGES for kind, _ in self._kinds)
         self._has_headers = self._happens(0.4)
-        self._stays_leaderless = self._has_outages and self._happens(0.25)
-        """Whether the trace stops a majority of the servers, and sends faulty requests before it starts them again."""
+        self._sends_faults = self._happens(0.4)
+        self._loses_quorum = self._sends_faults and self._has_outages and self._happens(0.5)
+        """Whether the trace stops servers until the metadata group has no leader."""
+        self._situations: set[tuple[bool, ...]] = set()
+        """The states of the cluster in which the trace has sent the faulty requests."""
         self._name = _STREAMS[0]
         self._state: Overview
 
@@ -69,13 +72,12 @@ class ActionGenerator:
         limits = {name: value for name, value in sizes.items() if self._happens(0.15)}
         tier = self._pick("R3", "R1,R3", "R1,R2,R3") if kind == "tiers" and has_tiers else ""
         api = Import(kind="service", account=OWNER, subject=f"{API}>", to=f"{actions.IMPORTED_API}>")
-        importers = [Account(name=IMPORTER, limits=None, imports=(api,))] * (kind == "import")
         return Layout(
             servers={f"n{number + 1}": tags for number, tags in enumerate(_TAGS[:size])},
             setup=Setup(
                 accounts=(
                     Account(name=OWNER, limits=Limits(**limits, max_bytes_required=self._happens(0.03)), tier=tier),
-                    *importers,
+                    Account(name=IMPORTER, limits=None, imports=(api,) * (kind == "import")),
                 )
             ),
             domain="hub" if kind == "leaf" or self._happens(0.2) else "",
@@ -90,8 +92,8 @@ class ActionGenerator:
         for _ in range(_ATTEMPTS):
             self._name = self._pick(*state.streams, *state.streams, *_STREAMS[: 1 + self._happens(0.3)])
             kind = self._chance.choices(kinds, weights)[0] if state.streams else ActionGenerator.create_stream
-            if self._stays_leaderless and state.streams and self._happens(0.3 if state.meta_leader else 0.8):
-                kind = ActionGenerator.stop_server if state.meta_leader else ActionGenerator.send_faulty_request
+            if self._loses_quorum and state.streams and state.meta_leader and self._happens(0.3):
+                kind = ActionGenerator.stop_server
             elif not state.meta_leader and self._happens(0.5):
                 kind = ActionGenerator.start_server
             choices = [each for each in kind(self) if state.server_for(each) is not None]
@@ -99,11 +101,25 @@ class ActionGenerator:
                 return self._draw_route(self._pick(*choices))
         return self._request_action("STREAM.NAMES")
 
+    def draw_faulty_requests(self, state: Overview, *, has_api_levels: bool = True) -> list[Action]:
+        """Return all faulty requests if the trace has not sent them in such a state yet, and otherwise none."""
+        if not (self._sends_faults and state.streams):
+            return []
+        name = self._pick(*state.streams)
+        stream, entry = state.streams[name], self._chance.randrange(_SERVERS_MAX)
+        is_offline = not set(stream.holders) & set(state.up)
+        situation = not state.meta_leader, not stream.leader, is_offline, not stream.consumers
+        if situation in self._situations:
+            return []
+        self._situations.add(situation)
+        requests = faulty_requests(name, self._pick(*stream.consumers or _CONSUMERS), has_api_levels=has_api_levels)
+        return [replace(each, entry=entry) for each in requests]
+
     def _draw_route(self, action: Action) -> Action:
         """Choose the server to which the client is connected, and the way that its request takes."""
         layout, ways = self.layout, [Via.OWNER]
         ways += [Via.DOMAIN] * bool(layout.domain) + [Via.LEAF] * layout.has_leaf
-        ways += [Via.IMPORT] * (len(layout.setup.accounts) > 1 and action.do is Verb.REQUEST)
+        ways += [Via.IMPORT] * (bool(layout.setup.accounts[-1].imports) and action.do is Verb.REQUEST)
         is_free = action.do in (Verb.REQUEST, Verb.PUBLISH, Verb.FETCH) and action.via is Via.OWNER
         via = self._pick(*ways) if is_free else action.via
         if action.json is not None and self._is_odd and self._happens(0.1) and not action.headers:
@@ -191,6 +207,11 @@ class ActionGenerator:
         yield self._request_action(f"STREAM.MSG.DELETE.{self._name}", {"seq": seq, "no_erase": self._happens(0.5)})
         yield self._request_action(f"STREAM.PURGE.{self._name}", self._pick(None, {"keep": 1}, {"seq": seq}))
 
+    def list_streams_or_consumers(self) -> Iterator[Action]:
+        """Request a part of a list. The views request the whole lists."""
+        yield self._request_action("STREAM.LIST", {"subject": self._name, "offset": self._pick(-1, 0, 0, 1)})
+        yield self._request_action(f"CONSUMER.LIST.{self._name}", {"offset": self._pick(0, 1)})
+
     # -- consumers ------------------------------------------------------------------------------------------------
 
     def create_consumer(self) -> Iterator[Action]:
@@ -214,13 +235,6 @@ class ActionGenerator:
             )
             yield self._request_action(f"CONSUMER.{self._pick('DELETE', 'RESET')}.{path}")
 
-    def send_faulty_request(self) -> Iterator[Action]:
-        """Send any request of the API with a fault, or one that only reads."""
-        template, has_importer = self._pick(*REQUESTS), len(self.layout.setup.accounts) > 1
-        if self._current_stream is not None and (self._current_stream.consumers or "{consumer}" not in template):
-            consumer = self._pick(*self._current_stream.consumers or _CONSUMERS)
-            yield from faulty_requests(template, self._name, consumer, has_importer=has_importer)
-
     # -- leaders and peers ----------------------------------------------------------------------------------------
 
     def step_down(self) -> Iterator[Action]:
@@ -232,7 +246,8 @@ class ActionGenerator:
         yield from [self._request_action(f"STREAM.LEADER.STEPDOWN.{self._name}", body, role)] * 2
         yield self._request_action("META.LEADER.STEPDOWN", body, role, Via.SYSTEM)
         for name in self._current_stream.consumers if self._current_stream else ():
-            yield self._request_action(f"CONSUMER.LEADER.STEPDOWN.{self._name}.{name}")
+            wish: Json = {"placement": {"cluster": CLUSTER}} if self._happens(0.3) else None
+            yield self._request_action(f"CONSUMER.LEADER.STEPDOWN.{self._name}.{name}", wish)
 
     def remove_peer(self) -> Iterator[Action]:
         """Take one replica of a stream off its server."""
@@ -254,7 +269,8 @@ class ActionGenerator:
         """Move one replica of a stream, or cancel a move."""
         role, path = self._draw_role(), f"{ACCOUNT}.{self._name}"
         if self._can_move_safely():
-            yield from [self._request_action(f"ACCOUNT.STREAM.MOVE.{path}", {"server": SERVER}, role, Via.SYSTEM)] * 4
+            body: _Object = {"server": SERVER, **({"tags": [self._pick("a", "b")]} if self._happens(0.25) else {})}
+            yield from [self._request_action(f"ACCOUNT.STREAM.MOVE.{path}", body, role, Via.SYSTEM)] * 4
         is_moving = self._current_stream is not None and self._current_stream.is_moving
         yield from [self._request_action(f"ACCOUNT.STREAM.CANCEL_MOVE.{path}", via=Via.SYSTEM)] * (1 + 4 * is_moving)
         yield from [self._request_action(f"STREAM.CANCEL_MOVE.{self._name}")] * (1 + 4 * is_moving)
@@ -268,10 +284,11 @@ class ActionGenerator:
     def remove_server(self) -> Iterator[Action]:
         """Evacuate a server, or remove it from the cluster."""
         role, state = self._draw_role(), self._state
+        body = self._pick({"peer": SERVER}, {"peer_id": SERVER_ID})
         if not state.killed - set(state.servers_with_role(role)[:1]):
-            yield self._request_action("SERVER.EVACUATE", {"peer": SERVER}, role, Via.SYSTEM)
+            yield self._request_action("SERVER.EVACUATE", body, role, Via.SYSTEM)
             if len(state.members) > _SAFE_REPLICAS:
-                yield self._request_action("SERVER.REMOVE", {"peer": SERVER}, role, Via.SYSTEM)
+                yield self._request_action("SERVER.REMOVE", body, role, Via.SYSTEM)
 
     def stop_server(self) -> Iterator[Action]:
         """Stop or kill a server, or put it into lame duck mode."""
@@ -332,7 +349,7 @@ KINDS: Final[tuple[tuple[Callable[[ActionGenerator], Iterator[Action]], float, f
     (ActionGenerator.update_stream, 6, 0.7),
     (ActionGenerator.delete_stream, 1, 0.5),
     (ActionGenerator.restore_stream, 1.5, 0.3),
-    (ActionGenerator.send_faulty_request, 20, 0.45),
+    (ActionGenerator.list_streams_or_consumers, 1, 0.3),
     (ActionGenerator.step_down, 3, 0.6),
     (ActionGenerator.remove_consumer_peer, 2, 0.3),
     (ActionGenerator.remove_peer, 3, 0.5),

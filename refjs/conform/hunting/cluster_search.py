@@ -39,7 +39,8 @@ _SHRINK_TRIES: Final = 6
 _FAILED_STARTS_MAX: Final = 5
 _POLL_SECONDS: Final = 0.2
 
-_Actions: TypeAlias = Callable[[Comparison], Iterable[Action]]
+_Plays: TypeAlias = Callable[[Comparison], Iterable[list[Difference]]]
+"""Plays the actions of a trace, and yields the differences after each."""
 
 
 class ClusterSearch(NamedTuple):
@@ -84,9 +85,9 @@ class ClusterPlayer:
 
     def replay(self, trace: ClusterTrace) -> Deviation | None:
         """Play a recorded trace. Return its first difference that is not a known bug, or None."""
-        return self.play(trace.layout, lambda _: trace.actions)
+        return self.play(trace.layout, lambda comparison: map(comparison.play, trace.actions))
 
-    def play(self, layout: Layout, actions: _Actions) -> Deviation | None:
+    def play(self, layout: Layout, plays: _Plays) -> Deviation | None:
         """Play actions until one shows a difference. Return it, unless it is a known bug of nats-server."""
         with closing(Processes(layout, self._command, self.is_over)) as servers:
             servers.launch()
@@ -95,7 +96,7 @@ class ClusterPlayer:
                 comparison.is_nats_server and self._record_if_known_bug(each, harmless=True)
             )
             try:
-                found = comparison.begin() or next(filter(None, map(comparison.play, actions(comparison))), [])
+                found = comparison.begin() or next(filter(None, plays(comparison)), [])
             except TargetError:
                 if self.is_over.is_set() or (log := servers.crash_log()) is None:
                     raise
@@ -182,13 +183,16 @@ class ClusterSearcher:
                 is_over.set()
 
     def _play_random_trace(self, generator: ActionGenerator) -> None:
-        def actions(comparison: Comparison) -> Iterator[Action]:
+        def plays(comparison: Comparison) -> Iterator[list[Difference]]:
             self._traces += 1
+            has_api_levels = profile(self._task.release).checks_required_api_level
             for _ in range(generator.length):
                 self._actions += 1
-                yield generator.draw(comparison.overview)
+                yield comparison.play(generator.draw(comparison.overview))
+                if requests := generator.draw_faulty_requests(comparison.overview, has_api_levels=has_api_levels):
+                    yield comparison.play_at_once(requests)
 
-        failure = self._player.play(generator.layout, actions)
+        failure = self._player.play(generator.layout, plays)
         if failure is None:
             return
         is_new, self._shortest[failure.id] = failure.id not in self._shortest, 0
