@@ -5,7 +5,6 @@ from __future__ import annotations
 import secrets
 import socket
 from collections import deque
-from contextlib import suppress
 from typing import Final
 
 _PORTS: Final = range(15_000, 32_000)
@@ -18,14 +17,25 @@ def find_free_port() -> int:
 
     The port is below the ephemeral range, so that the operating system cannot assign it to an outgoing connection.
     """
+    with reserve_port() as reservation:
+        return int(reservation.getsockname()[1])
+
+
+def reserve_port() -> socket.socket:
+    """Return a UDP socket whose port is free for TCP. No refjs process chooses that port until the socket is closed."""
     while True:
         port = _PORTS[secrets.randbelow(len(_PORTS))]
         if port in _recent:
             continue
         _recent.append(port)
-        with suppress(OSError):
+        reservation = socket.socket(type=socket.SOCK_DGRAM)
+        try:
+            reservation.bind(("127.0.0.1", port))
             socket.create_server(("127.0.0.1", port)).close()
-            return port
+        except OSError:
+            reservation.close()
+        else:
+            return reservation
 
 
 def free_ports(count: int) -> list[int]:

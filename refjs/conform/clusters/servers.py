@@ -5,6 +5,7 @@ from __future__ import annotations
 import http.client
 import json
 import signal
+import socket
 import threading
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
@@ -27,7 +28,8 @@ from refjs.conform.traces.setup import PASSWORD, Account, Setup, password_login,
 from refjs.engine.announcement import Announcement
 from refjs.engine.events import Announced, ConnectionClosed, Received, Stopping
 from refjs.engine.options import BrokerOptions
-from refjs.processes.ports import find_free_port
+from refjs.processes.ports import reserve_port
+from refjs.raft.config import RaftRules
 from refjs.types.profile import Profile
 from refjs.types.rng import Rng
 from refjs.types.units import SECOND, ConnId, Nanos, ServerId
@@ -144,6 +146,7 @@ class Cores(Servers):
         )
         founders = [ServerId(each) for each in layout.servers]
         member = ClusterOptions(ServerId(name), founders, name not in founders, [*self.tags[name]], self._spread)
+        member.rules = RaftRules(guard_empty_votes=True)  # As in ``refjs serve``, because a server may lose its disk.
         return Node(options, member, disk=cluster.disks[name], now=cluster.now, seed=self._rng.next64())
 
     def set_preferred_placements(self, placements: Mapping[str, Sequence[str]]) -> None:
@@ -224,7 +227,8 @@ class Processes(Servers):
         self._is_over = is_over or threading.Event()
         self._command = command
         self._servers: dict[str, OwnedServer] = {}
-        self._ports: dict[tuple[str, str], int] = {}
+        self._ports: dict[tuple[str, str], socket.socket] = {}
+        """If another cluster took the route port of a server that is down, the two clusters would merge."""
         self._lame_ducks: set[str] = set()
         self._link = SocketLink(f"nats://{HOST}")
 
@@ -240,6 +244,8 @@ class Processes(Servers):
         self._link.close_all()
         for server in self._servers.values():
             server.close()
+        for reservation in self._ports.values():
+            reservation.close()
 
     def crash_log(self) -> str | None:
         """Return the output of the first server that has crashed or hangs, or None if there is none."""
@@ -247,8 +253,8 @@ class Processes(Servers):
 
     def _address(self, name: str, listener: str) -> str:
         if (name, listener) not in self._ports:
-            self._ports[name, listener] = find_free_port()
-        return f"{HOST}:{self._ports[name, listener]}"
+            self._ports[name, listener] = reserve_port()
+        return f"{HOST}:{self._ports[name, listener].getsockname()[1]}"
 
     def _launch_server(self, name: str) -> None:
         if name not in self._servers:
