@@ -108,6 +108,8 @@ class Comparison:
         self._turns: list[_Turn] = []
         self._current: list[Action] = []
         """The action that the cluster under test is performing, if any."""
+        self._unanswered: set[str] = set()
+        """The endpoints for which the cluster under test has been unavailable, so that an outcome is unknown."""
         self.is_nats_server = self._target.is_nats_server
         self.is_ignored: Callable[[Difference], bool] = lambda _: False
         """Returns whether a difference is accepted without waiting for it to end."""
@@ -136,7 +138,10 @@ class Comparison:
         self._turns.append(_Turn(action, server, self._placements(action, _MOVE), {}))
         self._current = []
         expected = self._reference.play(self._turns[-1])
-        return self._compare_replies(action, expected, actual) or self._compare(self._turns[-1], roles)
+        found = self._compare_replies(action, expected, actual)
+        if action.do is Verb.REQUEST and Viewer(self._target, action, {}).view_of_response(actual) is UNAVAILABLE:
+            self._unanswered.add(action.name)
+        return found or self._compare(self._turns[-1], roles)
 
     def play_at_once(self, requests: Sequence[Action]) -> list[Difference]:
         """Send requests that must change nothing at the same time, and return the differences.
@@ -234,6 +239,7 @@ class Comparison:
         overview = self.overview
         facts = [f"{len(overview.down)} down", f"{len(overview.killed)} killed"]
         facts += ["no meta leader"] * (not overview.meta_leader)
+        facts += [f"unanswered {name}" for name in sorted(self._unanswered)]
         for name, each in overview.streams.items():
             states = {"moving": each.is_moving, "short": len(each.peers) < each.config.num_replicas}
             states["leaderless"] = not each.leader

@@ -208,7 +208,9 @@ class ActionGenerator:
         yield self._request_action(f"STREAM.PURGE.{self._name}", self._pick(None, {"keep": 1}, {"seq": seq}))
 
     def list_streams_or_consumers(self) -> Iterator[Action]:
-        """Request a part of a list. The views request the whole lists."""
+        """Request a part of a list. The views request the whole lists, also while servers are down."""
+        if self._state.down:
+            return
         yield self._request_action("STREAM.LIST", {"subject": self._name, "offset": self._pick(-1, 0, 0, 1)})
         yield self._request_action(f"CONSUMER.LIST.{self._name}", {"offset": self._pick(0, 1)})
 
