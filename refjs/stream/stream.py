@@ -375,11 +375,13 @@ class Stream:
     def with_counter_total(self, entry: Publish) -> Publish:
         """Return an increment in the form in which it would be stored now, or ``entry`` if it would be refused."""
         conditions = _conditions_of(entry)
-        if conditions is None or not conditions.increment:
+        if conditions is None or not conditions.increment or not self.profile.counters:
             return entry
         if conditions.source:
             sourced = sourced_increment(self.last_of(entry.subject), entry)
             return sourced if isinstance(sourced, Publish) else entry
+        if self.check_increment(entry, conditions) is not None:
+            return entry
         stored = self._apply_counter_increment(entry, conditions.increment)
         return stored if isinstance(stored, Publish) else entry
 

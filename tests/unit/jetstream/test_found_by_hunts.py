@@ -374,3 +374,13 @@ def test_a_counter_total_counts_towards_the_account_limit() -> None:
     limit_storage(trace, 220)
     trace.create(storage="file", allow_msg_counter=True)
     assert error_code(trace, trace.publish("%.a", "", headers={"Nats-Incr": "9" * 100})) == 10002
+
+
+@pytest.mark.req("STR-ACC-002")
+@pytest.mark.parametrize("origin", [{}, {"Nats-Stream-Source": "S 1 > > a"}])
+def test_an_invalid_increment_is_refused_in_an_account_with_a_storage_limit(origin: dict[str, str]) -> None:
+    """The limit is checked before the increment is validated, and must not try to add it."""
+    trace = TraceBuilder()
+    limit_storage(trace, 1000)
+    trace.create(storage="file", allow_msg_counter=True)
+    assert error_code(trace, trace.publish("%.a", "", headers={"Nats-Incr": "1.5", **origin})) == 10171
