@@ -73,8 +73,8 @@
 
 - name: rule 14
   module: refjs.stream.stream
-  sound: 'if 0 < conditions.ttl < marker_ttl and self.config.max_msgs_per_subject != 1:'
-  faulty: 'if 0 < conditions.ttl < marker_ttl:'
+  sound: 'if 0 < ttl < marker_ttl and self.config.max_msgs_per_subject != 1:'
+  faulty: 'if 0 < ttl < marker_ttl:'
 
 - name: rule 15
   module: refjs.stream.stream
