@@ -106,11 +106,13 @@ def compare_with_stream(target: Cores) -> Comparison:
 
 def test_faulty_requests_change_nothing() -> None:
     """A request that took effect would race with the others, which are sent at the same time."""
-    comparison = compare_with_stream(Cores(ActionGenerator(1, 0).layout, DEFAULT))
+    target = Cores(ActionGenerator(1, 0).layout, DEFAULT)
+    comparison = compare_with_stream(target)
     before = comparison.overview.streams.copy(), comparison.overview.meta_leader
     assert comparison.play_at_once([*faulty_requests("S", "C")]) == []
     comparison.overview.refresh()
     assert (comparison.overview.streams, comparison.overview.meta_leader) == before
+    assert field(target.page(comparison.overview.streams["S"].leader, "/jsz")[1], "messages") == 3
     assert len(comparison.trace.actions) == 3
 
 
