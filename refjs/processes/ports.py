@@ -22,7 +22,7 @@ def find_free_port() -> int:
 
 
 def reserve_port() -> socket.socket:
-    """Return a UDP socket whose port is free for TCP. No refjs process chooses that port until the socket is closed."""
+    """Reserve a free TCP port by binding a UDP socket to it. Other refjs processes skip the port while it is bound."""
     while True:
         port = _PORTS[secrets.randbelow(len(_PORTS))]
         if port in _recent:

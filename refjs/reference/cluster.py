@@ -63,7 +63,7 @@ class Cluster:
         """Start a server again. It catches up with every group that has a leader (CLU-REC-001)."""
         self.down.discard(server)
         self.waiting = set() if self.has_quorum(self.servers) else self.waiting | {server}
-        for stream in self.streams.values():  # A stream may have waited for this server since another was removed.
+        for stream in self.streams.values():  # This server may now replace one that was removed earlier.
             if len(stream.servers) < stream.num_replicas and not self.waiting:
                 stream.servers = self.choose(stream.num_replicas, stream.tags, stream.servers) or stream.servers
 
@@ -96,8 +96,8 @@ class Cluster:
     def choose(self, count: int, tags: Sequence[str], keep: Sequence[str] = (), without: str = "") -> list[str]:
         """Return ``count`` servers that have all ``tags``, or an empty list if there are too few (CLU-PLC-001).
 
-        The servers in ``keep`` come first, because they have the messages. Servers that are up come next. Together,
-        those two kinds must form a majority of the chosen servers (CLU-PLC-002).
+        The servers in ``keep`` come first, because they have the messages. Servers that are up come next. A majority
+        of the chosen servers must be up or in ``keep`` (CLU-PLC-002).
         """
         suitable = [name for name, own in self.servers.items() if set(tags) <= set(own) and name != without]
         suitable.sort(key=lambda name: (name not in keep, name in self.down, name not in self.preferred))

@@ -366,14 +366,14 @@ class Stream:
         return self.raise_ttl(entry, conditions.ttl)
 
     def raise_ttl(self, entry: Publish, ttl: Nanos) -> Publish:
-        """Return ``entry`` with the delete marker TTL, if its own TTL ``ttl`` is shorter (STR-SDM-004)."""
+        """Return ``entry`` with its TTL raised to the delete marker TTL if ``ttl`` is shorter (STR-SDM-004)."""
         marker_ttl = self.config.subject_delete_marker_ttl
         if 0 < ttl < marker_ttl and self.config.max_msgs_per_subject != 1:
             return _with_header(entry, b"Nats-TTL", b"%d" % (marker_ttl // SECOND))
         return entry
 
     def with_counter_total(self, entry: Publish) -> Publish:
-        """Return an increment in the form in which it would be stored now, or ``entry`` if it would be refused."""
+        """Return the message that a counter increment would store. Return an invalid increment unchanged."""
         conditions = _conditions_of(entry)
         if conditions is None or not conditions.increment or not self.profile.counters:
             return entry

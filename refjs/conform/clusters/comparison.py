@@ -107,9 +107,9 @@ class Comparison:
         self._reference = _Reference(target.layout, profile)
         self._turns: list[_Turn] = []
         self._current: list[Action] = []
-        """The action that the cluster under test is performing, if any."""
+        """The actions that the cluster under test is performing, if any."""
         self._unanswered: set[str] = set()
-        """The endpoints for which the cluster under test has been unavailable, so that an outcome is unknown."""
+        """The endpoints of earlier requests that got no definite answer. Such a request may still take effect."""
         self.is_nats_server = self._target.is_nats_server
         self.is_ignored: Callable[[Difference], bool] = lambda _: False
         """Returns whether a difference is accepted without waiting for it to end."""
@@ -144,9 +144,10 @@ class Comparison:
         return found or self._compare(self._turns[-1], roles)
 
     def play_at_once(self, requests: Sequence[Action]) -> list[Difference]:
-        """Send requests that must change nothing at the same time, and return the differences.
+        """Send requests in one burst, and return the differences. None of the requests may change the cluster.
 
-        The trace of a different reply ends with only that request. The trace of any other difference has them all.
+        If a reply differs, the reported trace includes only the request that caused it. If the state of the cluster
+        differs afterwards, the trace includes the whole burst.
         """
         found: list[Difference] = []
         self._current = [*requests]

@@ -30,7 +30,7 @@ _OPTIONS: Final = {"verbose": False, "protocol": 1, "headers": True, "no_respond
 _TIMEOUT: Final[Nanos] = 12 * SECOND
 """How long an action waits for its response. A new group may need a whole election timeout."""
 _REFUSAL_TIMEOUT: Final[Nanos] = 6 * SECOND
-"""How long requests that change nothing wait. nats-server sends an incomplete list after four seconds."""
+"""How long to wait for the responses to a burst of requests. Some invalid requests never get a response."""
 _POLL: Final[Nanos] = 200 * MILLISECOND
 
 
@@ -96,7 +96,7 @@ class Operator:
         return info
 
     def perform_requests(self, requests: Sequence[Action]) -> list[Json]:
-        """Send requests that name no server at the same time, and return the response to each."""
+        """Send requests in one burst, and return their responses. The requests must not use server placeholders."""
         self.wait(0)
         self.advisories.clear()
         inboxes = [self._send_action(self._connect_client(each), each, "") for each in requests]

@@ -228,7 +228,7 @@ class Processes(Servers):
         self._command = command
         self._servers: dict[str, OwnedServer] = {}
         self._ports: dict[tuple[str, str], socket.socket] = {}
-        """If another cluster took the route port of a server that is down, the two clusters would merge."""
+        """The ports stay reserved, so that no other cluster reuses a stopped server's route port and joins this one."""
         self._lame_ducks: set[str] = set()
         self._link = SocketLink(f"nats://{HOST}")
 

@@ -173,7 +173,7 @@ class Viewer:
         view = {name: self._strip_varying_fields(each) for name, each in value.items() if name not in _VARYING}
         if isinstance(value.get("cluster"), dict):
             view["cluster"] = self._group_view(value)
-        if _COPY_CONSUMER.match(str(value.get("name"))):  # Each new leader of the copy resets its consumer.
+        if _COPY_CONSUMER.match(str(value.get("name"))):  # Its consumer sequence depends on leader changes.
             view |= {name: field(value, name, "stream_seq") for name in ("delivered", "ack_floor")}
         return view
 

@@ -74,7 +74,7 @@ _OTHER_BODIES: Final[dict[str, tuple[Json, ...]]] = {
     "SERVER.REMOVE": ({"peer_id": _UNKNOWN},),
     "SERVER.EVACUATE": ({"peer_id": _UNKNOWN},),
 }
-"""Further bodies that change nothing."""
+"""Additional request bodies for some endpoints. These change nothing either."""
 _OF_SYSTEM: Final = ("META.", "SERVER.", "ACCOUNT.")
 _NEEDS_NO_BODY: Final = ("DELETE", "PURGE", "STEPDOWN", "PAUSE", "RESET", "STREAM.MOVE", "LIST")
 """The requests that an empty body would make valid. nats-server also treats a number as an empty body.
@@ -87,7 +87,8 @@ _TOO_HIGH: Final = {"Nats-Required-Api-Level": "99"}
 def faulty_requests(stream: str, consumer: str, *, has_api_levels: bool = True) -> Iterator[Action]:
     """Yield the variants of all ``REQUESTS`` for a stream and a consumer.
 
-    A release without API levels ignores their header, and would perform the requests that have no other fault.
+    Older releases ignore ``Nats-Required-Api-Level`` and would execute some requests that have that header. Those
+    variants are therefore omitted unless ``has_api_levels`` is true.
     """
     names = {"stream": stream, "consumer": consumer, "account": ACCOUNT}
     for template in REQUESTS:
@@ -98,7 +99,7 @@ def _vary_request(template: str, names: dict[str, str]) -> Iterator[Action]:
     body, is_of_system = REQUESTS[template], template.startswith(_OF_SYSTEM)
     request = Action(do=Verb.REQUEST, subject=API + template.format(**names), json=body)
     request = replace(request, via=Via.SYSTEM) if is_of_system else request
-    # A fault in the body may hide one in the subject, the headers or the account, so these also come without a body.
+    # An invalid body can hide an invalid subject, header or account, so each of those is also sent without a body.
     for base in (request,) if body is None else (request, replace(request, json=None)):
         yield replace(base, headers=_TOO_HIGH)
         for name in (each for each in names if f"{{{each}}}" in template):

@@ -102,7 +102,7 @@ class ActionGenerator:
         return self._request_action("STREAM.NAMES")
 
     def draw_faulty_requests(self, state: Overview, *, has_api_levels: bool = True) -> list[Action]:
-        """Return all faulty requests if the trace has not sent them in such a state yet, and otherwise none."""
+        """Return the faulty requests, or an empty list if they were already sent in a similar cluster state."""
         if not (self._sends_faults and state.streams):
             return []
         name = self._pick(*state.streams)
@@ -208,7 +208,7 @@ class ActionGenerator:
         yield self._request_action(f"STREAM.PURGE.{self._name}", self._pick(None, {"keep": 1}, {"seq": seq}))
 
     def list_streams_or_consumers(self) -> Iterator[Action]:
-        """Request a part of a list. The views request the whole lists, also while servers are down."""
+        """List streams or consumers with a filter or an offset. The views already cover the complete lists."""
         if self._state.down:
             return
         yield self._request_action("STREAM.LIST", {"subject": self._name, "offset": self._pick(-1, 0, 0, 1)})

@@ -40,7 +40,7 @@ _FAILED_STARTS_MAX: Final = 5
 _POLL_SECONDS: Final = 0.2
 
 _Plays: TypeAlias = Callable[[Comparison], Iterable[list[Difference]]]
-"""Plays the actions of a trace, and yields the differences after each."""
+"""A function that plays a trace, and yields a list of differences after every action."""
 
 
 class ClusterSearch(NamedTuple):

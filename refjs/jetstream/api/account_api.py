@@ -51,7 +51,7 @@ class AccountApi:
                 _count(tier, config, usage, 1)
                 tier.streams += 1
                 tier.consumers -= len(usage.small_consumers)
-            for replicas in usage.small_consumers:  # A consumer counts in the tier of its own replica count.
+            for replicas in usage.small_consumers:  # A consumer's own replica count determines its tier.
                 if (own_tier := info.tiers.get(tier_name(replicas))) is not None:
                     own_tier.consumers += 1
         request.answer(answers.account_info(info, self._engine.profile))

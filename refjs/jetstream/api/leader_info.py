@@ -74,7 +74,7 @@ def of(host: StreamHost, about: str) -> bytes:
 
 
 def read_usage(text: bytes) -> AccountUsage:
-    """Decode a stream leader's reply to a usage query. Version 0.3.0 does not list the small consumers."""
+    """Decode a stream leader's reply to a usage query. Version 0.3.0 omits ``small_consumers``."""
     reader = Reader(text)
     return AccountUsage(reader.u64(), reader.u64(), [] if reader.at_end() else reader.u64s())
 

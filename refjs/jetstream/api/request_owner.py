@@ -122,7 +122,7 @@ class RequestOwner:
         return table.STREAM_OFFLINE_REASON.filled(reason or "its log is damaged")
 
     def _not_found_error(self, words: str, host: StreamHost, last: str) -> ApiError | None:
-        """Return an error if a stream's leader must report a missing stream or consumer before it reads the body."""
+        """Return the "not found" error, if any, that takes precedence over errors in the request body."""
         if host.restoring is not None:  # A stream does not exist for clients until its restore completes (STR-RST-004).
             return table.STREAM_NOT_FOUND
         is_looked_up = words == "CONSUMER.UNPIN" and not self._engine.cluster_view.is_standalone
