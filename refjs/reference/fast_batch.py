@@ -151,11 +151,11 @@ class FastBatches:
 
     def _publish_member(self, stream: Stream, message: Message) -> PubAck | ApiError:
         """Publish a message. If it is not stored, the order of an atomic batch's checks decides on the reason."""
-        error = atomic_batch.check_member(stream, [], message)
+        # Unlike an atomic batch, a fast batch may have Nats-Expected-Last-Msg-Id, and may replace a subject's message.
+        error = atomic_batch.check_member(stream, [], message.without_headers("Nats-Expected-Last-Msg-Id"))
         if error and error.err_code == 10201:  # noqa: PLR2004 (a duplicate is not an error in a fast batch)
             return PubAck(stream.find_duplicate(message.header("Nats-Msg-Id"), message.timestamp), duplicate=True)
-        # Unlike an atomic batch, a fast batch may have Nats-Expected-Last-Msg-Id, and may replace a subject's message.
-        if error and error.err_code not in (10177, 10077):
+        if error and error.err_code != 10077:  # noqa: PLR2004 (the stream is full)
             return error
         outcome = self._publish(message)
         return error if isinstance(outcome, ApiError) and error and error.err_code == outcome.err_code else outcome

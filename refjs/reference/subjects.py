@@ -26,13 +26,10 @@ def matches(pattern: str, subject: str) -> bool:
 
 def overlap(first: str, second: str) -> bool:
     """Return whether some subject matches both patterns."""
-    left, right = first.split("."), second.split(".")
-    for one, other in zip(left, right, strict=False):
-        if ">" in (one, other):
-            return True
-        if one != other and "*" not in (one, other):
-            return False
-    return len(left) == len(right)
+    shorter, longer = sorted((first.split("."), second.split(".")), key=len)
+    if len(shorter) < len(longer) and ">" not in shorter:
+        return False
+    return all(one == other or {one, other} & {"*", ">"} for one, other in zip(shorter, longer, strict=False))
 
 
 def is_valid(pattern: str) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from refjs.conform.generator.generate import generate_trace
 from refjs.conform.matching import Json
@@ -234,4 +235,24 @@ def test_sourced_counter_encodes_the_origin_subject_like_the_server(subject: str
     builder.ask("STREAM.CREATE.%C", {"name": "%C", "allow_msg_counter": True, "sources": [{"name": "%S"}]})
     for _ in range(2):
         builder.publish(subject, text="", headers={"Nats-Incr": "1"})
+    assert_agreement(builder)
+
+
+def test_a_fast_batch_checks_the_ttl_before_the_expected_last_message_id() -> None:
+    """A single publish would accept the TTL 0, and report the wrong ID."""
+    builder = TraceBuilder()
+    builder.create(allow_batched=True)
+    builder.publish("%.a", headers={"Nats-Expected-Last-Msg-Id": "2", "Nats-TTL": "0"})
+    builder.steps[-1] = replace(builder.steps[-1], lane="fast.b.10.fail.1.0.$FI")
+    assert_agreement(builder)
+
+
+def test_a_mirror_skips_a_refused_message_that_its_origin_has_removed() -> None:
+    """The mirror retries with a new consumer, which starts at the origin's first sequence."""
+    builder = TraceBuilder()
+    builder.create()
+    builder.ask("STREAM.CREATE.%C", {"name": "%C", "max_msg_size": 4, "mirror": {"name": "%S"}})
+    builder.publish("%.a", text="x")
+    builder.publish("%.a", text="too long")
+    builder.ask("STREAM.PURGE.%S", {})
     assert_agreement(builder)
