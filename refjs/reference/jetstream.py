@@ -384,7 +384,8 @@ class JetStream:
 
     def _fire_schedules(self) -> None:
         for schedule in self.scheduler.take_due(self.now):
-            if schedule in self.stream.messages:  # An earlier firing may have removed it.
+            # An earlier firing may have removed the schedule, and a sealed stream never changes (STR-SCH-005).
+            if schedule in self.stream.messages and not self.stream.config.sealed:
                 message = schedules.build_message(schedule, self.stream.messages, self.now)
                 self._store_checked(replace(message, subject=self.stream.config.transform(message.subject)))
                 if schedules.find_ended(message):

@@ -270,11 +270,13 @@ def _check_subjects(config: StreamConfig) -> ApiError | None:
         if is_valid_config_subject(subject):
             patterns.insert(subject, index)
     repeated = len(set(subjects)) < len(subjects)
+    invalid = next((each for each in subjects if not is_valid_config_subject(each)), None)
     for index, subject in enumerate(subjects):
         refused = _check_subject(subject, config)
         if refused is not None:
             return refused
-        if repeated or len(patterns.patterns_colliding(subject)) > 1:  # Every subject collides with itself.
+        has_overlap = repeated or (invalid is not None and collides(subject, invalid))
+        if has_overlap or len(patterns.patterns_colliding(subject)) > 1:  # Every subject collides with itself.
             refused = _check_overlap(subject, subjects[index + 1 :])
             if refused is not None:
                 return refused

@@ -128,7 +128,7 @@ class Scheduler:
             if not has_disk_space(self._engine, stream.config.storage, 0):
                 break  # The timer tries again, and the schedule fires after there is room.
             _, seq = heappop(self._due)
-            if seq in stream.schedules.fired:
+            if seq in stream.schedules.fired and not stream.config.sealed:  # STR-SCH-005
                 self._fire_schedule(stream.store, stream.store.must_get(seq))
         self._set_timer()
 

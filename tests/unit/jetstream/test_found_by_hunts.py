@@ -384,3 +384,28 @@ def test_an_invalid_increment_is_refused_in_an_account_with_a_storage_limit(orig
     limit_storage(trace, 1000)
     trace.create(storage="file", allow_msg_counter=True)
     assert error_code(trace, trace.publish("%.a", "", headers={"Nats-Incr": "1.5", **origin})) == 10171
+
+
+@pytest.mark.req("STR-CFG-003")
+@pytest.mark.parametrize(
+    ("second", "description"), [("%.>.a", 'subject "%.x.*" overlaps with "%.>.a"'), ("%.>.a.b", "invalid subject")]
+)
+def test_an_overlap_with_a_later_invalid_subject_is_reported_first(second: str, description: str) -> None:
+    """The subjects are checked in order, and each is compared with all later ones."""
+    trace = TraceBuilder()
+    lane = trace.ask("STREAM.CREATE.%S", {"name": "%S", "subjects": ["%.x.*", second]})
+    error = json_body_of(play_on_refjs(trace.trace())[lane][0])["error"]
+    assert error == {"code": 500, "err_code": 10052, "description": description}
+
+
+@pytest.mark.req("STR-SCH-005")
+def test_a_schedule_does_not_fire_in_a_sealed_stream() -> None:
+    """A sealed stream never changes."""
+    trace = TraceBuilder()
+    trace.create(allow_msg_schedules=True)
+    trace.publish("%.a", headers={"Nats-Schedule": "@every 1s", "Nats-Schedule-Target": "%.x.a"})
+    sealed: Json = {"name": "%S", "subjects": ["%.>"], "storage": "memory", "allow_msg_schedules": True, "sealed": True}
+    updated = trace.ask("STREAM.UPDATE.%S", sealed)
+    trace.wait(2_500)
+    fired = trace.ask("STREAM.MSG.GET.%S", {"seq": 2})
+    assert [error_code(trace, updated), error_code(trace, fired)] == [None, 10037]
