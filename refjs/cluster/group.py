@@ -52,6 +52,7 @@ class Group:
         "dropped",
         "erased",
         "has_changes",
+        "index_at_start",
         "is_alone",
         "is_damage_logged",
         "lacks_quorum",
@@ -88,6 +89,8 @@ class Group:
         """Whether the last call to ``Raft.ready`` returned committed entries or a snapshot."""
         self.applying = 0
         """The index of the first entry in the batch that is being applied."""
+        self.index_at_start = 0
+        """For the meta group, the last index that was on disk when this server started. No batch extends across it."""
         self.dropped = False
         """Whether the group's stream was deleted, so that pending work for the group must be ignored."""
         self.led_since: Nanos = 0
@@ -351,6 +354,9 @@ class GroupLog(Log[E], Generic[E]):
         if group.committed:
             entries, group.committed = group.committed, []
             group.applying = entries[0].index
+            if group.applying <= group.index_at_start:
+                old = [each for each in entries if each.index <= group.index_at_start]
+                entries, group.committed = old, entries[len(old) :]
             self._terms = _term_runs(entries)
             if group.state_health is not ReplicaHealth.BROKEN:
                 committed = [(entry.index, self._decoded(entry)) for entry in entries]

@@ -112,8 +112,6 @@ class ClusterLogs(Logs):
         self._roster = roster
         self._options = options
         self._began = now
-        self._metadata_found = 0
-        """The last index of the meta log that was on disk when this server started."""
         self._unapplied: list[Entry] = []
         """The meta log entries that were on disk at startup and have not yet been replaced by a snapshot."""
         self.disk = with_headroom(disk)
@@ -173,9 +171,10 @@ class ClusterLogs(Logs):
         log = GroupLog(
             self._open_raft_group(META, [] if self._options.joins else self._options.servers), MetadataCodec()
         )
-        memory_log = self.groups[META].raft.state.memory_log
+        meta = self.groups[META]
+        memory_log = meta.raft.state.memory_log
         # A fenced log may end before the creation of a stream whose files this server has lost too.
-        self._metadata_found = 0 if self.groups[META].raft.fenced else memory_log.last_index
+        meta.index_at_start = 0 if meta.raft.fenced else memory_log.last_index
         self._unapplied = memory_log.slice(memory_log.base_index + 1, memory_log.last_index)
         return log, []
 
@@ -241,7 +240,7 @@ class ClusterLogs(Logs):
         be new if the meta log entry that creates it comes after all entries that were on disk at startup.
         """
         meta = self.groups[META]
-        is_younger = 0 < self._metadata_found < meta.applying
+        is_younger = 0 < meta.index_at_start < meta.applying
         return assignment.revision == 1 and (is_younger or assignment.timestamp > self._began + _CLOCKS_DIFFER)
 
     def restore(self, assignment: AssignStream, snapshot: bytes, profile: Profile) -> Replica:

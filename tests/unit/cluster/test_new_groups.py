@@ -11,7 +11,7 @@ from refjs.cluster.logs import GROUPS_MAX, META, EarlyVotes
 from refjs.cluster.messages import GroupMessage, PeerMessage
 from refjs.raft.config import RaftRules
 from refjs.raft.messages import RequestVote, VoteReply
-from refjs.types.units import MILLISECOND, ServerId
+from refjs.types.units import MILLISECOND, SECOND, ServerId
 from tests.support.cluster_net import cluster
 
 
@@ -68,3 +68,18 @@ def test_early_votes_of_the_oldest_group_are_evicted_at_the_limit() -> None:
         early_votes.leave(f"g{number}", asked("a"))
     assert early_votes.take("g0") == []
     assert len(early_votes.take("g1")) == 1
+
+
+@pytest.mark.req("CLU-REC-002")
+def test_a_server_that_missed_the_creation_of_a_stream_helps_to_elect_its_next_leader() -> None:
+    """The server applies its old metadata and the creation together, and still knows that it never had the stream."""
+    net = cluster(rules=RaftRules(guard_empty_votes=True))
+    client, absent = net.connect(net.leader()), net.followers()[0]
+    client.api("STREAM.CREATE.OLD", {"name": "OLD", "num_replicas": 3})
+    net.stop(absent)
+    client.api("STREAM.CREATE.S", {"name": "S", "num_replicas": 3})
+    assert client.store("S", b"x")["seq"] == 1
+    net.stop(net.leader("/S-"))
+    net.start(absent)
+    net.run(40 * SECOND)
+    assert net.connect(absent).store("S", b"y")["seq"] == 2
