@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import field
+from functools import partial
 from typing import final
 
 from refjs.cluster.placement import Spread
@@ -30,7 +31,8 @@ class ClusterOptions:
     election_min: Nanos = 4 * SECOND
     election_max: Nanos = 9 * SECOND
     heartbeat: Nanos = 1 * SECOND
-    rules: RaftRules = field(default_factory=RaftRules)
+    rules: RaftRules = field(default_factory=partial(RaftRules, guard_empty_votes=True))
+    """By default, votes from empty logs are guarded, because a server may have lost its disk."""
     cautious: bool = True
     """Whether servers use pre-vote, and ignore vote requests while they have an active leader."""
     compact_entries: int = 10_000

@@ -32,7 +32,6 @@ from refjs.engine.events import (
     SyncDisk,
 )
 from refjs.engine.options import BrokerOptions
-from refjs.raft.config import RaftRules
 from refjs.server.listen import at
 from refjs.server.log.logs import Log
 from refjs.server.server import Dependencies, Server
@@ -276,7 +275,6 @@ class Member:
             options, cluster_name=CLUSTER_NAME, announcement=replace(options.announcement, connect_urls=urls)
         )
         cluster = ClusterOptions(ServerId(self.name), [ServerId(each.name) for each in sandbox.members])
-        cluster.rules = RaftRules(guard_empty_votes=True)  # As in ``refjs serve``, because a server may lose its disk.
         return Node(options, cluster, disk=disk, now=now - lag, seed=seed, **self._dependencies)
 
     def start(self, core: Broker | Node, lag: Nanos = 0) -> None:

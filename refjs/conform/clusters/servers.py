@@ -29,7 +29,6 @@ from refjs.engine.announcement import Announcement
 from refjs.engine.events import Announced, ConnectionClosed, Received, Stopping
 from refjs.engine.options import BrokerOptions
 from refjs.processes.ports import reserve_port
-from refjs.raft.config import RaftRules
 from refjs.types.profile import Profile
 from refjs.types.rng import Rng
 from refjs.types.units import SECOND, ConnId, Nanos, ServerId
@@ -146,7 +145,6 @@ class Cores(Servers):
         )
         founders = [ServerId(each) for each in layout.servers]
         member = ClusterOptions(ServerId(name), founders, name not in founders, [*self.tags[name]], self._spread)
-        member.rules = RaftRules(guard_empty_votes=True)  # As in ``refjs serve``, because a server may lose its disk.
         return Node(options, member, disk=cluster.disks[name], now=cluster.now, seed=self._rng.next64())
 
     def set_preferred_placements(self, placements: Mapping[str, Sequence[str]]) -> None:
