@@ -247,6 +247,10 @@ class ApiService:
     ) -> None:
         owner, words, stream = self._request_owner, ".".join(endpoint.words), tokens[len(endpoint.words)]
         find = partial(owner.find_decider, stream)
+        if decider is None and (error := self._check_consumer_without_leader(endpoint, tokens, message)):
+            self._engine.router.address(message, Decider(self._engine.options.server_name))
+            self._serve_request(endpoint, tokens, message, error)
+            return
         decider = decider or self._name_decider(endpoint, message, find)
         if decider.server not in ("", self._engine.options.server_name):
             return
@@ -256,6 +260,19 @@ class ApiService:
             self._serve_request(endpoint, tokens, message, owner.why_unable(words, stream, tokens[-1]))
         elif decider.server:
             self._forward_request(message, decider, find)
+
+    def _check_consumer_without_leader(
+        self, endpoint: _Endpoint, tokens: list[str], message: Message
+    ) -> ApiError | None:
+        """Return the error with which the client's own server refuses an invalid consumer that no leader can judge."""
+        rest = tokens[len(endpoint.words) :]
+        is_create = endpoint.kind == "consumer_create_response" and self._enabled and not self._is_standalone
+        if not is_create or not self._request_owner.can_refuse_for_leader(rest[0]):
+            return None
+        from refjs.jetstream.api.request import ApiRequest  # noqa: PLC0415 - loaded on first use
+
+        request = ApiRequest(self._engine, self._streams, endpoint.kind, rest, message)
+        return self._load_handlers().consumer.find_config_error(request, durable="DURABLE" in endpoint.words)
 
     def _name_decider(self, endpoint: _Endpoint, message: Message, find: Callable[[], str]) -> Decider:
         # Error 10039 describes only this server. Any other refusal must keep the others from serving the request.
@@ -292,19 +309,6 @@ class ApiService:
             self._streams.account, f"$JS.API.{'.'.join(tokens)}", message.reply, message.payload()
         )
 
-    def _find_early_error(self, endpoint: _Endpoint, body: bytes) -> ApiError | None:
-        """Return the error in the body of a request whose body is checked before everything else (STR-API-011)."""
-        from refjs.api_json import consumer_requests, fields  # noqa: PLC0415 - loaded on first use
-
-        asked: object = None
-        if endpoint.kind == "consumer_create_response":
-            asked = consumer_requests.decode_consumer_create(body, self._engine.profile)
-        elif endpoint.kind == "consumer_pause_response":
-            asked = consumer_requests.decode_consumer_pause(body, self._engine.profile)
-        elif endpoint.kind == "consumer_info_response" and not fields.is_empty_request(body):
-            asked = table.NOT_EMPTY_REQUEST
-        return asked if isinstance(asked, ApiError) else None
-
     def _checks_account(self, endpoint: _Endpoint) -> bool:
         """Return whether a request fails with 10039, and not with another error, in an account without JetStream."""
         return endpoint not in _OF_CLUSTERS or not (self._is_standalone or endpoint.words[-1] == "STEPDOWN")
@@ -312,27 +316,33 @@ class ApiService:
     def _serve_request(
         self, endpoint: _Endpoint, tokens: list[str], message: Message, refusal: ApiError | None
     ) -> None:
-        rest = tokens[len(endpoint.words) :]
+        rest, profile = tokens[len(endpoint.words) :], self._engine.profile
         self._record_for_audit(tokens, message)
+        from refjs.jetstream.api import body_errors  # noqa: PLC0415 - loaded on first use
         from refjs.jetstream.api.request import ApiRequest  # noqa: PLC0415 - loaded on first use
 
         request = ApiRequest(self._engine, self._streams, endpoint.kind, rest, message)
-        if requires_higher_level(request.block, self._engine.profile):
+        if requires_higher_level(request.block, profile):
             refusal = table.REQUIRED_API_LEVEL
         elif not self._enabled and self._checks_account(endpoint):
             if self._streams.account.leafnodes:  # A remote server may handle the request (STR-API-012).
                 return
             refusal = table.NOT_ENABLED_FOR_ACCOUNT
+        elif refusal is not None:
+            refusal = body_errors.find_error_without_leader(endpoint.kind, request.body, profile) or refusal
         if refusal is not None:
-            request.refuse(self._find_early_error(endpoint, request.body) or refusal)
+            request.refuse(body_errors.find_early_error(endpoint.kind, request.body, profile) or refusal)
         elif self._is_standalone and endpoint in _OF_CLUSTERS:
             request.refuse(table.CLUSTER_REQUIRED)
         else:
-            if self._handlers is None:
-                from refjs.jetstream.api.handlers import Handlers  # noqa: PLC0415 - loads all stream code
+            endpoint.handler(self._load_handlers())(request)
 
-                self._handlers = Handlers(self._engine, self._meta, self._streams)
-            endpoint.handler(self._handlers)(request)
+    def _load_handlers(self) -> Handlers:
+        if self._handlers is None:
+            from refjs.jetstream.api.handlers import Handlers  # noqa: PLC0415 - loads all stream code
+
+            self._handlers = Handlers(self._engine, self._meta, self._streams)
+        return self._handlers
 
 
 def _exclude_endpoints(names: frozenset[str], endpoints: _Endpoints) -> _Endpoints:

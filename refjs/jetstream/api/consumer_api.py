@@ -61,15 +61,9 @@ class ConsumerApi:
         self._create_consumer(request, durable=True)
 
     def _create_consumer(self, request: ApiRequest, *, durable: bool) -> None:
-        profile = self._engine.profile
-        asked = decode_consumer_create(request.body, profile)
+        asked = self._decode_create(request, durable=durable)
         if isinstance(asked, ApiError):
             request.refuse(asked)
-            return
-        error = apply_create_subject(asked, request.tokens, durable=durable)
-        error = error or self._engine.cluster_view.check_replicas(asked.config.num_replicas)
-        if error is not None:
-            request.refuse(error)
             return
         stream = self._find_stream_as_leader(request)
         if stream is None:
@@ -83,19 +77,10 @@ class ConsumerApi:
             return
         host = stream.consumers.get(asked.config.name or asked.config.durable_name)
         known = None if host is None else host.consumer.config
-        config = rules.with_defaults(
-            asked.config, stream.replica.stream.config, profile, pedantic=asked.pedantic, known=known
-        )
+        config = self._complete_config(asked, stream.replica.stream.config, known)
         if isinstance(config, ApiError):
             request.refuse(config)
             return
-        ack_pending_max = self._streams.quota.find_ack_pending_max(stream.replica.stream.config, config)
-        is_given = asked.config.max_ack_pending or stream.replica.stream.config.consumer_limits.max_ack_pending
-        if not is_given and 0 < ack_pending_max < config.max_ack_pending:
-            config.max_ack_pending = ack_pending_max
-        batch_max = self._streams.quota.request_batch_max
-        if batch_max and not config.max_batch and not config.deliver_subject:
-            config.max_batch = batch_max
         name = config.name or self._engine.rng.token(_EPHEMERAL_NAME).decode()
         refusal = self._check_create_or_update(stream, name, config, asked)
         if refusal is not None:
@@ -106,6 +91,39 @@ class ConsumerApi:
             )  # An identical create request changes nothing (CON-API-009).
         else:
             self._propose_consumer(request, stream, name, config)
+
+    def find_config_error(self, request: ApiRequest, *, durable: bool) -> ApiError | None:
+        """Return the error in a create request that the metadata reveals, even if the stream has no leader."""
+        asked = self._decode_create(request, durable=durable)
+        if isinstance(asked, ApiError):
+            return asked
+        if sourcing.is_sourcing_consumer(asked.config):  # The leader adapts its configuration before the checks.
+            return None
+        config = self._complete_config(asked, self._streams.configs[request.tokens[0]], None)
+        return config if isinstance(config, ApiError) else None
+
+    def _decode_create(self, request: ApiRequest, *, durable: bool) -> ConsumerCreateRequest | ApiError:
+        asked = decode_consumer_create(request.body, self._engine.profile)
+        if isinstance(asked, ApiError):
+            return asked
+        error = apply_create_subject(asked, request.tokens, durable=durable)
+        return error or self._engine.cluster_view.check_replicas(asked.config.num_replicas) or asked
+
+    def _complete_config(
+        self, asked: ConsumerCreateRequest, stream_config: StreamConfig, known: ConsumerConfig | None
+    ) -> ConsumerConfig | ApiError:
+        """Return the requested configuration with its defaults filled in, or the first error in it."""
+        profile, quota = self._engine.profile, self._streams.quota
+        config = rules.with_defaults(asked.config, stream_config, profile, pedantic=asked.pedantic, known=known)
+        if isinstance(config, ApiError):
+            return config
+        ack_pending_max = quota.find_ack_pending_max(stream_config, config)
+        is_given = asked.config.max_ack_pending or stream_config.consumer_limits.max_ack_pending
+        if not is_given and 0 < ack_pending_max < config.max_ack_pending:
+            config.max_ack_pending = ack_pending_max
+        if quota.request_batch_max and not config.max_batch and not config.deliver_subject:
+            config.max_batch = quota.request_batch_max
+        return rules.check(config, stream_config, profile, self._check_quota(config, stream_config)) or config
 
     def _must_wait_for_commit(self, stream: StreamHost, config: ConsumerConfig) -> bool:
         """Return whether a request to create a consumer must wait for uncommitted consumer changes (CLU-CON-004)."""
@@ -143,9 +161,6 @@ class ConsumerApi:
     ) -> ApiError | None:
         """Return an error if the consumer cannot be created or updated (CON-API-004, CON-API-009, CON-API-010)."""
         stream_config, profile = stream.replica.stream.config, self._engine.profile
-        error = rules.check(config, stream_config, profile, self._check_quota(config, stream_config))
-        if error is not None:
-            return error
         known = stream.replica.consumers.get(name)
         if known is not None:  # Only a CONSUMER.PAUSE request can change ``pause_until`` (CON-CFG-027).
             config.pause_until = known.config.pause_until

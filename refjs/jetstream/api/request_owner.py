@@ -68,6 +68,14 @@ class RequestOwner:
         is_ours = (host is not None and host.leading) or self._is_offline(known)
         return self._confirm_decider("" if is_ours else self._find_leader(known), is_ours=is_ours)
 
+    def can_refuse_for_leader(self, stream: str) -> bool:
+        """Return whether ``stream`` has lost its quorum, so that this server may decide from the metadata."""
+        view, known = self._engine.cluster_view, self._streams.assignments.get(stream)
+        if known is None or not view.honours_deciders() or not view.meta_leader():
+            return False
+        holders = known.replica_servers()
+        return view.leaderless(known) or 2 * sum(view.is_online(each) for each in holders) <= len(holders)
+
     def _confirm_decider(self, leader: str, *, is_ours: bool) -> str:
         view, me = self._engine.cluster_view, self._engine.options.server_name
         if not view.honours_deciders():

@@ -430,9 +430,10 @@ class StreamHost(SweptStream):
         """Return the stream's configuration and state for an API response (STR-INF-001)."""
         state = self.replica.stream.state()
         state.consumer_count = sum(not consumer.config.direct for consumer in self.replica.consumers.values())
-        info = StreamInfo(
-            self.replica.stream.config, self.replica.stream.created, state, self.engine.now, cluster=self.cluster_info()
-        )
+        config = self.replica.stream.config
+        if not self.leading and self.engine.cluster_view.leaderless(self.assignment):
+            config = decode_stream_config(self.assignment.config)  # Only a leader passes an update on to the replica.
+        info = StreamInfo(config, self.replica.stream.created, state, self.engine.now, cluster=self.cluster_info())
         self._sources.show(info)
         return info
 

@@ -164,6 +164,42 @@ def test_the_survivor_of_a_stream_without_a_leader_describes_it(restarts: bool) 
     assert client.api("STREAM.CREATE.S", {"name": "S", "num_replicas": 2})["state"]["messages"] == 3
 
 
+@pytest.mark.req("CLU-RD-002")
+def test_an_update_of_a_stream_without_a_leader_shows_at_once() -> None:
+    """The metadata group has committed the update, and the next leader applies it to the messages."""
+    net, (gone, _), others = stocked(2)
+    net.stop(gone)
+    net.run(30 * SECOND)
+    client = net.connect(others[0])
+    client.request("$JS.API.STREAM.UPDATE.S", json.dumps({"name": "S", "num_replicas": 2, "max_msgs": 1}).encode())
+    infos = [client.api("STREAM.INFO.S"), *client.api("STREAM.LIST")["streams"]]
+    assert [each["config"]["max_msgs"] for each in infos] == [1, 1]
+    net.start(gone)
+    net.run(30 * SECOND)
+    assert client.api("STREAM.INFO.S")["state"]["messages"] == 1
+
+
+@pytest.mark.req("CLU-RD-002")
+@pytest.mark.parametrize("replicas", [1, 2])
+@pytest.mark.parametrize(
+    ("config", "code"),
+    [({"num_replicas": 3}, 10126), ({"durable_name": "X"}, 10017), ({"filter_subject": "a..b"}, 10052), ({}, None)],
+)
+def test_an_invalid_consumer_gets_its_usual_error_while_the_stream_has_no_leader(
+    replicas: int, config: dict[str, Any], code: int | None
+) -> None:
+    """A client would otherwise retry a request that can never succeed. A valid request is still refused."""
+    net, holders, others = stocked(replicas)
+    net.stop(holders[0])
+    net.run(30 * SECOND)
+    body = {"stream_name": "S", "config": {"durable_name": "D", **config}}
+    unavailable = 10023 if replicas == 1 else 10008
+    client = net.connect(others[0])
+    assert code_of(client.api("CONSUMER.CREATE.S.D", body)) == (code or unavailable)
+    assert code_of(client.api("CONSUMER.DELETE.S.C", body)) == 10038
+    assert code_of(client.api("CONSUMER.PEER.REMOVE.S.C", {"peer": ""})) == 10003
+
+
 @pytest.mark.req("CLU-RD-004")
 def test_the_empty_target_of_a_move_does_not_describe_an_offline_stream() -> None:
     """The stream has three messages, which arrive when its server is back."""
