@@ -194,6 +194,26 @@ def test_consumers_are_listed_without_a_meta_leader() -> None:
     assert [field(each, "error", "err_code") for each in replies] == [None, None, 10008]
 
 
+def test_a_leader_that_only_the_cluster_under_test_elects_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The views agree until the election, which needs the vote of a server that should have lost its disk."""
+    target = Cores(Layout(servers={f"n{number}": () for number in range(1, 6)}), DEFAULT)
+    start = target.start
+
+    def start_with_disk_and_elect_late(name: str, **_: bool) -> None:
+        start(name)
+        target.cluster.run(SECOND)
+        for node in target.cluster.nodes.values():
+            for group in node._logs.groups.values():
+                group.raft.postpone_election(target.now() + 8 * SECOND)
+
+    monkeypatch.setattr(target, "start", start_with_disk_and_elect_late)
+    stop = Action(do=Verb.STOP, server=LEADER + "S")
+    steps = create(num_replicas=3), stop, stop, Action(do=Verb.START_EMPTY, server=ABSENTEE)
+    difference = first_difference(target, *steps)
+    assert difference is not None
+    assert difference.symptom.startswith("STREAM.INFO cluster")
+
+
 def test_an_impossible_action_is_skipped() -> None:
     """A shrunk trace may start a server although none is down."""
     assert first_difference(Cores(THREE, DEFAULT), Action(do=Verb.START, server=ABSENTEE), REMOVE_LEADER) is None

@@ -24,6 +24,8 @@ PATIENCE: Final[Nanos] = 45 * SECOND
 """How long the cluster under test may take to show a view. It may need several elections, one after another."""
 _SETTLE: Final[Nanos] = 32 * SECOND
 """The virtual time in which the cores complete a change, or notice that a group has lost its quorum."""
+_ELECTION: Final[Nanos] = 12 * SECOND
+"""How long a group with a running majority must stay without a leader before it counts as leaderless."""
 _MOVE: Final[Nanos] = 8 * SECOND
 _LIST: Final[Nanos] = 5 * SECOND
 """The timeout of a view. nats-server waits four seconds for the leaders before it sends an incomplete list."""
@@ -141,7 +143,12 @@ class Comparison:
         found = self._compare_replies(action, expected, actual)
         if action.do is Verb.REQUEST and Viewer(self._target, action, {}).view_of_response(actual) is UNAVAILABLE:
             self._unanswered.add(action.name)
-        return found or self._compare(self._turns[-1], roles)
+        if not found and self.overview.has_majority_without_leader():  # The views would agree until the election.
+            self._target.wait(_ELECTION)
+        found = found or self._compare(self._turns[-1], roles)
+        if not self.overview.down:  # Every server has agreed with refjs, so no earlier request is still pending.
+            self._unanswered.clear()
+        return found
 
     def play_at_once(self, requests: Sequence[Action]) -> list[Difference]:
         """Send requests in one burst, and return the differences. None of the requests may change the cluster.

@@ -50,6 +50,11 @@ class Overview:
         """The members that are not running."""
         return [each for each in self.members if each not in self.up]
 
+    def has_majority_without_leader(self) -> bool:
+        """Return whether the meta group or a stream has no leader, although most of its servers are running."""
+        groups = [(self.meta_leader, self.members), *((each.leader, each.peers) for each in self.streams.values())]
+        return any(not leader and 2 * len({*peers} & {*self.up}) > len(peers) for leader, peers in groups)
+
     @property
     def next_server_name(self) -> str:
         """The name for a new server."""
