@@ -26,6 +26,8 @@ _SETTLE: Final[Nanos] = 32 * SECOND
 """The virtual time in which the cores complete a change, or notice that a group has lost its quorum."""
 _ELECTION: Final[Nanos] = 12 * SECOND
 """How long a group with a running majority must stay without a leader before it counts as leaderless."""
+_STATUS: Final[Nanos] = 2 * SECOND
+"""How long a new server may take to report its tags and free space, which no view shows."""
 _MOVE: Final[Nanos] = 8 * SECOND
 _LIST: Final[Nanos] = 5 * SECOND
 """The timeout of a view. nats-server waits four seconds for the leaders before it sends an incomplete list."""
@@ -146,6 +148,8 @@ class Comparison:
         if not found and self.overview.has_majority_without_leader():  # The views would agree until the election.
             self._target.wait(_ELECTION)
         found = found or self._compare(self._turns[-1], roles)
+        if action.do is Verb.ADD:
+            self._target.wait(_STATUS)
         if not self.overview.down:  # Every server has agreed with refjs, so no earlier request is still pending.
             self._unanswered.clear()
         return found
