@@ -266,17 +266,19 @@ def _check_subjects(config: StreamConfig) -> ApiError | None:
     """Check that each subject is valid and does not overlap a later subject (STR-CFG-003 to STR-CFG-005)."""
     subjects = [subject.encode() for subject in config.subjects]
     patterns: Interest[int] = Interest()
+    first_invalid: Subject | None = None
     for index, subject in enumerate(subjects):
         if is_valid_config_subject(subject):
             patterns.insert(subject, index)
+        elif first_invalid is None:
+            first_invalid = subject
     repeated = len(set(subjects)) < len(subjects)
-    invalid = next((each for each in subjects if not is_valid_config_subject(each)), None)
     for index, subject in enumerate(subjects):
         refused = _check_subject(subject, config)
         if refused is not None:
             return refused
-        has_overlap = repeated or (invalid is not None and collides(subject, invalid))
-        if has_overlap or len(patterns.patterns_colliding(subject)) > 1:  # Every subject collides with itself.
+        may_overlap = repeated or (first_invalid is not None and collides(subject, first_invalid))
+        if may_overlap or len(patterns.patterns_colliding(subject)) > 1:  # Every subject collides with itself.
             refused = _check_overlap(subject, subjects[index + 1 :])
             if refused is not None:
                 return refused
