@@ -90,7 +90,10 @@ class Group:
         self.applying = 0
         """The index of the first entry in the batch that is being applied."""
         self.index_at_start = 0
-        """For the meta group, the last index that was on disk when this server started. No batch extends across it."""
+        """For the meta group, the last index that was on disk when this server started.
+
+        The entries up to this index are applied in separate batches from the later entries.
+        """
         self.dropped = False
         """Whether the group's stream was deleted, so that pending work for the group must be ignored."""
         self.led_since: Nanos = 0

@@ -32,7 +32,7 @@ class ClusterOptions:
     election_max: Nanos = 9 * SECOND
     heartbeat: Nanos = 1 * SECOND
     rules: RaftRules = field(default_factory=partial(RaftRules, guard_empty_votes=True))
-    """By default, votes from empty logs are guarded, because a server may have lost its disk."""
+    """``guard_empty_votes`` is on by default, because a server with an empty log may have lost its disk."""
     cautious: bool = True
     """Whether servers use pre-vote, and ignore vote requests while they have an active leader."""
     compact_entries: int = 10_000

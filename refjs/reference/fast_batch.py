@@ -154,7 +154,7 @@ class FastBatches:
         # Unlike an atomic batch, a fast batch may have Nats-Expected-Last-Msg-Id, and may replace a subject's message.
         error = atomic_batch.check_member(stream, [], message.without_headers("Nats-Expected-Last-Msg-Id"))
         if message.header("Nats-Expected-Last-Msg-Id") and error and error.err_code not in (10060, 10165, 10166):
-            error = None  # With that header, only the stream's name and the TTL are checked in the batch's order.
+            error = None  # With that header, only a wrong stream name or TTL comes before a single publish's errors.
         if error and error.err_code == 10201:  # noqa: PLR2004 (a duplicate is not an error in a fast batch)
             return PubAck(stream.find_duplicate(message.header("Nats-Msg-Id"), message.timestamp), duplicate=True)
         if error and error.err_code != 10077:  # noqa: PLR2004 (the stream is full)

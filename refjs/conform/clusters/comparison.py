@@ -145,12 +145,13 @@ class Comparison:
         found = self._compare_replies(action, expected, actual)
         if action.do is Verb.REQUEST and Viewer(self._target, action, {}).view_of_response(actual) is UNAVAILABLE:
             self._unanswered.add(action.name)
-        if not found and self.overview.has_majority_without_leader():  # The views would agree until the election.
+        # The cluster under test may elect a leader where refjs does not, and the two look alike until it does.
+        if not found and self.overview.has_majority_without_leader():
             self._target.wait(_ELECTION)
         found = found or self._compare(self._turns[-1], roles)
         if action.do is Verb.ADD:
             self._target.wait(_STATUS)
-        if not self.overview.down:  # Every server has agreed with refjs, so no earlier request is still pending.
+        if not self.overview.down:  # With all servers running, an unanswered request would have taken effect by now.
             self._unanswered.clear()
         return found
 

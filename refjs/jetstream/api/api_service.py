@@ -264,7 +264,7 @@ class ApiService:
     def _check_consumer_without_leader(
         self, endpoint: _Endpoint, tokens: list[str], message: Message
     ) -> ApiError | None:
-        """Return the error with which the client's own server refuses an invalid consumer that no leader can judge."""
+        """Return the error in a consumer create request if its stream has lost its quorum, and otherwise None."""
         rest = tokens[len(endpoint.words) :]
         is_create = endpoint.kind == "consumer_create_response" and self._enabled and not self._is_standalone
         if not is_create or not self._request_owner.can_refuse_for_leader(rest[0]):

@@ -93,11 +93,12 @@ class ConsumerApi:
             self._propose_consumer(request, stream, name, config)
 
     def find_config_error(self, request: ApiRequest, *, durable: bool) -> ApiError | None:
-        """Return the error in a create request that the metadata reveals, even if the stream has no leader."""
+        """Validate a create request against the stream's configuration in the metadata. This needs no stream leader."""
         asked = self._decode_create(request, durable=durable)
         if isinstance(asked, ApiError):
             return asked
-        if sourcing.is_sourcing_consumer(asked.config):  # The leader adapts its configuration before the checks.
+        # Only the stream leader can validate the consumer of a mirror or source, because it first changes the settings.
+        if sourcing.is_sourcing_consumer(asked.config):
             return None
         config = self._complete_config(asked, self._streams.configs[request.tokens[0]], None)
         return config if isinstance(config, ApiError) else None

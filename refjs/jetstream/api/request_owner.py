@@ -69,7 +69,7 @@ class RequestOwner:
         return self._confirm_decider("" if is_ours else self._find_leader(known), is_ours=is_ours)
 
     def can_refuse_for_leader(self, stream: str) -> bool:
-        """Return whether ``stream`` has lost its quorum, so that this server may decide from the metadata."""
+        """Return whether this server may reject invalid requests itself, because ``stream`` has lost its quorum."""
         view, known = self._engine.cluster_view, self._streams.assignments.get(stream)
         if known is None or not view.honours_deciders() or not view.meta_leader():
             return False

@@ -432,7 +432,8 @@ class StreamHost(SweptStream):
         state.consumer_count = sum(not consumer.config.direct for consumer in self.replica.consumers.values())
         config = self.replica.stream.config
         if not self.leading and self.engine.cluster_view.leaderless(self.assignment):
-            config = decode_stream_config(self.assignment.config)  # Only a leader passes an update on to the replica.
+            # The replica gets an updated configuration only through a leader, so the metadata may have a newer one.
+            config = decode_stream_config(self.assignment.config)
         info = StreamInfo(config, self.replica.stream.created, state, self.engine.now, cluster=self.cluster_info())
         self._sources.show(info)
         return info
