@@ -14,6 +14,7 @@ from refjs.jetstream.api.account_streams import AccountStreams
 from refjs.jetstream.api.metadata_log import MetadataLog
 from refjs.jetstream.api.request import ApiRequest
 from refjs.jetstream.api.stream_moves import StreamMoves, make_cancel_move_entry, make_move_entry
+from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.replica.metadata_entries import AssignStream
 from refjs.types.config import Placement
 from refjs.types.plain import decode_stream_config
@@ -40,8 +41,10 @@ class ClusterApi:
             request.refuse(table.STREAM_NOT_FOUND)
         elif len(request.tokens) > 1 and request.tokens[1] not in host.consumers:
             request.refuse(table.CONSUMER_NOT_FOUND)
-        elif isinstance(asked, ApiError):  # With one replica, the request succeeds whatever its body is.
-            _send_response(request, asked if len(host.assignment.replica_servers()) > 1 else None)
+        elif _has_one_replica(host, *request.tokens[1:]):  # nats-server does not even read the body.
+            _send_response(request, None)
+        elif isinstance(asked, ApiError):
+            _send_response(request, asked)
         else:
             _send_response(request, self._cluster_view.hand_over(host.assignment.group, asked))
 
@@ -129,3 +132,10 @@ def _send_response(request: ApiRequest, refused: ApiError | None) -> None:
         request.answer(answers.success(request.kind))
     else:
         request.refuse(refused)
+
+
+def _has_one_replica(host: StreamHost, consumer: str = "") -> bool:
+    """Return whether the stream, or its consumer ``consumer``, has no other replica that could become the leader."""
+    if len(host.assignment.replica_servers()) == 1:
+        return True
+    return bool(consumer) and replica_count(host.replica.consumers[consumer].config, host.replica.stream.config) == 1

@@ -75,6 +75,17 @@ def test_a_step_down_reads_its_body_only_if_the_stream_is_replicated(replicas: i
     assert client.api("STREAM.LEADER.STEPDOWN.S", {"placement": 7}).get("error", {}).get("err_code") == code
 
 
+@pytest.mark.req("CLU-CHG-006")
+@pytest.mark.parametrize("placement", [7, {"cluster": "X"}, {}])
+def test_a_step_down_of_an_r1_consumer_succeeds_and_keeps_the_stream_leader(placement: object) -> None:
+    """The consumer has no election to hold, although its stream is replicated."""
+    client = cluster().connect("n1")
+    leader = client.api("STREAM.CREATE.S", {"name": "S", "num_replicas": 3})["cluster"]["leader"]
+    client.api("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"durable_name": "C", "num_replicas": 1}})
+    assert client.api("CONSUMER.LEADER.STEPDOWN.S.C", {"placement": placement}).get("success")
+    assert client.api("STREAM.INFO.S")["cluster"]["leader"] == leader
+
+
 def test_an_unpin_of_a_missing_consumer_is_refused_before_its_body_is_read(net: ClusterNet) -> None:
     """A standalone server reports the missing body instead."""
     assert net.connect("n1", "a").api("CONSUMER.UNPIN.S.X")["error"]["err_code"] == 10014
