@@ -99,6 +99,11 @@ class ClusterView(ABC):
     def note_consumer(self, account: str, stream: str, consumer: str) -> None:
         """Note that a consumer was created or deleted, or with an empty name, that its stream has changed."""
 
+    def has_running_majority(self, assignment: AssignStream) -> bool:
+        """Return whether enough of a stream's servers are online to elect a leader."""
+        holders = assignment.replica_servers()
+        return 2 * sum(self.is_online(each) for each in holders) > len(holders)
+
     @abstractmethod
     def last_consumers(self, assignment: AssignStream) -> ConsumerList | None:
         """Return the consumers that a stream's leader last reported, or None if there is no report (CLU-RD-004)."""

@@ -1,4 +1,4 @@
-"""Tells the servers without a replica which consumers a stream has, so that they can list them while it is offline.
+"""Tells the other servers which consumers a stream has, so that they can list them while it has no leader.
 
 Consumers are stored in the log of their stream, and not in the metadata. A stream's leader therefore reports each new
 or deleted consumer at once, and all other changes with its next status message. The lists are kept only in memory, and
@@ -19,6 +19,7 @@ from refjs.types.units import ServerId
 if TYPE_CHECKING:
     from refjs.broker.broker import Broker
     from refjs.jetstream.streams.stream_host import StreamHost
+    from refjs.replica.metadata_entries import AssignStream
 
 
 @final
@@ -38,7 +39,7 @@ class ConsumerLists(NoteReceiver):
         sent, self._sent = self._sent, {}
         for streams in () if jetstream is None else jetstream.streams.values():
             for host in streams.hosts.values():
-                if _needs_report(host, peers):
+                if self._needs_report(host, peers):
                     self._report_changes(host, sent.get(host.assignment.group), peers)
 
     def flush_consumer_reports(self, noted: list[tuple[str, str, str]]) -> None:
@@ -47,9 +48,14 @@ class ConsumerLists(NoteReceiver):
         for account, stream, name in noted:
             streams = None if jetstream is None else jetstream.streams.get(account)
             host = None if streams is None else streams.hosts.get(stream)
-            if host is not None and _needs_report(host, peers):
+            if host is not None and self._needs_report(host, peers):
                 self._report_changes(host, self._sent.get(host.assignment.group), peers, [name])
         noted.clear()
+
+    def _needs_report(self, host: StreamHost, peers: list[ServerId]) -> bool:
+        # Replicas trust a report more than their own log, so a stream that has been reported once is kept up to date.
+        is_wanted = host.assignment.group in self._lists or any(peer not in host.assignment.peers for peer in peers)
+        return host.leading and is_wanted
 
     def _report_changes(
         self,
@@ -95,8 +101,9 @@ class ConsumerLists(NoteReceiver):
         for _ in range(body.count()):
             name = body.text()
             added[name] = body.i64(), body.blob()
-        if group not in self._sent:
-            self._apply(group, added, removed, is_complete=is_complete)
+        # If this server still leads the stream, the note is outdated, and its next report is a complete correction.
+        self._sent.pop(group, None)
+        self._apply(group, added, removed, is_complete=is_complete)
 
     def _apply(self, group: str, added: ConsumerList, removed: list[str], *, is_complete: bool) -> None:
         if is_complete:
@@ -109,10 +116,16 @@ class ConsumerLists(NoteReceiver):
 
     def peer_up(self, peer: ServerId) -> None:
         """Send the lists of the streams that this server leads, and of those whose servers cannot send them."""
-        jetstream, view = self._broker.jetstream, self._broker.engine.cluster_view
+        jetstream = self._broker.jetstream
         for each in jetstream.assignments() if jetstream is not None and self._lists else []:
-            if each.group in self._sent or (each.group in self._lists and view.all_offline(each)):
+            if each.group in self._sent or (each.group in self._lists and self._must_send_for_leader(each)):
                 self._send([peer], each.group, self._lists[each.group], [], is_complete=True)
+
+    def _must_send_for_leader(self, assignment: AssignStream) -> bool:
+        """Return whether a stream can have no leader, and this server must pass on the last report instead."""
+        engine = self._broker.engine
+        view, leads_meta = engine.cluster_view, engine.cluster_view.meta_leader() == engine.options.server_name
+        return view.all_offline(assignment) or (leads_meta and not view.has_running_majority(assignment))
 
     def drop_deleted_streams(self) -> None:
         """Drop the lists of deleted streams. Call this only while the server's metadata is current."""
@@ -121,7 +134,3 @@ class ConsumerLists(NoteReceiver):
             groups = set() if jetstream is None else {each.group for each in jetstream.assignments()}
             for group in [group for group in self._lists if group not in groups]:
                 del self._lists[group]
-
-
-def _needs_report(host: StreamHost, peers: list[ServerId]) -> bool:
-    return host.leading and any(peer not in host.assignment.peers for peer in peers)

@@ -13,10 +13,12 @@ def known_consumer_names(engine: Engine, streams: AccountStreams, stream: str) -
     host, known = streams.hosts.get(stream), streams.assignments.get(stream)
     if known is None or engine.cluster_view.is_standalone:
         return None
+    reported = engine.cluster_view.last_consumers(known)
+    if reported is not None:  # The local replica may have been down while consumers were created or deleted.
+        return sorted(reported)
     if host is not None and host.replica.revision:  # A restarted replica applies nothing until it has a leader.
         return sorted([name for name, each in host.replica.consumers.items() if not each.config.direct])
-    reported = engine.cluster_view.last_consumers(known)
-    return None if reported is None else sorted(reported)
+    return None
 
 
 def describe(engine: Engine, streams: AccountStreams, stream: str, names: list[str]) -> list[ConsumerInfo]:

@@ -73,8 +73,7 @@ class RequestOwner:
         view, known = self._engine.cluster_view, self._streams.assignments.get(stream)
         if known is None or not view.honours_deciders() or not view.meta_leader():
             return False
-        holders = known.replica_servers()
-        return view.leaderless(known) or 2 * sum(view.is_online(each) for each in holders) <= len(holders)
+        return view.leaderless(known) or not view.has_running_majority(known)
 
     def _confirm_decider(self, leader: str, *, is_ours: bool) -> str:
         view, me = self._engine.cluster_view, self._engine.options.server_name

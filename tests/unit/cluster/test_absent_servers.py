@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from random import Random
 from typing import Any
 
 import pytest
@@ -162,6 +163,26 @@ def test_the_survivor_of_a_stream_without_a_leader_describes_it(restarts: bool) 
     assert [each["state"]["messages"] for each in client.api("STREAM.LIST")["streams"]] == [3]
     assert client.api("CONSUMER.NAMES.S")["consumers"] == client.api("CONSUMER.LIST.S")["missing"] == ["C"]
     assert client.api("STREAM.CREATE.S", {"name": "S", "num_replicas": 2})["state"]["messages"] == 3
+
+
+@pytest.mark.req("CLU-RD-002", "CLU-RD-004")
+@pytest.mark.parametrize("seed", range(12))
+def test_consumer_names_stay_current_while_replicas_stop_and_start(seed: int) -> None:
+    """A restarted replica may have missed the creation of a consumer, and must not list its own outdated consumers."""
+    rng, (net, holders, others) = Random(seed), stocked(3, 7)
+    down, names = list[str](), ["C"]
+    for step in range(10):
+        server = rng.choice(holders)
+        (net.start if server in down else net.stop)(server)
+        (down.remove if server in down else down.append)(server)
+        net.run(20 * SECOND)
+        if len(down) < 2:
+            names.append(f"D{step}")
+            request = {"stream_name": "S", "config": {"durable_name": names[-1]}}
+            assert code_of(net.connect(others[0]).api(f"CONSUMER.CREATE.S.{names[-1]}", request)) == 0
+            net.run(SECOND)
+        for entry in sorted({*holders, others[0]} - {*down}):
+            assert net.connect(entry).api("CONSUMER.NAMES.S").get("consumers") == names, (step, entry, down)
 
 
 @pytest.mark.req("CLU-RD-002")
