@@ -130,7 +130,9 @@ class Comparison:
 
     def begin(self) -> list[Difference]:
         """Wait until the new cluster has formed, and return the differences that remain."""
-        return self._compare(_Turn(_START, "", {}, {}), {})
+        found = self._compare(_Turn(_START, "", {}, {}), {})
+        self._target.wait(_STATUS)
+        return found
 
     def play(self, action: Action) -> list[Difference]:
         """Perform an action if it is possible, and return the differences that remain afterwards."""
