@@ -17,6 +17,7 @@ from refjs.reference.transform import Transform
 MILLISECOND: Final = 1_000_000
 SECOND: Final = 1_000 * MILLISECOND
 MINUTE: Final = 60 * SECOND
+DEFAULT_ACK_WAIT: Final = 30 * SECOND
 
 Retention: TypeAlias = Literal["limits", "interest", "workqueue"]
 Storage: TypeAlias = Literal["file", "memory"]
@@ -199,11 +200,11 @@ class ConsumerConfig:
     def wait_after(self, num_delivered: int) -> int:
         """Return how long the server waits for an ack after a message's n-th delivery (CON-ACK-011).
 
-        If a message has been delivered more times than ``backoff`` has entries, the last entry is used.
+        If a message has been delivered more times than ``backoff`` has entries, the last entry is used. The
+        wait is at least a millisecond, so that a backoff of 0 cannot cause endless redeliveries at one instant.
         """
-        if self.backoff:
-            return self.backoff[min(num_delivered, len(self.backoff)) - 1]
-        return self.ack_wait or 30 * SECOND
+        waits = self.backoff or (self.ack_wait or DEFAULT_ACK_WAIT,)
+        return max(waits[min(num_delivered, len(waits)) - 1], MILLISECOND)
 
     def waiting_limit(self) -> int:
         """Return the maximum number of waiting pull requests."""

@@ -10,7 +10,15 @@ from dataclasses import replace
 from itertools import permutations
 from typing import Final
 
-from refjs.reference.config import MILLISECOND, MINUTE, SECOND, ConsumerConfig, Retention, StreamConfig
+from refjs.reference.config import (
+    DEFAULT_ACK_WAIT,
+    MILLISECOND,
+    MINUTE,
+    SECOND,
+    ConsumerConfig,
+    Retention,
+    StreamConfig,
+)
 from refjs.reference.errors import ApiError, first_error
 from refjs.reference.stream_validation import DESCRIPTION_MAX, check_standalone
 from refjs.reference.subjects import is_literal, is_reserved, is_valid, matches, overlap
@@ -37,10 +45,10 @@ def inherit_defaults(config: ConsumerConfig, stream: StreamConfig) -> ConsumerCo
 
 def fill_defaults(config: ConsumerConfig) -> ConsumerConfig:
     """Return the settings as the server reports them (CON-CFG-007, CON-CFG-008, CON-CFG-016)."""
-    has_timer = config.backoff or config.ack_policy in ("explicit", "all")
+    default_wait = DEFAULT_ACK_WAIT if config.ack_policy in ("explicit", "all") else 0
     return replace(
         config,
-        ack_wait=config.wait_after(1) if has_timer else config.ack_wait,
+        ack_wait=config.backoff[0] if config.backoff else config.ack_wait or default_wait,
         max_deliver=max(config.max_deliver, -1) or -1,
         max_ack_pending=max(config.max_ack_pending, -1) or (0 if config.ack_policy == "none" else 1000),
         max_waiting=0 if config.deliver_subject else config.waiting_limit(),
