@@ -13,6 +13,7 @@ from refjs.api_json.consumer_requests import CONSUMER_CONFIG
 from refjs.api_json.stream_config_request import STREAM_CONFIG
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import OPERATIONS, generate_trace
+from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.trace import encode
 from refjs.reference import JetStream, StreamConfig
 from tests.search.reference import JUDGE, Comparison
@@ -85,6 +86,21 @@ def test_a_server_behaves_like_the_reference() -> None:
         steps, judged = steps + len(trace.steps), judged + len(verdict.judged.steps)
     assert MUST_BE_REACHED - set(seen) == set()
     assert judged > 0.75 * steps
+
+
+@pytest.mark.req("CON-ACK-011")
+@pytest.mark.parametrize("backoff", [[0], [0, 50_000_000], [50_000_000, 0]])
+def test_a_backoff_of_zero_redelivers_after_a_millisecond(backoff: list[int]) -> None:
+    """Without the minimum wait, the reference would redeliver a message endlessly at one instant."""
+    builder = TraceBuilder()
+    builder.create()
+    builder.publish("%.a", "x")
+    builder.subscribe("p%")
+    config = {"durable_name": "C", "ack_policy": "explicit", "deliver_subject": "p%", "backoff": backoff}
+    builder.ask("CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": config})
+    trace = builder.trace()
+    verdict = Comparison(trace).decide()
+    assert (verdict.failure, verdict.judged.steps) == ("", trace.steps)
 
 
 @pytest.mark.parametrize("config", [StreamConfig(sealed=True), StreamConfig(max_age=1)])
