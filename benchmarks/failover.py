@@ -159,7 +159,7 @@ def _calibrated(idle: float) -> Nanos:
 def _simulated_store(crowd: LargeCluster) -> float:
     """Return how many seconds a publish takes in the simulator, at a server that does not lead the stream."""
     began, answers = crowd.world.now, crowd.answers
-    crowd.machines[_surviving_server(crowd)].ask("s.0", b"x")
+    crowd.machines[_surviving_server(crowd)].send_request("s.0", b"x")
     while crowd.answers == answers:
         crowd.run(0.0002)
     return (crowd.world.now - began) / SECOND
@@ -177,7 +177,7 @@ def _fail_over(crowd: LargeCluster, *, noticed: bool) -> tuple[float, float]:
     killed, answers, elected = crowd.world.now, crowd.answers, 0.0
     crowd.lose(leader, noticed=noticed)
     while crowd.answers == answers:
-        crowd.machines[other].ask("s.0", b"x")
+        crowd.machines[other].send_request("s.0", b"x")
         crowd.run(_TICK_SECONDS)
         if not elected and group in crowd.leaders():
             elected = (crowd.world.now - killed) / SECOND

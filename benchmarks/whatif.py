@@ -33,7 +33,7 @@ from sim.whatif.impact import Impact, impact_of, was_ready
 from sim.whatif.report import COMPARED_RELEASE
 from sim.whatif.settings import Consumer, Load, Settings
 from sim.whatif.text import cells
-from sim.whatif.trials import Case, run_trial, size, summarise
+from sim.whatif.trials import Case, run_trial, size, summarise_impacts
 
 DATA: Final = Path(__file__).with_suffix(".json")
 PAGE: Final = Path(__file__).parents[1] / "docs" / "study-failures" / "your-own-cluster.md"
@@ -167,7 +167,9 @@ def table(measured: Measurements) -> str:
     titles.append("real runs")
     lines = [method, "", f"| stream | failure | {' | '.join(titles)} |", "| --- | --- |" + " ---: |" * len(titles)]
     for row in rows:
-        lost, stall, repeats = zip(cells(summarise(row.simulated)), cells(summarise(row.real)), strict=True)
+        lost, stall, repeats = zip(
+            cells(summarise_impacts(row.simulated)), cells(summarise_impacts(row.real)), strict=True
+        )
         lines.append(
             f"| {' | '.join((row.configuration, f'`{row.failure}`', *stall, *repeats, *lost, str(len(row.real))))} |"
         )
@@ -180,7 +182,7 @@ def table(measured: Measurements) -> str:
 
 def _exceeding(row: Row) -> tuple[int, int]:
     """Return the number of real runs that exceeded the predicted worst stall, and the predicted most duplicates."""
-    model = summarise(row.simulated)
+    model = summarise_impacts(row.simulated)
     longest, most = size(model.stall_seconds.worst) + _MARGIN_SECONDS, size(model.duplicates.worst)
     return sum(size(run.stall_seconds) > longest for run in row.real), sum(run.duplicates > most for run in row.real)
 

@@ -16,7 +16,7 @@ from refjs.models import (
     replicas_small,
     stream_small,
 )
-from refjs.models.explorer import Exploration, Progress, explore, ignore
+from refjs.models.explorer import Exploration, Progress, explore, ignore_progress
 from refjs.models.raft_small import RaftModel, Scope
 
 EveryScope: TypeAlias = (
@@ -74,7 +74,7 @@ PROPERTIES: Final = {
 
 
 def run_exploration(
-    scope: EveryScope, *, states_max: int, on_progress: Callable[[Progress], None] = ignore
+    scope: EveryScope, *, states_max: int, on_progress: Callable[[Progress], None] = ignore_progress
 ) -> Exploration:
     """Explore ``scope``, and stop after about ``states_max`` states."""
     match scope:
@@ -94,7 +94,7 @@ def run_exploration(
             return explore(metadata_small.MetadataModel(scope), states_max=states_max, on_progress=on_progress)
 
 
-def title(scope: EveryScope) -> str:
+def scope_title(scope: EveryScope) -> str:
     """Return the name of ``scope``, prefixed with the name of its model unless the model is Raft."""
     match scope:
         case Scope():

@@ -21,7 +21,7 @@ from multiprocessing import active_children, get_context
 from pathlib import Path
 from typing import Final, TypeAlias, final
 
-from refjs.models.all_scopes import LARGE_SCOPES, MUTANTS, PROPERTIES, SCOPES, EveryScope, run_exploration, title
+from refjs.models.all_scopes import LARGE_SCOPES, MUTANTS, PROPERTIES, SCOPES, EveryScope, run_exploration, scope_title
 from refjs.models.explorer import Exploration, Progress, Violation, explore
 from refjs.models.raft_scopes import counterexample_plan
 from refjs.models.raft_small import RaftModel, Scope
@@ -110,7 +110,7 @@ def explore_scope(scope: EveryScope, expected: str, states_max: int = STATES_MAX
     is the path of the checkpoint file.
     """
     begin = time.perf_counter_ns()
-    progress = ScopeProgress(title(scope))
+    progress = ScopeProgress(scope_title(scope))
     if kept is not None and isinstance(scope, Scope):
         seen = _explore_with_checkpoints(scope, states_max, kept, progress)
     else:
@@ -119,7 +119,14 @@ def explore_scope(scope: EveryScope, expected: str, states_max: int = STATES_MAX
     found = seen.violation.property_id if seen.violation else ""
     right = found == expected and (bool(expected) or seen.complete)
     return Row(
-        title(scope), seen.states, seen.transitions, seen.depth, seen.complete, milliseconds, seen.violation, right
+        scope_title(scope),
+        seen.states,
+        seen.transitions,
+        seen.depth,
+        seen.complete,
+        milliseconds,
+        seen.violation,
+        right,
     )
 
 
@@ -214,7 +221,7 @@ def run(arguments: argparse.Namespace) -> int:
         if arguments.keep or arguments.plans or arguments.states != STATES_MAX:
             print("refjs models spin: --keep, --plans and --states cannot be used with spin", file=sys.stderr)
             return _WRONG_USAGE
-        return spin_report.report(full=arguments.full, as_json=arguments.json)
+        return spin_report.run_spin_checks(full=arguments.full, as_json=arguments.json)
     if arguments.plans:
         try:
             arguments.plans.mkdir(parents=True, exist_ok=True)
@@ -274,7 +281,7 @@ def _default_checkpoint_dir() -> Path:
 
 def _scope_file_name(scope: EveryScope) -> str:
     """Convert the name of a scope to a file name."""
-    return re.sub(r"[^a-z0-9]+", "-", title(scope).lower()).strip("-")
+    return re.sub(r"[^a-z0-9]+", "-", scope_title(scope).lower()).strip("-")
 
 
 def _write_plan(folder: Path, scope: Scope, violation: Violation) -> None:

@@ -152,7 +152,7 @@ class ConsumerModel(Model[State]):
             replica.apply(CreateConsumer(name, encode_config(consumer), 0))
         for _ in range(scope.messages):
             replica.apply(Publish(b"s", 0, b"", 0))
-        return State(self._number(replica.snapshot()), 0, (Client(),) * scope.consumers)
+        return State(self._intern_state(replica.snapshot()), 0, (Client(),) * scope.consumers)
 
     # -- steps --------------------------------------------------------------------------------------------------
 
@@ -162,7 +162,7 @@ class ConsumerModel(Model[State]):
         found: list[State] = []
         for which, name in enumerate(NAMES[: self.scope.consumers]):
             found += self._states_after_delivery(state, which, name)
-            found += self._answers(state, which, name)
+            found += self._states_after_client_responses(state, which, name)
         if state.now < self.scope.time_max * TICK:
             found.append(self._advance_clock(state))
         if self.scope.deletes:
@@ -172,9 +172,9 @@ class ConsumerModel(Model[State]):
 
     def _states_after_delivery(self, state: State, which: int, name: str) -> list[State]:
         """Return the states after the consumer delivers its next message, or its next two messages at once."""
-        return [self._send(state, which, name, most) for most in (1, 2)]
+        return [self._deliver_next(state, which, name, most) for most in (1, 2)]
 
-    def _send(self, state: State, which: int, name: str, most: int) -> State:
+    def _deliver_next(self, state: State, which: int, name: str, most: int) -> State:
         replica = self._known[state.replica].replica
         order, seqs = DeliveryOrder(replica.consumers[name], replica.stream.store, state.now), list[Seq]()
         message = order.peek()
@@ -188,7 +188,7 @@ class ConsumerModel(Model[State]):
         after = self._apply_and_record(after, which, name, Deliver(seqs, state.now, replica.consumers[name].revision))
         return replace(after, step=f"consumer {name} delivers messages {seqs}")
 
-    def _answers(self, state: State, which: int, name: str) -> list[State]:
+    def _states_after_client_responses(self, state: State, which: int, name: str) -> list[State]:
         """Return the states after each possible client response to each earlier delivery."""
         found: list[State] = []
         for index, seq in enumerate(state.clients[which].sent):
@@ -227,7 +227,7 @@ class ConsumerModel(Model[State]):
         return [ExhaustDeliveries(seq, state.now) for seq, _ in late]
 
     def _delete_message(self, state: State, seq: Seq) -> State:
-        number, _ = self._apply(state.replica, DeleteMessage(seq, state.now))
+        number, _ = self._apply_entry(state.replica, DeleteMessage(seq, state.now))
         after = replace(state, replica=number, deleted=state.deleted | {seq})
         return replace(self._check_invariants(after), step=f"message {seq} is deleted")
 
@@ -235,7 +235,7 @@ class ConsumerModel(Model[State]):
         self, state: State, which: int, name: str, entry: ConsumerEntry, *, by_client: bool = False
     ) -> State:
         """Apply ``entry``, and record the deliveries. If ``by_client`` is true, also record the client's acks."""
-        number, applied = self._apply(state.replica, ForConsumer(name, entry))
+        number, applied = self._apply_entry(state.replica, ForConsumer(name, entry))
         assert applied is not None
         client, fault = state.clients[which], ""
         for delivery in applied.deliveries:
@@ -254,19 +254,19 @@ class ConsumerModel(Model[State]):
         after = replace(state, replica=number, clients=clients)
         return replace(after, fault=fault) if fault else self._check_invariants(after)
 
-    def _number(self, data: bytes) -> int:
+    def _intern_state(self, data: bytes) -> int:
         number = self._numbers.setdefault(data, len(self._known))
         if number == len(self._known):
             self._known.append(Known(data))
         return number
 
-    def _apply(self, number: int, entry: GroupEntry) -> tuple[int, Applied | None]:
+    def _apply_entry(self, number: int, entry: GroupEntry) -> tuple[int, Applied | None]:
         key = (number, self._codec.encode(entry))
         known = self._applied.get(key)
         if known is None:
             replica = Replica.restore(self._known[number].data, DEFAULT)
             outcome = replica.apply(entry)
-            known = (self._number(replica.snapshot()), outcome if isinstance(outcome, Applied) else None)
+            known = (self._intern_state(replica.snapshot()), outcome if isinstance(outcome, Applied) else None)
             self._applied[key] = known
         return known
 

@@ -74,7 +74,7 @@ class Model(ABC, Generic[S]):
     def explain(self, before: S, after: S) -> str:
         """Return a short description of the step from ``before`` to ``after``."""
 
-    def expand(self, states: list[S], seen: set[S]) -> Found[S]:
+    def add_successors(self, states: list[S], seen: set[S]) -> Found[S]:
         """Add the successors of ``states`` to ``seen``, and return the successors that are new.
 
         A model may override this method with a faster implementation.
@@ -130,7 +130,7 @@ class Progress:
     waiting: int
 
 
-def ignore(progress: Progress) -> None:
+def ignore_progress(progress: Progress) -> None:
     """Discard a progress report."""
 
 
@@ -138,7 +138,7 @@ def explore(
     model: Model[S],
     *,
     states_max: int,
-    on_progress: Callable[[Progress], None] = ignore,
+    on_progress: Callable[[Progress], None] = ignore_progress,
     store: LevelStore[S] | None = None,
 ) -> Exploration:
     """Search ``model`` breadth-first, and stop after about ``states_max`` states.
@@ -159,7 +159,7 @@ def explore(
         level, found, before = levels[-1], list[S](), transitions
         levels.append(found)
         for at in range(0, len(level), PORTION):
-            added = model.expand(level[at : at + PORTION], seen)
+            added = model.add_successors(level[at : at + PORTION], seen)
             found += added.states
             transitions += added.transitions
             bad = added.bad

@@ -229,7 +229,7 @@ class GroupTable:
         """Return the ID of each server's state in ``state``."""
         return [cell.server for cell in self.cells_of(state)]
 
-    def expand(self, level: list[int], seen: set[int]) -> tuple[list[int], int, int]:
+    def add_successors(self, level: list[int], seen: set[int]) -> tuple[list[int], int, int]:
         """Add the successors of all states in ``level`` to ``seen``.
 
         Return the new states, the number of transitions, and the first new state that violates a property. If no new

@@ -157,16 +157,16 @@ class MetadataModel(Model[State]):
         found = self._decode_entry(data) if data else None
         return found if isinstance(found, AssignStream) and found.group == _GROUP else None
 
-    def _server(self, state: State, name: str) -> Server:
+    def _server_state(self, state: State, name: str) -> Server:
         return state.servers[self.scope.servers.index(name)]
 
     def _replace_server(self, state: State, name: str, server: Server) -> tuple[Server, ...]:
         at = self.scope.servers.index(name)
         return (*state.servers[:at], server, *state.servers[at + 1 :])
 
-    def _members(self, state: State, name: str) -> Members:
+    def _members_in_log(self, state: State, name: str) -> Members:
         """Return the membership according to a server's log."""
-        server = self._server(state, name)
+        server = self._server_state(state, name)
         changes = [each for each in state.log[: server.length] if isinstance(each, tuple)]
         if changes:
             return Members(*changes[-1])
@@ -174,7 +174,7 @@ class MetadataModel(Model[State]):
 
     def _quorum_voters(self, state: State, name: str) -> Peers:
         """Return the voters of which a server needs a majority, which excludes a partner that it may give up."""
-        server, members = self._server(state, name), self._members(state, name)
+        server, members = self._server_state(state, name), self._members_in_log(state, name)
         known, mutant = self._assignment(state, server.applied), self.scope.mutant
         if known is None or known.move is None or mutant == NEVER_ALONE:
             return members.voters
@@ -204,32 +204,34 @@ class MetadataModel(Model[State]):
             again = AssignStream(
                 "A", "S", _encode_stream_config(self.scope.first), "A/S-2", [*self.scope.first], b"", 0
             )
-            yield self._propose(state, again, "a stream with the same name is requested")
+            yield self._propose_entry(state, again, "a stream with the same name is requested")
             return
         for target in self.scope.targets:
             if [*target] != known.peers:
                 entry = make_move_entry(known, _encode_stream_config(target), [*target], 0)
-                yield self._propose(state, entry, f"an operator asks for the servers {', '.join(target)}")
+                yield self._propose_entry(state, entry, f"an operator asks for the servers {', '.join(target)}")
         if known.move is not None:
             yield self._cancel_move(state, known)
         if self.scope.deletes:
-            yield self._propose(state, RemoveStream("A", "S", _GROUP), "an operator asks to delete the stream")
+            yield self._propose_entry(state, RemoveStream("A", "S", _GROUP), "an operator asks to delete the stream")
 
     def _cancel_move(self, state: State, known: AssignStream) -> State:
         entry = make_cancel_move_entry(known, 0)
         assert isinstance(entry, ReassignStream), "a move in progress can be cancelled"
         if self.scope.mutant == NO_CANCEL:
             entry.peers = known.peers
-        return self._propose(state, entry, "an operator asks to cancel the change")
+        return self._propose_entry(state, entry, "an operator asks to cancel the change")
 
-    def _propose(self, state: State, entry: MetaEntry, step: str) -> State:
+    def _propose_entry(self, state: State, entry: MetaEntry, step: str) -> State:
         return replace(state, proposals=state.proposals | {self._codec.encode(entry)}, step=step)
 
     def _fault_steps(self, state: State) -> Iterator[State]:
         if state.leader and state.elections < self.scope.elections:
             yield replace(state, leader="", elections=state.elections + 1, step=f"{state.leader} loses its leadership")
         for name in self._running if state.restarts < self.scope.restarts else ():
-            servers = self._replace_server(state, name, self._server(state, name)._replace(applied=0, is_open=False))
+            servers = self._replace_server(
+                state, name, self._server_state(state, name)._replace(applied=0, is_open=False)
+            )
             leader = "" if state.leader == name else state.leader
             yield replace(state, servers=servers, leader=leader, restarts=state.restarts + 1, step=f"{name} restarts")
 
@@ -239,7 +241,7 @@ class MetadataModel(Model[State]):
         for data in sorted(state.proposals):
             yield self._commit_proposal(replace(state, proposals=state.proposals - {data}), self._decode_entry(data))
         for name in self._running:
-            if self._server(state, name).applied < len(state.history):
+            if self._server_state(state, name).applied < len(state.history):
                 yield self._apply_metadata(state, name)
             if not state.leader and self._can_win(state, name):
                 yield self._elect_leader(state, name, f"{name} wins an election")
@@ -266,11 +268,11 @@ class MetadataModel(Model[State]):
             return known if entry.is_stale(known) else entry.applied_to(known)
         if isinstance(entry, FinalizeStream):
             is_late = self.scope.mutant == STALE_REPORT and known.move is not None
-            return known.finalized(0) if entry.completes_move_of(known) or is_late else known
+            return known.after_move(0) if entry.completes_move_of(known) or is_late else known
         return None if isinstance(entry, RemoveStream) and entry.refers_to(known) else known
 
     def _apply_metadata(self, state: State, name: str) -> State:
-        server = self._server(state, name)
+        server = self._server_state(state, name)
         server = server._replace(applied=server.applied + 1)
         known, mutant = self._assignment(state, server.applied), self.scope.mutant
         if (
@@ -293,16 +295,16 @@ class MetadataModel(Model[State]):
         return replace(state, servers=servers, leader=leader, step=f"{step}, and deletes its replica")
 
     def _can_win(self, state: State, name: str) -> bool:
-        candidate, voters = self._server(state, name), self._quorum_voters(state, name)
+        candidate, voters = self._server_state(state, name), self._quorum_voters(state, name)
         if not candidate.is_open or name not in voters:
             return False
-        others = [self._server(state, each) for each in voters if each in self._running]
+        others = [self._server_state(state, each) for each in voters if each in self._running]
         votes = [each for each in others if each.is_open and each.length <= candidate.length]
         with_log = sum(each.length > 0 for each in votes)
         return 2 * with_log > len(voters) or sum(each.length > 0 or each.is_founder for each in votes) == len(voters)
 
     def _elect_leader(self, state: State, name: str, step: str) -> State:
-        length = self._server(state, name).length
+        length = self._server_state(state, name).length
         if length < state.commit:
             is_deleted = self._assignment(state) is None  # The servers may delete their replicas in any order.
             return state if is_deleted else replace(state, fault="A1", step=f"{step}, and lacks a committed entry")
@@ -311,13 +313,13 @@ class MetadataModel(Model[State]):
 
     def _commit_if_majority(self, state: State) -> State:
         voters = self._quorum_voters(state, state.leader)
-        stored = sum(self._server(state, each).length == len(state.log) for each in voters)
+        stored = sum(self._server_state(state, each).length == len(state.log) for each in voters)
         return replace(state, commit=len(state.log)) if 2 * stored > len(voters) else state
 
     def _replication_steps(self, state: State) -> Iterator[State]:
         yield replace(self._commit_if_majority(state), step=f"{state.leader} commits the entry alone")
-        for name in self._members(state, state.leader).everybody():
-            server = self._server(state, name)
+        for name in self._members_in_log(state, state.leader).everybody():
+            server = self._server_state(state, name)
             if name in self._running and server.is_open and server.length < len(state.log):
                 servers = self._replace_server(state, name, server._replace(length=len(state.log)))
                 yield self._commit_if_majority(
@@ -326,28 +328,28 @@ class MetadataModel(Model[State]):
 
     def _leader_steps(self, state: State) -> Iterator[State]:
         name = state.leader
-        known, adopted = self._assignment(state, self._server(state, name).applied), _adopted_revision(state.log)
+        known, adopted = self._assignment(state, self._server_state(state, name).applied), _adopted_revision(state.log)
         if known is not None and adopted < known.revision:
             yield self._append_entry(state, known.revision, f"{name} adopts revision {known.revision}")
         elif known is not None and adopted == known.revision and known.move is not None:
             yield from self._membership_steps(state, known)
 
     def _membership_steps(self, state: State, known: AssignStream) -> Iterator[State]:
-        name, wanted, members = state.leader, _to_peers(known.peers), self._members(state, state.leader)
+        name, wanted, members = state.leader, _to_peers(known.peers), self._members_in_log(state, state.leader)
         if members == Members(wanted):
             report, latest = FinalizeStream("A", "S", _GROUP, known.revision), self._assignment(state)
             if latest is not None and report.completes_move_of(
                 latest
             ):  # The meta leader does not propose an outdated report.
-                yield self._propose(state, report, f"{name} reports that revision {known.revision} is complete")
+                yield self._propose_entry(state, report, f"{name} reports that revision {known.revision} is complete")
             return
-        current = [each for each in members.everybody() if self._server(state, each).length == len(state.log)]
+        current = [each for each in members.everybody() if self._server_state(state, each).length == len(state.log)]
         others = sorted((each for each in members.voters if each != name), key=self._running.__contains__)
         is_alone = len(self._quorum_voters(state, name)) < len(members.voters)
         for alone in {False, is_alone}:
             after = next_membership(members, wanted, tuple(current), tuple(others), is_alone=alone)
             if after is None:
-                successors = [each for each in wanted if each in current and self._server(state, each).is_open]
+                successors = [each for each in wanted if each in current and self._server_state(state, each).is_open]
                 yield from (self._elect_leader(state, each, f"{name} hands over to {each}") for each in successors)
             elif after != members and (alone or self._has_majority(state, members)):
                 words = (
@@ -361,7 +363,7 @@ class MetadataModel(Model[State]):
         return 2 * sum(each in self._running for each in members.voters) > len(members.voters)
 
     def _append_entry(self, state: State, entry: _Entry, step: str) -> State:
-        log, leader = (*state.log, entry), self._server(state, state.leader)
+        log, leader = (*state.log, entry), self._server_state(state, state.leader)
         servers = self._replace_server(state, state.leader, leader._replace(length=len(log)))
         return replace(state, log=log, servers=servers, step=step)
 
@@ -370,14 +372,14 @@ class MetadataModel(Model[State]):
     def _check_idle_state(self, state: State) -> list[State]:
         """Check a state in which no server has anything to do. An unfinished change gets one cancellation."""
         known = self._assignment(state)
-        holders = [name for name in self._running if self._server(state, name).placed_in]
+        holders = [name for name in self._running if self._server_state(state, name).placed_in]
         if known is not None and known.move is not None:
             if state.is_cancelled or self.scope.must_end:
                 return [replace(state, fault="A2", step="no server can continue the change")]
             return [self._cancel_move(replace(state, is_cancelled=True), known)]
         if known is None:
             return [replace(state, fault="A3", step="a replica of the deleted stream remains")] if holders else []
-        agrees = not state.leader or self._members(state, state.leader) == Members(_to_peers(known.peers))
+        agrees = not state.leader or self._members_in_log(state, state.leader) == Members(_to_peers(known.peers))
         is_led = bool(state.leader) or self.scope.lost in known.peers
         if agrees and is_led and set(holders) == set(known.peers) - {self.scope.lost}:
             return []

@@ -147,7 +147,7 @@ class Pulls:
             entries.append(Deliver([each.seq for each in decision.messages], self.now, self.consumer.revision))
         if decision.put_back:
             entries.append(Requeue(decision.put_back, self.now))
-        delivered = [each for entry in entries for each in self._apply(entry).deliveries]
+        delivered = [each for entry in entries for each in self._apply_entry(entry).deliveries]
         for target, each in zip(decision.targets, delivered, strict=True):
             delivery = reference.Delivery("c", each.seq, each.consumer_seq, each.deliveries, each.pending)
             self.heard[target.decode()].append(delivery)
@@ -158,7 +158,7 @@ class Pulls:
             self._record_status(said)
         return bool(entries)
 
-    def _apply(self, entry: ConsumerEntry) -> Applied:
+    def _apply_entry(self, entry: ConsumerEntry) -> Applied:
         """Apply ``entry`` to the consumer, and record whether the planner should retry any deliveries."""
         applied = self.replica.apply(ForConsumer("c", entry))
         assert isinstance(applied, Applied)
@@ -171,16 +171,16 @@ class Pulls:
         self.heard[said[0].decode()].append(text)
 
     @property
-    def expected(self) -> dict[str, list[reference.Delivery | str]]:
+    def expected_responses(self) -> dict[str, list[reference.Delivery | str]]:
         """The messages and the status that each pull request has received from the reference model."""
         return {name: [*each.messages, *filter(None, [each.status])] for name, each in self.requests.items()}
 
-    def _compare(self) -> None:
+    def _serve_and_compare(self) -> None:
         """Let the core serve its waiting pull requests, and compare the responses with the reference model's."""
         self._run_planner()
         if self.first != list(range(1, len(self.first) + 1)):
             self.fault = "C1"
-        elif self.heard != self.expected:
+        elif self.heard != self.expected_responses:
             self.fault = self.fault or "C5"
 
     # -- events -------------------------------------------------------------------------------------------------
@@ -189,9 +189,9 @@ class Pulls:
         """Publish one message to both implementations."""
         self.replica.apply(Publish(b"s", 0, b"", self.now))
         self.model.publish("s")
-        self._compare()
+        self._serve_and_compare()
 
-    def ask(self, asking: Asking) -> None:
+    def add_pull_request(self, asking: Asking) -> None:
         """Add a pull request to the core and the reference model, bypassing request validation."""
         if asking.pin and asking.pin == self.queue.pin_id:
             self.queue.pin_deadline = self.waiting.pin.until = self.now + PIN_TIMEOUT
@@ -201,7 +201,7 @@ class Pulls:
         groups = asking.min_pending, asking.min_ack_pending, asking.priority, asking.pin
         self.requests[asking.name] = reference.PullRequest(asking.batch, asking.expires, asking.no_wait, *groups)
         self.queue.join(self.requests[asking.name], self.now)
-        self._compare()
+        self._serve_and_compare()
 
     def _to_pull_request(self, asking: Asking) -> PullRequest:
         """Convert ``asking`` to a pull request for the core's queue."""
@@ -229,18 +229,18 @@ class Pulls:
         delivery = reference.Delivery("c", seq, self.queue.consumer.ack_pending[seq].consumer_seq, 0, 0)
         if acks:
             self.model.ack(delivery)
-            self._apply(Acknowledge(seq, 0, self.now))
+            self._apply_entry(Acknowledge(seq, 0, self.now))
         else:
             self.model.nak(delivery)
-            self._apply(Nak(seq, 0, self.now))
-        self._compare()
+            self._apply_entry(Nak(seq, 0, self.now))
+        self._serve_and_compare()
 
     def unpin(self) -> None:
         """Unpin the current client, so that another client can be pinned."""
         self.waiting.unpin()
         self.changes.retry = True
         self.queue.unpin(self.now)
-        self._compare()
+        self._serve_and_compare()
 
     def pause(self, seconds: int) -> None:
         """Pause the consumer for ``seconds``, or resume the consumer if ``seconds`` is 0."""
@@ -249,7 +249,7 @@ class Pulls:
         self.config.pause_until = until
         self.replica.apply(CreateConsumer("c", encode_config(self.config), self.now))
         self.queue.pause(self.config.pause_until or 0, self.now)
-        self._compare()
+        self._serve_and_compare()
 
     def advance_clock(self, passing: Nanos) -> None:
         """Advance the clock by ``passing``, and compare the core with the reference model whenever a timer fires."""
@@ -258,8 +258,8 @@ class Pulls:
             self.now = min(time for time in [end, *self.queue.deadlines()] if time > self.now)
             self.model.advance(self.now - self.model.now)
             if self.consumer.next_deadline() is not None:
-                self._apply(AdvanceTime(self.now))
-            self._compare()
+                self._apply_entry(AdvanceTime(self.now))
+            self._serve_and_compare()
 
     def fingerprint(self) -> tuple[object, ...]:
         """Return a hashable value that identifies the current state."""
@@ -351,7 +351,7 @@ class PullsModel(Model[int]):
         what, which = event
         match what:
             case "asks":
-                pulls.ask(self._pull_request_at(pulls, which))
+                pulls.add_pull_request(self._pull_request_at(pulls, which))
             case "is published":
                 pulls.publish()
             case "is acknowledged" | "is nakked":

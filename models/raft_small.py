@@ -158,8 +158,8 @@ class RaftModel(Model[int]):
     def successors(self, state: int) -> list[int]:
         return self.table.successors(state)
 
-    def expand(self, level: list[int], seen: set[int]) -> Found[int]:
-        states, transitions, bad = self.table.expand(level, seen)
+    def add_successors(self, level: list[int], seen: set[int]) -> Found[int]:
+        states, transitions, bad = self.table.add_successors(level, seen)
         return Found(states, transitions, None if bad < 0 else bad)
 
     def violated_property(self, state: int) -> str:
@@ -168,7 +168,7 @@ class RaftModel(Model[int]):
     def explain(self, before: int, after: int) -> str:
         return next((label for label, state in self.table.steps(before) if state == after), "unknown step")
 
-    def describe(self, state: int) -> Description:
+    def decode_state(self, state: int) -> Description:
         """Decode ``state`` into a form that can be compared across model instances."""
         cells = self.table.cells_of(state)
         messages = [self._messages[index][at] for index, cell in enumerate(cells) for at in set_bit_indexes(cell.inbox)]
@@ -177,7 +177,7 @@ class RaftModel(Model[int]):
             servers, self._histories[self.table.history_id_of(state)][0], frozenset(map(encode, messages))
         )
 
-    def repeat(self, asked: list[tuple[int, ...]], cells: list[list[tuple[int, int]]]) -> None:
+    def replay_queries(self, asked: list[tuple[int, ...]], cells: list[list[tuple[int, int]]]) -> None:
         """Replay the queries that another model instance recorded, so that both instances assign the same state IDs."""
         for question in asked:
             if len(question) == _HEARS:
@@ -242,7 +242,7 @@ class RaftModel(Model[int]):
     def _run_event(self, server: int, label: str, event: Event) -> Step:
         """Run the production code to compute the effect of ``event`` on one server state."""
         before = self._servers[server]
-        fork = before.fork()
+        fork = before.clone()
         try:
             subject = event(fork)
             sent = self._collect_output(subject)

@@ -117,7 +117,7 @@ class ReplicasModel(Model[State]):
         self._applied: dict[tuple[int, bytes], tuple[int, GroupOutcome]] = {}
 
     def initial(self) -> State:
-        first = self._number(self._new_replica().snapshot(), ())
+        first = self._intern_state(self._new_replica().snapshot(), ())
         return State((first,) * 3, first)
 
     def _new_replica(self) -> Replica:
@@ -153,7 +153,9 @@ class ReplicasModel(Model[State]):
             return []
         more = replace(state, published=state.published + 1)
         return [
-            self._propose(more, Publish(b"s", len(block), block, state.expired * ACK_WAIT), f"ID {number} is published")
+            self._propose_entry(
+                more, Publish(b"s", len(block), block, state.expired * ACK_WAIT), f"ID {number} is published"
+            )
             for number, block in enumerate(map(_message_with_id, range(self.scope.ids)))
         ]
 
@@ -169,10 +171,12 @@ class ReplicasModel(Model[State]):
         message = DeliveryOrder(replica.consumers[NAME], replica.stream.store, now).peek()
         if Deliver not in kinds and len(client.sent) < self.scope.sends and message is not None:
             entry = ForConsumer(NAME, Deliver([message.seq], now, replica.consumers[NAME].revision))
-            found.append(self._propose(state, entry, f"a delivery of message {message.seq} is proposed"))
+            found.append(self._propose_entry(state, entry, f"a delivery of message {message.seq} is proposed"))
         if AdvanceTime not in kinds and state.expired < self.scope.expiries:
             late = replace(state, expired=state.expired + 1)
-            found.append(self._propose(late, ForConsumer(NAME, AdvanceTime(now + ACK_WAIT)), "an ack wait expires"))
+            found.append(
+                self._propose_entry(late, ForConsumer(NAME, AdvanceTime(now + ACK_WAIT)), "an ack wait expires")
+            )
         return found
 
     def _states_after_ack(self, state: State) -> list[State]:
@@ -183,17 +187,19 @@ class ReplicasModel(Model[State]):
             ack = ForConsumer(NAME, Acknowledge(seq, consumer_seq, state.expired * ACK_WAIT))
             if self._codec.encode(ack) not in state.in_flight:
                 said = replace(state, client=replace(client, acked=client.acked | {seq}))
-                found.append(self._propose(said, ack, f"the client acks message {seq} (delivery {consumer_seq})"))
+                found.append(self._propose_entry(said, ack, f"the client acks message {seq} (delivery {consumer_seq})"))
         return found
 
-    def _propose(self, state: State, entry: GroupEntry, label: str) -> State:
+    def _propose_entry(self, state: State, entry: GroupEntry, label: str) -> State:
         data = self._codec.encode(entry)
         after = replace(state, in_flight=(*state.in_flight, data), step=label)
         if self.scope.mutant == UNSURE:
             number = state.newest
             for earlier in state.in_flight:
-                number, _ = self._apply(number, earlier)
-            client, fault = self._client_after_commit(state.client, data, self._apply(number, data)[1], hears=True)
+                number, _ = self._apply_entry(number, earlier)
+            client, fault = self._client_after_commit(
+                state.client, data, self._apply_entry(number, data)[1], hears=True
+            )
             return replace(after, client=replace(client, sent=state.client.sent), fault=fault)
         return after
 
@@ -205,7 +211,7 @@ class ReplicasModel(Model[State]):
 
     def _commit_oldest_entry(self, state: State, *, hears: bool) -> State:
         data = state.in_flight[0]
-        newest, outcome = self._apply(state.newest, data)
+        newest, outcome = self._apply_entry(state.newest, data)
         client, fault = self._client_after_commit(state.client, data, outcome, hears=hears)
         return replace(state, newest=newest, in_flight=state.in_flight[1:], client=client, fault=fault)
 
@@ -254,16 +260,16 @@ class ReplicasModel(Model[State]):
 
     # -- replicas -----------------------------------------------------------------------------------------------
 
-    def _apply(self, number: int, data: bytes) -> tuple[int, GroupOutcome]:
+    def _apply_entry(self, number: int, data: bytes) -> tuple[int, GroupOutcome]:
         known = self._applied.get((number, data))
         if known is None:
             replica = Replica.restore(self._known[number].data, DEFAULT)
             outcome = replica.apply(self._codec.decode(data))
-            after = self._number(replica.snapshot(), (*self._transitions[number], data))
+            after = self._intern_state(replica.snapshot(), (*self._transitions[number], data))
             known = self._applied[number, data] = after, outcome
         return known
 
-    def _number(self, data: bytes, transition: tuple[bytes, ...]) -> int:
+    def _intern_state(self, data: bytes, transition: tuple[bytes, ...]) -> int:
         number = self._numbers.setdefault(data, len(self._known))
         if number == len(self._known):
             self._known.append(Known(data))

@@ -78,7 +78,7 @@ class SavedLevels(LevelStore[int]):
         if checksum != b"%08x" % crc32(data, crc32(text)):
             return None
         saved = json.loads(text)
-        self._model.repeat(saved["asked"], saved["cells"])
+        self._model.replay_queries(saved["asked"], saved["cells"])
         self._record_table_sizes()
         states = array("Q")
         states.frombytes(data)

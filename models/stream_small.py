@@ -166,7 +166,7 @@ class SmallStream(Model[int]):
 def _encode_stream(stream: Stream) -> bytes:
     writer = Writer()
     write_stream(writer, stream)
-    return writer.done()
+    return writer.to_bytes()
 
 
 _OLD: Final = StreamConfig(max_msgs=2, duplicate_window=WINDOW)

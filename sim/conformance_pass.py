@@ -13,7 +13,7 @@ from typing import Final
 from refjs.types.rng import Rng
 from sim.plans.actions import Play
 from sim.plans.plan import Plan
-from sim.scenarios.field_generator import one
+from sim.scenarios.field_generator import pick_one
 from sim.scenarios.fuzz import single_vector_plan
 from sim.scenarios.plan_generator import FAULT_FREE_MS
 from sim.world.setup import Setup, Weather
@@ -38,13 +38,13 @@ def conformance_plans(rng: Rng, scenarios: Sequence[str] = (_TALKING, *_PLAYING)
     """Return the plans of the full conformance pass that belong to ``scenarios``, in random order."""
     playing = [name for name in _PLAYING if name in scenarios]
     plans = [
-        *(conversations() if _TALKING in scenarios else ()),
+        *(plans_for_vectors() if _TALKING in scenarios else ()),
         *(_build_script_plans(rng, playing) if playing else ()),
     ]
     return sorted(plans, key=lambda _plan: rng.next64())
 
 
-def conversations() -> list[Plan]:
+def plans_for_vectors() -> list[Plan]:
     """Return a plan for each conformance vector."""
     from sim.clients.vector_client import vectors_expected_to_pass  # noqa: PLC0415 - reading the corpus takes a second
 
@@ -58,5 +58,5 @@ def _build_script_plans(rng: Rng, scenarios: list[str]) -> list[Plan]:
     while some := list(islice(scripts, _TOGETHER)):
         playing = Play(FAULT_FREE_MS, "x1", tuple(script.name for script in some), replicas=1)
         end_ms = 3 * FAULT_FREE_MS + sum(script.trace.end + _BETWEEN_MS for script in some)
-        plans.append(Plan(1, end_ms, (), (playing,), _ALONE, one(rng, scenarios), rng.below(1 << 32)))
+        plans.append(Plan(1, end_ms, (), (playing,), _ALONE, pick_one(rng, scenarios), rng.below(1 << 32)))
     return plans

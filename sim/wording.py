@@ -35,7 +35,7 @@ def plural(noun: str) -> str:
     return f"{noun}es" if noun.endswith(_SIBILANTS) else f"{noun}s"
 
 
-def listed(names: Iterable[str]) -> str:
+def join_with_and(names: Iterable[str]) -> str:
     """Join one or more names into an English list, such as ``n1, n2 and n3``."""
     *most, last = names
     return f"{', '.join(most)} and {last}" if most else last

@@ -86,8 +86,8 @@ def explore(scope: SpinScope, edits: Sequence[Edit] = (), *, views: bool = False
     with TemporaryDirectory() as folder:
         for name, text in _apply_edits(edits).items():
             (Path(folder) / name).write_text(text, encoding="utf-8")
-        _run(folder, "spin", *switches, "-a", scope.source, must_succeed=True)
-        _run(
+        _run_command(folder, "spin", *switches, "-a", scope.source, must_succeed=True)
+        _run_command(
             folder,
             "gcc",
             *_OPTIONS,
@@ -97,7 +97,7 @@ def explore(scope: SpinScope, edits: Sequence[Edit] = (), *, views: bool = False
             "pan.c",
             must_succeed=True,
         )
-        return parse_verifier_output(_run(folder, "./pan", "-m100000", "-w21", "-n"))
+        return parse_verifier_output(_run_command(folder, "./pan", "-m100000", "-w21", "-n"))
 
 
 def parse_verifier_output(said: str) -> Explored:
@@ -148,7 +148,7 @@ def rejection_reason(servers: int, transitions: Sequence[str]) -> str:
         sizes = {"SERVERS": servers, "TERMS": terms + 1, "ENTRIES": most + 1, "INDEX": "short"}
         _write_promela_file(Path(folder) / "history.pml", sizes, SOURCES / "replay.pml", _history_to_promela(parts))
         written = (Path(folder) / "history.pml").read_text(encoding="utf-8").splitlines()
-        said = _run(folder, "spin", "-T", "history.pml")
+        said = _run_command(folder, "spin", "-T", "history.pml")
     if "admitted" in said:
         return ""
     failed = re.search(r"text of failed assertion: (.*)", said)
@@ -188,7 +188,7 @@ def _parse_view(line: str) -> tuple[tuple[int, ...], ...]:
     return tuple([tuple(map(int, part.split("."))) for part in line.split()])
 
 
-def _run(folder: str, *command: str, must_succeed: bool = False) -> str:
+def _run_command(folder: str, *command: str, must_succeed: bool = False) -> str:
     """Run a command and return its output. A nonzero exit code is an error only if ``must_succeed`` is true."""
     try:
         done = subprocess.run(

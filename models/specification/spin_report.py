@@ -79,7 +79,7 @@ def _result_rows(*, full: bool) -> Iterator[Row]:
     yield from map(run_mutant, MUTANTS)
 
 
-def report(*, full: bool, as_json: bool) -> int:
+def run_spin_checks(*, full: bool, as_json: bool) -> int:
     """Run every SPIN check, print the results, and return the exit code.
 
     The exit code is 0 if all results are as expected, 1 if any result is unexpected, and 2 if SPIN is missing or fails.

@@ -149,7 +149,7 @@ class Account:
         """Return all subscriptions in the order in which they were added."""
         return list(self._all)
 
-    def holds(self, subscription: Subscription) -> bool:
+    def owns_subscription(self, subscription: Subscription) -> bool:
         """Return whether ``subscription`` belongs to this account."""
         return subscription in self._all
 
@@ -270,7 +270,7 @@ class Account:
         subscriptions, decided = self._interest.find(subject)
         is_bound = any(subscription.rights is not None for subscription in subscriptions)
         if is_bound:
-            subscriptions, decided = tuple(s for s in subscriptions if s.receives(subject)), 0
+            subscriptions, decided = tuple(s for s in subscriptions if s.permits_delivery(subject)), 0
         route = self._route_to(subscriptions)
         if decided:
             if b".." not in subject[:decided]:
@@ -307,7 +307,7 @@ class Account:
 
     def receivers(self, subject: Subject) -> list[Subscription]:
         """Return this account's subscriptions that receive a message on ``subject``."""
-        return [s for s in self._interest.match(subject) if s.receives(subject)]
+        return [s for s in self._interest.match(subject) if s.permits_delivery(subject)]
 
     def find_literal_subject(self, pattern: Subject) -> Subject:
         """Return the first literal subject within ``pattern`` that has a subscriber, or else ``pattern`` itself."""

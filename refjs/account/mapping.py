@@ -70,11 +70,11 @@ class Mappings:
         found = self._found.match(subject)
         if not found:
             return subject
-        first = found[0] if len(found) == 1 else min(found, key=_position)
+        first = found[0] if len(found) == 1 else min(found, key=_mapping_position)
         return first.rewrite(subject, rng)
 
 
-def _position(mapping: Mapping) -> int:
+def _mapping_position(mapping: Mapping) -> int:
     return mapping.position
 
 

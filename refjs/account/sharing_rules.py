@@ -27,11 +27,11 @@ NOT_AUTHORIZED: Final = "import not authorized"
 
 def stream_transform(item: StreamImport) -> Transform | str | None:
     """Return a stream import's subject transform, None if the subject is unchanged, or an error message."""
-    subject, to = item.subject.encode(), stream_name(item)
+    subject, to = item.subject.encode(), imported_stream_subject(item)
     return None if to == subject else parse_stream_import(subject, to)
 
 
-def stream_name(item: StreamImport) -> Subject:
+def imported_stream_subject(item: StreamImport) -> Subject:
     """Return the subject on which the importing account receives the stream's messages."""
     return importer_subject(item.subject.encode(), item.to.encode(), item.prefix.encode())
 
@@ -160,7 +160,7 @@ def _stream_import_error(
         return start + "stream import prefix can not contain wildcard tokens"
     transform = stream_transform(item)
     if isinstance(transform, str):
-        to = stream_name(item).decode()
+        to = imported_stream_subject(item).decode()
         start += f"failed to create mapping transform for stream import subject from {go_quote(item.subject)} "
         return start + f"to {go_quote(to)}: {transform}"
     if _has_stream_import_cycle(item, accounts):
@@ -203,7 +203,7 @@ def _has_stream_import_cycle(first: StreamImport, accounts: Mapping[str, Account
         exporter = accounts.get(item.account)
         wanted = item.subject.encode()
         for each in exporter.stream_imports if exporter is not None else ():
-            if collides(as_pattern(stream_name(each)), wanted) and each.account != item.account:
+            if collides(as_pattern(imported_stream_subject(each)), wanted) and each.account != item.account:
                 if each is first:
                     return True
                 if each not in seen:

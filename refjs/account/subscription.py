@@ -117,7 +117,7 @@ class Subscription:
         ``encode.head``).
         """
 
-    def receives(self, subject: Subject) -> bool:
+    def permits_delivery(self, subject: Subject) -> bool:
         """Return whether the permissions allow delivery of a message on ``subject`` (PRO-PRM-004, PRO-AUT-008)."""
         rights = self.rights
         if rights is None:

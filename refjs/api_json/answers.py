@@ -230,7 +230,7 @@ def consumer_pause(until: Nanos | None, now: Nanos) -> bytes:
 # -- the account -----------------------------------------------------------------------------------------------------
 
 
-def account_info(info: AccountInfo, profile: Profile) -> bytes:
+def encode_account_info(info: AccountInfo, profile: Profile) -> bytes:
     """Encode the response to an account info request (STR-API-020)."""
     level = f'"level":{profile.api_level},' if profile.api_level else ""
     tiers = ",".join([f"{quote(name)}:{{{_usage_json(tier)}}}" for name, tier in info.tiers.items()])

@@ -220,8 +220,8 @@ def consumer_backup_json(backup: ConsumerBackup) -> str:
         )
     members = Members()
     members.raw("config", consumer_config_json(backup.config, None))
-    members.raw("state", state.done())
-    return members.done()
+    members.raw("state", state.to_json())
+    return members.to_json()
 
 
 def _sequence_json(sequences: SequenceInfo) -> str:

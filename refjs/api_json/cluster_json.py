@@ -23,7 +23,7 @@ def cluster_info_json(group: GroupInfo, *, shows_accounts: bool = True) -> str:
         members.raw("replicas", replicas_json(group.replicas))
     if group.desired is not None:
         members.raw("desired", _desired_placement_json(group.desired, group.cluster))
-    return members.done()
+    return members.to_json()
 
 
 def replicas_json(replicas: list[PeerInfo]) -> str:
@@ -39,7 +39,7 @@ def _peer_json(peer: PeerInfo) -> str:
     members.number("active", peer.active)
     members.optional_number("lag", peer.lag)
     members.text("peer", peer_id(peer.name))
-    return members.done()
+    return members.to_json()
 
 
 def _desired_placement_json(desired: DesiredInfo, cluster: str) -> str:
@@ -51,17 +51,17 @@ def _desired_placement_json(desired: DesiredInfo, cluster: str) -> str:
         each = Members()
         each.text("name", peer)
         each.text("peer", peer_id(peer))
-        named.append(each.done())
+        named.append(each.to_json())
     members.raw("replicas", array(named))
     if desired.origin_replicas:
         origin = Members()
         origin.number("replicas", desired.origin_replicas)
         if desired.origin_placement is not None:
             origin.raw("placement", placement_json(desired.origin_placement))
-        members.raw("origin", origin.done())
+        members.raw("origin", origin.to_json())
     if desired.stage:
         status = Members()
         status.text("description", desired.description)
         status.text("type", desired.stage)
-        members.raw("status", status.done())
-    return members.done()
+        members.raw("status", status.to_json())
+    return members.to_json()

@@ -49,7 +49,11 @@ def decode_step_down(body: bytes, profile: Profile) -> Placement | ApiError:
     if isinstance(record, ApiError):
         return record
     wish = record.record("placement")
-    return Placement() if wish is None else Placement(wish.text("cluster"), wish.texts("tags"), wish.text("preferred"))
+    return (
+        Placement()
+        if wish is None
+        else Placement(wish.text("cluster"), wish.get_strings("tags"), wish.text("preferred"))
+    )
 
 
 def decode_peer_remove(body: bytes, kind: str, profile: Profile) -> str | ApiError:
@@ -83,7 +87,9 @@ def decode_stream_move(body: bytes, profile: Profile) -> MoveRequest | ApiError:
     The ``cluster`` and ``domain`` fields are ignored, because a stream can move only within one cluster.
     """
     record = decode(body, MOVE, profile)
-    return record if isinstance(record, ApiError) else MoveRequest(record.text("server"), record.texts("tags") or [])
+    return (
+        record if isinstance(record, ApiError) else MoveRequest(record.text("server"), record.get_strings("tags") or [])
+    )
 
 
 def decode_meta_rescue(body: bytes, profile: Profile) -> int | ApiError:

@@ -66,7 +66,7 @@ def stream_config_json(config: StreamConfig, profile: Profile | None) -> str:
         members.flag("allow_msg_ttl", value=config.allow_msg_ttl)
     _add_newer_stream_fields(members, config)
     members.optional_map("metadata", _reported_metadata(config.metadata, profile))
-    return members.done()
+    return members.to_json()
 
 
 def _add_mirror_and_sources(members: Members, config: StreamConfig) -> None:
@@ -123,7 +123,7 @@ def consumer_config_json(config: ConsumerConfig, profile: Profile | None) -> str
     members.optional_flag("sourcing", value=config.sourcing)
     members.optional_map("metadata", _reported_metadata(config.metadata, profile))
     _add_newer_consumer_fields(members, config)
-    return members.done()
+    return members.to_json()
 
 
 def _add_newer_consumer_fields(members: Members, config: ConsumerConfig) -> None:
@@ -157,7 +157,7 @@ def source_json(source: StreamSource) -> str:
         members.raw("external", external_json(source.external))
     if source.consumer is not None:
         members.raw("consumer", _source_consumer_json(source.consumer))
-    return members.done()
+    return members.to_json()
 
 
 def source_info_json(info: SourceInfo) -> str:
@@ -173,7 +173,7 @@ def source_info_json(info: SourceInfo) -> str:
     members.optional_text("filter_subject", source.filter_subject)
     if source.subject_transforms:
         members.raw("subject_transforms", transforms_json(source.subject_transforms))
-    return members.done()
+    return members.to_json()
 
 
 def transform_json(transform: SubjectTransform) -> str:
@@ -181,7 +181,7 @@ def transform_json(transform: SubjectTransform) -> str:
     members = Members()
     members.text("src", transform.src)
     members.text("dest", transform.dest)
-    return members.done()
+    return members.to_json()
 
 
 def transforms_json(transforms: list[SubjectTransform]) -> str:
@@ -194,14 +194,14 @@ def external_json(external: ExternalStream) -> str:
     members = Members()
     members.text("api", external.api)
     members.text("deliver", external.deliver)
-    return members.done()
+    return members.to_json()
 
 
 def _source_consumer_json(consumer: SourceConsumer) -> str:
     members = Members()
     members.optional_text("name", consumer.name)
     members.optional_text("deliver_subject", consumer.deliver_subject)
-    return members.done()
+    return members.to_json()
 
 
 def _republish_json(republish: Republish) -> str:
@@ -209,7 +209,7 @@ def _republish_json(republish: Republish) -> str:
     members.optional_text("src", republish.src)
     members.text("dest", republish.dest)
     members.optional_flag("headers_only", value=republish.headers_only)
-    return members.done()
+    return members.to_json()
 
 
 def placement_json(placement: Placement) -> str:
@@ -217,11 +217,11 @@ def placement_json(placement: Placement) -> str:
     members = Members()
     members.optional_text("cluster", placement.cluster)
     members.optional_texts("tags", placement.tags or [])
-    return members.done()
+    return members.to_json()
 
 
 def _consumer_limits_json(limits: ConsumerLimits) -> str:
     members = Members()
     members.optional_number("inactive_threshold", limits.inactive_threshold)
     members.optional_number("max_ack_pending", limits.max_ack_pending)
-    return members.done()
+    return members.to_json()

@@ -164,7 +164,7 @@ def _decode_direct_get(body: bytes) -> DirectGetRequest:
         no_hdr=record.flag("no_hdr"),
         batch=record.integer("batch"),
         max_bytes=record.integer("max_bytes"),
-        multi_last=record.texts("multi_last"),
+        multi_last=record.get_strings("multi_last"),
         up_to_seq=record.integer("up_to_seq"),
         up_to_time=record.time("up_to_time"),
     )

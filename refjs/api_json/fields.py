@@ -55,12 +55,12 @@ class Record:
         assert value is None or isinstance(value, int), name
         return value
 
-    def texts(self, name: str) -> list[str]:
+    def get_strings(self, name: str) -> list[str]:
         """Return the value of a field that holds a list of strings."""
         value = self.values.get(name)
         return [item for item in value if isinstance(item, str)] if isinstance(value, list) else []
 
-    def integers(self, name: str) -> list[int]:
+    def get_integers(self, name: str) -> list[int]:
         """Return the value of a field that holds a list of integers."""
         value = self.values.get(name)
         return [item for item in value if isinstance(item, int)] if isinstance(value, list) else []

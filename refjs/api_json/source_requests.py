@@ -82,9 +82,9 @@ class CopyRequest:
         config.optional_map("metadata", self.metadata)
         request = Members()
         request.text("stream_name", self.stream)
-        request.raw("config", config.done())
+        request.raw("config", config.to_json())
         request.text("action", "")
-        return request.done().encode()
+        return request.to_json().encode()
 
 
 @final

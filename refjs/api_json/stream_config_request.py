@@ -128,7 +128,7 @@ def stream_config_of(record: Record) -> StreamConfig:
     return StreamConfig(
         name=record.text("name"),
         description=record.text("description"),
-        subjects=record.texts("subjects"),
+        subjects=record.get_strings("subjects"),
         retention=Retention(record.text("retention", "limits")),
         max_consumers=record.integer("max_consumers"),
         max_msgs=record.integer("max_msgs"),
@@ -170,7 +170,7 @@ def stream_config_of(record: Record) -> StreamConfig:
 def _read_placement(record: Record | None) -> Placement | None:
     if record is None:
         return None
-    tags = record.texts("tags") if record.values.get("tags") is not None else None
+    tags = record.get_strings("tags") if record.values.get("tags") is not None else None
     return Placement(record.text("cluster"), tags, record.text("preferred"))
 
 

@@ -188,7 +188,7 @@ class Broker:
         """Measure the free disk space, which other programs change too."""
         self._measure_at = now + _MEASURE_INTERVAL
         if self.jetstream is not None and not self.jetstream.ended:
-            self.engine.logs.disk.refresh()
+            self.engine.logs.disk.refill_reserve()
 
     def take(self, event: Event, now: Nanos) -> None:
         """Handle ``event``, but leave any follow-up work for a later call to ``run_until_idle``."""
@@ -210,8 +210,8 @@ class Broker:
             case ConnectionOpened():
                 self.clients.open(event)
             case TlsEstablished():
-                self.clients.secured(event.conn, event.tls)
-                self.leafnodes.secured(event.conn, event.tls)
+                self.clients.on_tls_established(event.conn, event.tls)
+                self.leafnodes.on_tls_established(event.conn, event.tls)
             case ConnectionClosed():
                 self.clients.close(event.conn, event.reason)
                 self.leafnodes.close(event.conn, event.reason)
@@ -239,7 +239,7 @@ class Broker:
             case LeafOpened():
                 self.leafnodes.accept_inbound(event)
             case HubReached():
-                self.leafnodes.reached(event)
+                self.leafnodes.on_hub_info(event)
             case _:
                 assert_never(event)
 
@@ -272,13 +272,13 @@ class Broker:
         known, claimed = self.identities.known, self.identities.claimed
         if claimed is not None and security.trust is not None:
             self.options.security = security
-            self.sharing.wait()
+            self.sharing.suspend_route_updates()
             self.identities.reload_trust(security.trust)
             self.sharing.resume_route_updates()
         elif known is not None and security.trust is None and security.callout == self.options.security.callout:
             from refjs.broker.clients.security_reload import SecurityReload  # noqa: PLC0415 - needed only on reload
 
-            self.sharing.wait()
+            self.sharing.suspend_route_updates()
             SecurityReload(self.engine, self.clients.logins, self.clients.reviews, known).apply(security)
             self.sharing.resume_route_updates()
             self.leafnodes.recheck_logins()
@@ -316,7 +316,7 @@ class Broker:
     def _toggle_jetstream(self, event: JetStreamSwitched) -> None:
         """Enable or disable JetStream at run time, leaving the stored data untouched (CFG-RLD-007)."""
         if self.jetstream is not None:
-            self.accounts.unwatch(self.jetstream)
+            self.accounts.remove_watcher(self.jetstream)
             self._write_logs()
             self.jetstream = None
         options = self.options

@@ -114,7 +114,7 @@ def _dispatch(arguments: list[str]) -> int:
     if name == SERVE:
         _install_startup_signals()
     try:
-        return _run(name, rest)
+        return _run_subcommand(name, rest)
     except ModuleNotFoundError as error:
         sys.stderr.write(f"{_missing_module_message(name, error)}\n")
         return WRONG_USAGE
@@ -140,7 +140,7 @@ def _install_startup_signals() -> None:
     signal.pthread_sigmask(signal.SIG_BLOCK, (signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2))
 
 
-def _run(name: str, words: list[str]) -> int:
+def _run_subcommand(name: str, words: list[str]) -> int:
     """Import and run a subcommand. The subcommand may import more modules while it runs."""
     command = COMMANDS[name]
     if _CLONE not in sys.path and os.path.isdir(f"{_CLONE}/{command.module.partition('.')[0]}"):  # noqa: PTH112

@@ -9,7 +9,7 @@ from refjs.cluster.group import Group
 from refjs.cluster.leader_queries import LeaderQueries
 from refjs.cluster.logs import META, ClusterLogs
 from refjs.cluster.placement import matches_tags
-from refjs.cluster.recovery.quorum_override import begin
+from refjs.cluster.recovery.quorum_override import begin_quorum_override
 from refjs.cluster.replica_health import ReplicaHealth
 from refjs.cluster.roster import Roster
 from refjs.engine.cluster_state import ConsumerList, GroupView, MemberView
@@ -107,7 +107,7 @@ class GroupedClusterView(ClusterView):
         return info
 
     def understands(self, server: str, capability: Capability) -> bool:
-        return self._roster.understands(server, capability)
+        return self._roster.has_capability(server, capability)
 
     def all_understand(self, capability: Capability, group: str = "") -> bool:
         known = self._logs.groups.get(group or META)
@@ -116,7 +116,7 @@ class GroupedClusterView(ClusterView):
             servers += [*known.raft.members.everybody(), *known.wanted]
         elif group:
             return False
-        return all(self._roster.understands(server, capability) for server in servers)
+        return all(self._roster.has_capability(server, capability) for server in servers)
 
     def leader_of(self, assignment: AssignStream) -> str:
         group = self._logs.groups.get(assignment.group)
@@ -167,11 +167,11 @@ class GroupedClusterView(ClusterView):
         lag = max(0, raft.commit - progress.match)
         # A new peer is not reported as current until its promotion to voter commits, because until then the group may
         # still need its previous members.
-        votes = peer in raft.state.members.at(raft.commit).voters
+        votes = peer in raft.state.members.members_at_index(raft.commit).voters
         return PeerInfo(peer, lag == 0 and votes and not offline, offline, now - progress.heard_at, lag)
 
     def ask(self, account: str, about: str, streams: list[str], reported: ReplyCallback) -> None:
-        self._leader_queries.ask(account, about, streams, reported, self._logs.now)
+        self._leader_queries.query_leaders(account, about, streams, reported, self._logs.now)
 
     def find(self, server: str) -> str:
         members = self._logs.groups[META].raft.members.everybody()
@@ -240,7 +240,7 @@ class GroupedClusterView(ClusterView):
             return table.CLUSTER_RESCUE.filled("raft: rescue quorum must be between 1 and current quorum")
         if meta.raft.leader:
             return table.CLUSTER_RESCUE.filled("raft: leader is known")
-        begin(meta, quorum, self._logs.now)
+        begin_quorum_override(meta, quorum, self._logs.now)
         return before
 
     def _choose_successor(self, group: Group, wish: Placement) -> ServerId | ApiError:
@@ -317,7 +317,7 @@ def _group_view(group: Group, logs: ClusterLogs, *, is_new: bool) -> GroupView:
     raft, now = group.raft, logs.now
     state = raft.state
     members = [_member_view(raft, peer, now) for peer in raft.peers if peer != raft.me]
-    is_voter = raft.me in raft.peers and raft.me in state.members.at(raft.commit).voters
+    is_voter = raft.me in raft.peers and raft.me in state.members.members_at_index(raft.commit).voters
     return GroupView(
         name=group.name,
         state=_STATES.get(raft.role, "CANDIDATE"),

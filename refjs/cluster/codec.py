@@ -81,7 +81,7 @@ class LastTarget:
         out.u64(_ROUTE)
         out.text(peer)
         out.text(account)
-        self.encoded = out.done()
+        self.encoded = out.to_bytes()
 
 
 def encode(message: PeerMessage, last_target: LastTarget | None = None) -> bytes:
@@ -127,7 +127,7 @@ def encode(message: PeerMessage, last_target: LastTarget | None = None) -> bytes
             _write_note(out, message)
         case _:
             assert_never(message)
-    return out.done()
+    return out.to_bytes()
 
 
 def encode_as_buffers(message: PeerMessage, last_target: LastTarget) -> list[bytes]:
@@ -139,7 +139,7 @@ def encode_as_buffers(message: PeerMessage, last_target: LastTarget) -> list[byt
     out.u64(_GROUP)
     out.text(message.group)
     out.u64(sum([len(piece) for piece in pieces]))
-    return [out.done(), *pieces]
+    return [out.to_bytes(), *pieces]
 
 
 def _write_server_message(
@@ -330,7 +330,7 @@ def _encode_routed(message: RouteTo, last_target: LastTarget) -> bytes:
     if message.queues:
         out = Writer()
         out.blobs(message.queues)
-        queues = out.done()
+        queues = out.to_bytes()
     return b"%b%b%b%b%b%b%b%b%b%b%b" % (
         last_target.encoded,
         varint(len(target)),
@@ -373,7 +373,7 @@ def _encode_with_origin(message: RouteTo, last_target: LastTarget) -> bytes:
         out.u64(_ROUTE_TRACED)
         out.text(message.traced.sender)
         out.blobs([encode(part) for part in message.traced.parts])
-    return out.done() + _encode_routed(message, last_target)
+    return out.to_bytes() + _encode_routed(message, last_target)
 
 
 def _read_after_prefix(reader: Reader, last_target: LastTarget) -> RouteTo:

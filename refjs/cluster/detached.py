@@ -131,7 +131,7 @@ class DetachedLogs(LocalLogs):
         )
         self.cluster.log(Level.WARN, f"{text}; they cannot be updated or deleted until the server rejoins its cluster")
         groups = {each.group for each in accepted}
-        others = [each.label for each in self.stored if each.group not in groups]
+        others = [each.log_label for each in self.stored if each.group not in groups]
         if others:
             more = f" and {len(others) - _NAMES_SHOWN} more" if len(others) > _NAMES_SHOWN else ""
             shown = ", ".join(others[:_NAMES_SHOWN])
@@ -179,7 +179,7 @@ def _assignment_histories(meta: Group) -> list[list[AssignStream]]:
         elif isinstance(entry, ReassignStream) and entry.update and entry.basis in (0, history[-1].revision):
             history.append(entry.applied_to(history[-1]))
         elif isinstance(entry, FinalizeStream) and entry.completes_move_of(history[-1]):
-            history.append(history[-1].finalized(entry.term))
+            history.append(history[-1].after_move(entry.term))
     return list(histories.values())
 
 
@@ -257,7 +257,7 @@ class DetachedMember:
             self._compaction.follow(group, jetstream)
             if group.raft.lags() or group.gives_back():
                 group.touch()
-            cluster.followed(group)
+            cluster.update_after_processing(group)
         if waiting:
             self._disk.sync_now()
         for group, ticket in waiting:

@@ -137,15 +137,15 @@ def refusal(reason: str) -> bytes:
 
 def encode_hello_update(hello: Hello) -> bytes:
     """Return the frame that carries this server's updated ``Hello``."""
-    return _framed(bytes((_HELLO_UPDATE,)) + hello.encode())
+    return _add_length_prefix(bytes((_HELLO_UPDATE,)) + hello.encode())
 
 
 def frame(message: PeerMessage) -> bytes:
     """Encode ``message`` as a frame."""
-    return _framed(codec.encode(message))
+    return _add_length_prefix(codec.encode(message))
 
 
-def _framed(content: bytes) -> bytes:
+def _add_length_prefix(content: bytes) -> bytes:
     return len(content).to_bytes(_HEAD, "big") + content
 
 

@@ -221,7 +221,7 @@ class Group:
         raft, bodies = self.raft, self.bodies
         # A log that starts with a full snapshot would keep a second copy of every message.
         past_max = NO_PAST if bodies.is_unused and self.has_others() else past_max
-        state = bodies.save(replica, raft.state.applied)
+        state = bodies.save_index_snapshot(replica, raft.state.applied)
         raft.compact(raft.state.applied, state, past_max, again=True)
         if raft.halted:
             raise DiskError(raft.halted)

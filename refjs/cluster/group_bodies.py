@@ -76,7 +76,7 @@ A stream that constantly adds and removes messages always has some unused space.
 
 
 def is_index_snapshot(state: bytes) -> bool:
-    """Return whether ``state`` is an index snapshot produced by ``GroupBodies.save``."""
+    """Return whether ``state`` is an index snapshot produced by ``GroupBodies.save_index_snapshot``."""
     return state.startswith(_INDEX_MARK)
 
 
@@ -112,7 +112,7 @@ class GroupBodies(BodyStore):
         self._checkpoints = f"{directory}/{CHECKPOINTS}"
         self._former_checkpoint = ""
         self._completed = 0
-        """The segment that the last call of ``save`` made from the Raft log file, or 0."""
+        """The segment that the last call of ``save_index_snapshot`` made from the Raft log file, or 0."""
         self.is_busy = False
         """Whether there are segments left to compress, or a full snapshot is being replaced step by step."""
         self.is_unused = False
@@ -148,7 +148,7 @@ class GroupBodies(BodyStore):
 
     def clear(self) -> None:
         """Reset the body store to an empty state."""
-        self.segments.resume(None, beside_log=True)
+        self.segments.start_segment(None, beside_log=True)
         self._reset_plans()
 
     def _reset_plans(self) -> None:
@@ -156,14 +156,14 @@ class GroupBodies(BodyStore):
         self._to_empty = []
 
     def restore(self, state: bytes, profile: Profile) -> Replica:
-        """Restore a replica from ``state``, which is an index snapshot from ``save`` or a full snapshot."""
+        """Restore a replica from ``state``, which is the result of ``save_index_snapshot`` or a full snapshot."""
         if not is_index_snapshot(state):
             self.clear()
             self.is_unused = True
             return Replica.restore(state, profile, self)
         index, usage = _split_index_snapshot(state)
         # Open the segment files before loading the index, because loading a damaged index writes to the segments.
-        self.segments.resume(usage, beside_log=True)
+        self.segments.start_segment(usage, beside_log=True)
         self._reset_plans()
         replica = Replica.from_index(index, profile, self)
         self.segments.logs.id_seqs = replica.stream.id_seqs()
@@ -200,7 +200,7 @@ class GroupBodies(BodyStore):
     def roll_back_to(self, state: bytes) -> None:
         """Undo all changes since ``state``, the latest snapshot. Without a snapshot, only release what was added."""
         if state:
-            self.segments.resume(_split_index_snapshot(state)[1], beside_log=True)
+            self.segments.start_segment(_split_index_snapshot(state)[1], beside_log=True)
         else:
             self.release_all()
 
@@ -211,7 +211,10 @@ class GroupBodies(BodyStore):
             self._disk.sync_now()
 
     def prepare_snapshot_step(self, replica: Replica) -> bool:
-        """Do one incremental step of preparing a snapshot. Return whether more steps should run before ``save``."""
+        """Do one incremental step of preparing a snapshot.
+
+        Return whether more steps should run before ``save_index_snapshot``.
+        """
         store = replica.stream.store
         if self._parts >= _PARTS_MAX:
             return False
@@ -225,7 +228,7 @@ class GroupBodies(BodyStore):
         )
         return self._emptied_to > 0
 
-    def save(self, replica: Replica, applied: int = 0) -> bytes:
+    def save_index_snapshot(self, replica: Replica, applied: int = 0) -> bytes:
         """Make the messages of ``replica`` durable, and return an index snapshot for the Raft log.
 
         The caller must compact the log up to the entry ``applied``, and then call ``finish_save``.
@@ -241,7 +244,7 @@ class GroupBodies(BodyStore):
         return state
 
     def save_download(self, store: MessageStore, encode: Callable[[], bytes], applied: int) -> bytes:
-        """Do the same as ``save`` for a snapshot from the leader. ``encode`` returns its checkpoint."""
+        """Do the same as ``save_index_snapshot`` for a snapshot from the leader. ``encode`` returns its checkpoint."""
         self.mark_for_erasure([])
         if self.check_room_to_erase(store):
             self.prepare_erasure(store)
@@ -252,18 +255,18 @@ class GroupBodies(BodyStore):
         segments, writer = self.segments, Writer()
         self._parts = self._sparse = self._emptied_to = self.room_awaited = 0
         paging.save_all(store)
-        self._completed = segments.logs.complete(applied, segments.usage)
+        self._completed = segments.logs.turn_log_into_segment(applied, segments.usage)
         number = segments.names.serial(segments.number)
-        segments.roll(b"", beside_log=True)
+        segments.roll_segment(b"", beside_log=True)
         writer.u64(_VERSION)
         writer.blob(encode())  # This writes the second copies of the index pages into the new segment.
         segments.write_usage(writer)
         if self.is_shared:
-            self.journal.discard()
+            self.journal.discard_unwritten()
         self.flush_journal()
         self._disk.sync_now()
         self.is_unused = False
-        state = _INDEX_MARK + writer.done()
+        state = _INDEX_MARK + writer.to_bytes()
         self.checkpoint_size = len(state)
         if self._headroom is not None:
             self._headroom.reserve_for_checkpoint(len(state))
@@ -273,8 +276,8 @@ class GroupBodies(BodyStore):
         return state
 
     def finish_save(self) -> None:
-        """Finish ``save`` after the snapshot has replaced the Raft log file."""
-        self.segments.trim(self._completed)
+        """Finish ``save_index_snapshot`` after the snapshot has replaced the Raft log file."""
+        self.segments.truncate_to_checkpoint(self._completed)
         self._remove_old_checkpoints()
         self._prune_journal()
 
@@ -377,7 +380,7 @@ class GroupBodies(BodyStore):
     def prepare_erasure(self, store: MessageStore) -> None:
         """Move all stored messages out of the stray log entries.
 
-        The caller must then write a snapshot with ``save``, and call ``finish_erasure``.
+        The caller must then write a snapshot with ``save_index_snapshot``, and call ``finish_erasure``.
         """
         for seq in find_messages_to_move(store, self.segments):
             if not compaction.move_body(store, seq):  # The record is damaged, but may still show the message.
@@ -409,12 +412,12 @@ class GroupBodies(BodyStore):
         # A log file that starts with a full snapshot holds a copy of each message, so it must not be kept.
         if self._log is not None and not self.is_unused:
             self._ensure_initialized()
-            location = self.segments.logs.locate(self._log, committed.index, self.segments.usage)
+            location = self.segments.logs.locate_entry(self._log, committed.index, self.segments.usage)
             set_locations(entry, location, data_offset(committed), shares=shares)
 
     def copy(self, location: int, label: bytes = b"") -> int:
         body, origin = self.stream_bodies.read_with_origin(location)
-        return self.put(body, origin, label)
+        return self.store_body(body, origin, label)
 
     def add_stray(self, location: int) -> None:
         self.stream_bodies.add_stray(location)
@@ -437,7 +440,7 @@ class GroupBodies(BodyStore):
             each for each in self.journal.first_indexes() if log is not None and log.salt_for_first_index(each) == salt
         ]
         facts, codec = self.journal.read(firsts[0]) if firsts else {}, GroupCodec()
-        for record, index, data in self.segments.records(number):
+        for record, index, data in self.segments.read_records(number):
             fact = facts.get(index)
             if fact is not None and fact.after > fact.before:
                 committed = decode_entry(data)
@@ -448,9 +451,9 @@ class GroupBodies(BodyStore):
                     found[fact.after] = survivor_of(message, message.location)
         return found
 
-    def put(self, data: bytes, origin: int = 0, label: bytes = b"") -> int:
+    def store_body(self, data: bytes, origin: int = 0, label: bytes = b"") -> int:
         self._ensure_initialized()
-        location = self.stream_bodies.put(data, origin, label)
+        location = self.stream_bodies.store_body(data, origin, label)
         if self.segments.buffered_bytes > _GATHERED_MAX:
             self.segments.flush()
         return location
@@ -493,7 +496,9 @@ def open_raft_log_file(disk: Disk, group: str, keys: Keyring) -> EncryptedFile:
             return None
         for name in disk.list(f"{group}/past/"):
             disk.remove(name)
-        return encode_snapshot(Snapshot(snapshot.index, snapshot.term, snapshot.members, new.save(replica)))
+        return encode_snapshot(
+            Snapshot(snapshot.index, snapshot.term, snapshot.members, new.save_index_snapshot(replica))
+        )
 
     return EncryptedFile(disk, keys, group, stem=f"{group}/log", moved=moved)
 

@@ -104,7 +104,7 @@ class Handovers:
             departure.successor = successor
         elif scope is not None and group.raft.leads() and self._all_understand(others):
             self._departures[group.name] = _Departure(group, successor, others, now)
-            self._pause(group.name, scope)
+            self._pause_input(group.name, scope)
             self._send_notice(others, HandoverNotice(self._roster.me, HandoverStage.PAUSE, group.name, scope))
         else:
             group.raft.transfer(successor, now)
@@ -113,7 +113,7 @@ class Handovers:
     def receive(self, notice: HandoverNotice) -> None:
         """Handle another server's part of a handover."""
         if notice.stage is HandoverStage.PAUSE:
-            self._pause(notice.group, notice.scope)
+            self._pause_input(notice.group, notice.scope)
             self._send_notice([notice.sender], HandoverNotice(self._roster.me, HandoverStage.PAUSED, notice.group))
         elif notice.stage is HandoverStage.RESUME:
             self._resume_group(notice.group, notice.sender)
@@ -144,7 +144,7 @@ class Handovers:
             elif now >= until or self.input.is_full():
                 self._resume_group(name)
         is_due = self._has_resumed or now >= self.pulls.retry_at
-        if is_due and self.pulls.orphans and self.pulls.resend_orphaned_pulls(now, self.input.covers):
+        if is_due and self.pulls.orphans and self.pulls.resend_orphaned_pulls(now, self.input.is_subject_paused):
             has_work = True
             self._broker.engine.router.deliver_posts()  # These requests are older than the delayed input.
         if self._has_resumed:
@@ -163,7 +163,7 @@ class Handovers:
         """Process all delayed input, because this server is about to stop."""
         for name in list(self._paused_until):
             self._resume_group(name)
-        self.pulls.resend_orphaned_pulls(now, self.input.covers)
+        self.pulls.resend_orphaned_pulls(now, self.input.is_subject_paused)
         self.pulls.end_orphaned_pulls()
         self.input.release(now)
 
@@ -200,14 +200,14 @@ class Handovers:
     def _transfer_sessions(self, group: Group, successor: ServerId, now: Nanos) -> None:
         """Send the pins and fast batches to the successor, and hold the pull requests until there is a next leader."""
         host = self._host_of(group)
-        if host is None or not host.leading or not self._roster.understands(successor, Capability.SESSIONS):
+        if host is None or not host.leading or not self._roster.has_capability(successor, Capability.SESSIONS):
             return
         for subject, request in take_pull_requests(host):
-            self.pulls.repeat(host.account, subject, request, now)
+            self.pulls.queue_until_leader(host.account, subject, request, now)
         writer = Writer()
         writer.u64(group.raft.last_index)
         write_sessions(host, writer)
-        self._sessions[group.name] = writer.done()  # This server continues if the transfer fails.
+        self._sessions[group.name] = writer.to_bytes()  # This server continues if the transfer fails.
         self._logs.send(successor, group, Topic.SESSIONS, self._sessions[group.name])
 
     def _adopt_sessions(self, group: Group) -> bool:
@@ -248,7 +248,7 @@ class Handovers:
         literal = [name.encode() for name in names if is_valid_literal(name.encode())]
         return HandoverScope(host.account.name, literal, [subject.encode() for subject in config.subjects])
 
-    def _pause(self, group: str, scope: HandoverScope) -> None:
+    def _pause_input(self, group: str, scope: HandoverScope) -> None:
         self._paused_until[group] = self._logs.now + PAUSE_TIMEOUT
         self.input.pause(group, scope)
         self.is_active = True
@@ -259,7 +259,7 @@ class Handovers:
             self.pulls.record_new_leader(scope.account, scope.streams[0], leader)
         self._sessions.pop(group, None)
         if self._paused_until.pop(group, None) is not None:
-            self.input.resume(group)
+            self.input.unpause_group(group)
             self._has_resumed = True
 
     def _announce_resume(self, group: str, now: Nanos) -> None:
@@ -272,7 +272,7 @@ class Handovers:
         return [each for each in self._roster.others if self._roster.is_online(each, self._logs.now)]
 
     def _all_understand(self, servers: list[ServerId]) -> bool:
-        return all(self._roster.understands(each, Capability.HANDOVER) for each in servers)
+        return all(self._roster.has_capability(each, Capability.HANDOVER) for each in servers)
 
     def _send_notice(self, servers: list[ServerId], notice: HandoverNotice) -> None:
         self._outgoing += [SendPeer(each, notice) for each in servers]

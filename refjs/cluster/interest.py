@@ -193,13 +193,13 @@ class ClusterInterest(AccountWatcher):
         for other, peer in self._peers.items():
             with_leaves = peer.reads_leaves and bool(self._leaf_counts)
             if with_leaves not in messages:
-                messages[with_leaves] = self._changes(advertised, with_leaves=with_leaves)
+                messages[with_leaves] = self._build_update(advertised, with_leaves=with_leaves)
             self._advertised.append(SendPeer(other, messages[with_leaves]))
 
-    def _changes(self, advertised: dict[Key, bool], *, with_leaves: bool) -> PeerMessage:
+    def _build_update(self, advertised: dict[Key, bool], *, with_leaves: bool) -> PeerMessage:
         if self._version == 1:  # this is the first update since this server started
             return self._build_snapshot(with_leaves=with_leaves)
-        added = [self._interest(key, with_leaves=with_leaves) for key, began in advertised.items() if began]
+        added = [self._advertised_interest(key, with_leaves=with_leaves) for key, began in advertised.items() if began]
         removed = [PeerInterest(*key) for key, began in advertised.items() if not began]
         return InterestUpdate(self._me, self._birth, self._version, added, removed)
 
@@ -251,10 +251,10 @@ class ClusterInterest(AccountWatcher):
         self._advertised.append(SendPeer(server, self._build_snapshot(with_leaves=self._peers[server].reads_leaves)))
 
     def _build_snapshot(self, *, with_leaves: bool) -> InterestSnapshot:
-        interest = [self._interest(key, with_leaves=with_leaves) for key in self._counts]
+        interest = [self._advertised_interest(key, with_leaves=with_leaves) for key in self._counts]
         return InterestSnapshot(self._me, self._birth, self._version, interest)
 
-    def _interest(self, key: Key, *, with_leaves: bool) -> PeerInterest:
+    def _advertised_interest(self, key: Key, *, with_leaves: bool) -> PeerInterest:
         """Return the interest to advertise for ``key``. A queue group's interest includes its member count."""
         name, subject, queue = key
         count = self._counts[key]

@@ -43,7 +43,7 @@ class _Question:
         self.callback = callback
         self.timer = timer
 
-    def take(self, known: list[tuple[str, bytes]]) -> bool:
+    def record_responses(self, known: list[tuple[str, bytes]]) -> bool:
         """Record the responses in ``known``. Return whether every stream has now responded."""
         for stream, text in known:
             if stream in self.awaited:
@@ -74,7 +74,7 @@ class LeaderQueries:
         self._open: dict[int, _Question] = {}
         self._on_reply = callback
 
-    def ask(self, account: str, about: str, streams: list[str], callback: ReplyCallback, now: Nanos) -> None:
+    def query_leaders(self, account: str, about: str, streams: list[str], callback: ReplyCallback, now: Nanos) -> None:
         """Query this server and then all other servers about ``streams``.
 
         The query is dropped if too many queries are already pending.
@@ -94,7 +94,7 @@ class LeaderQueries:
     def _attempt_query(self, number: int, now: Nanos) -> None:
         question = self._open[number]
         query = question.query
-        if now >= question.deadline or question.take(self._known(query.account, query.about)):
+        if now >= question.deadline or question.record_responses(self._known(query.account, query.about)):
             self._finish_query(number)
             return
         self._on_reply += [SendPeer(other, query) for other in self._roster.others]
@@ -110,7 +110,7 @@ class LeaderQueries:
         question = self._open.get(message.number)
         if question is None:
             return
-        if question.take(message.known):
+        if question.record_responses(message.known):
             self._finish_query(message.number)
         elif message.sender in question.silent:
             del question.silent[message.sender]

@@ -84,7 +84,7 @@ class EarlyVotes:
     def __init__(self) -> None:
         self._waiting: dict[str, dict[ServerId, RequestVote]] = {}
 
-    def leave(self, group: str, message: Message) -> None:
+    def buffer_vote_request(self, group: str, message: Message) -> None:
         """Buffer ``message`` for ``group`` if the message is a vote request."""
         if not isinstance(message, RequestVote):
             return
@@ -92,7 +92,7 @@ class EarlyVotes:
             del self._waiting[next(iter(self._waiting))]
         self._waiting.setdefault(group, {})[message.source] = message
 
-    def take(self, group: str) -> list[RequestVote]:
+    def pop_vote_requests(self, group: str) -> list[RequestVote]:
         """Return and clear the buffered vote requests for ``group``."""
         return list(self._waiting.pop(group, {}).values()) if self._waiting else []
 
@@ -191,7 +191,9 @@ class ClusterLogs(Logs):
 
         The server tries to open the stream's files again at the next restart.
         """
-        text = f"JetStream stream {assignment.label} is offline on this server because its files are unusable: {error}"
+        text = (
+            f"JetStream stream {assignment.log_label} is offline on this server because its files are unusable: {error}"
+        )
         self.log(Level.ERROR, text)
         return ClosedLog(open_error_text(error), hidden=True)
 
@@ -313,7 +315,7 @@ class ClusterLogs(Logs):
 
     def send(self, peer: ServerId, group: Group, topic: Topic, body: bytes) -> None:
         """Send a note to another replica of ``group``, if that server can read it."""
-        if self._roster.understands(peer, Capability.REPLICA_NOTES):
+        if self._roster.has_capability(peer, Capability.REPLICA_NOTES):
             self._roster.send(peer, ReplicaNote(self._options.me, group.name, topic.value, body))
 
     def receive_replica_note(self, note: ReplicaNote) -> None:
@@ -335,7 +337,7 @@ class ClusterLogs(Logs):
                 adjusted.append(message)
             if transfer is None or not is_announced or not isinstance(message, (AppendEntries, InstallSnapshot)):
                 continue
-            if self._roster.understands(message.target, Capability.REPLICA_NOTES):
+            if self._roster.has_capability(message.target, Capability.REPLICA_NOTES):
                 adjusted.append(InstallSnapshot(message.source, message.target, group.raft.term, transfer.snapshot))
             elif not self.can_exchange_notes(group):
                 group.raft.cancel_snapshot(transfer.snapshot.index)
@@ -372,7 +374,7 @@ class ClusterLogs(Logs):
         if self._should_ignore_server(message.group, group, message.message.source):
             return
         if group is None or not group.raft.state.open:
-            self._early_votes.leave(message.group, message.message)
+            self._early_votes.buffer_vote_request(message.group, message.message)
         elif isinstance(message.message, InstallSnapshot) and _is_snapshot_offer(message.message):
             known = group.work.offer
             if known is None or known.term <= message.message.term:
@@ -413,7 +415,7 @@ class ClusterLogs(Logs):
     def on_group_synced(self, group: Group, ticket: int) -> None:
         """Report a completed fsync to a group, and deliver any vote requests that were buffered for the group."""
         group.raft.synced(ticket, self.now)
-        for request in self._early_votes.take(group.name):
+        for request in self._early_votes.pop_vote_requests(group.name):
             group.raft.step(request, self.now)
         group.touch_if_changed()
 
@@ -469,7 +471,7 @@ class ClusterLogs(Logs):
         group.touch()
         return group
 
-    def followed(self, group: Group) -> None:
+    def update_after_processing(self, group: Group) -> None:
         """Update a group's leadership times, timer and fault status after the group was processed."""
         if group.dropped:
             return

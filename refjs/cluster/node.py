@@ -183,7 +183,7 @@ class Node:
         if self._handovers.is_active:
             self._handle_during_handover(event, now)
         else:
-            self._take(event, now)
+            self._handle_event(event, now)
         if now >= self._logs.timers.quiet_until:
             self._logs.timers.fire_due(now)
         is_status_due = now >= self._roster.send_at
@@ -240,7 +240,7 @@ class Node:
         of_timers = min(self.broker.engine.timers.earliest_deadline(), self._logs.timers.earliest_deadline())
         return min(of_peers, of_timers)
 
-    def _take(self, event: NodeEvent, now: Nanos) -> None:
+    def _handle_event(self, event: NodeEvent, now: Nanos) -> None:
         if isinstance(event, PeerReceived):  # under mypyc, isinstance is faster than a match statement
             self.broker.begin(now)
             self._receive_peer_message(event.message, now)
@@ -263,11 +263,11 @@ class Node:
     def _handle_during_handover(self, event: NodeEvent, now: Nanos) -> None:
         self.broker.begin(now)
         if isinstance(event, (Received, LeafReceived, ConnectionClosed)):
-            self._handovers.input.take(event, now)
+            self._handovers.input.process_or_delay(event, now)
             return
         if isinstance(event, Stopping):
             self._handovers.flush_paused_input(now)
-        self._take(event, now)
+        self._handle_event(event, now)
 
     def _handle_rare_event(self, event: RareEvent | PeerEvent, now: Nanos) -> None:
         match event:
@@ -295,7 +295,9 @@ class Node:
             case PeerFound():
                 self._interest.found(event.peer, event.capabilities)  # the snapshot must precede all other messages
                 self._roster.found(event.peer, event.capabilities)
-                self._accounts.lost(event.peer)  # the server may have restarted, so its next status starts afresh
+                self._accounts.mark_peer_offline(
+                    event.peer
+                )  # the server may have restarted, so its next status starts afresh
                 for group in self._logs.groups.values():
                     group.raft.find(event.peer, group.turn(), now)
                     group.touch()
@@ -304,7 +306,7 @@ class Node:
             case ClusterBootstrapped():
                 self._bootstrap_meta_group(event.members, now)
             case Retiring():
-                self._retire()
+                self._begin_lame_duck_handover()
             case _:
                 assert_never(event)
 
@@ -315,9 +317,9 @@ class Node:
         """
         self.broker.take(event, now)
         if event.announcement.lame_duck:
-            self._retire()
+            self._begin_lame_duck_handover()
 
-    def _retire(self) -> None:
+    def _begin_lame_duck_handover(self) -> None:
         """Transfer leadership of all groups if possible, and stop accepting new streams."""
         self._is_retiring = True
         self._transfer_leaderships()
@@ -341,7 +343,7 @@ class Node:
             self._accounts.load_advertised(message)
         elif isinstance(message, ServerStatus):
             self._roster.receive(message, now)
-            self._accounts.heard(message.sender)
+            self._accounts.mark_peer_online(message.sender)
         elif isinstance(message, AccountNote):
             self._accounts.receive(message)
         elif isinstance(message, ReplicaNote):
@@ -377,7 +379,7 @@ class Node:
         if limits is not None:
             is_snapshot = isinstance(received.message, InstallSnapshot) and limits.quota.disk.is_measured
             if is_snapshot or limits.quota.bounds_bytes or limits.quota.disk.is_low or limits.backlogs:
-                admitted = limits.admit(received)
+                admitted = limits.trim_to_free_space(received)
         if admitted is None:
             return
         self._logs.receive_raft_message(admitted)
@@ -397,9 +399,9 @@ class Node:
 
     def _on_peer_lost(self, peer: ServerId, now: Nanos) -> None:
         """Stop routing to an unreachable server, and trigger elections in the groups that it led."""
-        self._roster.lost(peer)
+        self._roster.mark_offline(peer)
         self._interest.lost(peer)
-        self._accounts.lost(peer)
+        self._accounts.mark_peer_offline(peer)
         self._report_peer_loss(peer)
 
     def _report_peer_loss(self, peer: ServerId) -> None:
@@ -479,7 +481,7 @@ class Node:
         if group.wanted and group.has_changes and group.raft.leads():
             group.touch()  # the applied entries may allow the membership change to continue
         led_before = group.led_since
-        self._logs.followed(group)
+        self._logs.update_after_processing(group)
         if group.name == META:
             self._accounts.load_stream_owners()
             self._membership_manager.record_committed_members(group)

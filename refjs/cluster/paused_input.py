@@ -44,7 +44,7 @@ class _PausedStreams:
         self.names: Interest[str] = Interest()
         self.subjects: Interest[str] = Interest()
 
-    def covers(self, subject: Subject) -> bool:
+    def is_subject_paused(self, subject: Subject) -> bool:
         """Return whether a paused stream stores ``subject``, or a JetStream subject names a paused stream."""
         if self.subjects.has_interest(subject):
             return True
@@ -67,7 +67,7 @@ class PausedInput:
 
     def pause(self, group: str, scope: HandoverScope) -> None:
         """Start delaying the messages in ``scope``."""
-        self.resume(group)
+        self.unpause_group(group)
         self._scopes[group] = scope
         if not scope.account:
             self._is_meta_paused = True
@@ -83,7 +83,7 @@ class PausedInput:
         """Return the account, streams and subjects that are paused for ``group``, or None if it is not paused."""
         return self._scopes.get(group)
 
-    def resume(self, group: str) -> None:
+    def unpause_group(self, group: str) -> None:
         """Stop delaying the messages for ``group``. The input that already waits is processed by ``release``."""
         scope = self._scopes.pop(group, None)
         if scope is None:
@@ -104,7 +104,7 @@ class PausedInput:
         """Return whether too much input is waiting."""
         return self._size > BYTES_MAX
 
-    def take(self, event: Input, now: Nanos) -> None:
+    def process_or_delay(self, event: Input, now: Nanos) -> None:
         """Pass ``event`` to the broker, except for the part that must wait."""
         waiting = self._waiting.get(event.conn)
         rest = event if waiting is not None else self._forward_until_paused(event, now)
@@ -170,20 +170,20 @@ class PausedInput:
             subject = account.mappings.apply(subject, self._rng)
         if self._is_meta_paused and subject.startswith(_API) and not subject.startswith(_NOT_FOR_META):
             return True
-        if self.covers(account.name, subject):
+        if self.is_subject_paused(account.name, subject):
             return True
         cross_account = account.route(subject).cross_account
         if cross_account is None:
             return False
-        if any(self.covers(each.name, each.subject) for each in cross_account.accounts):
+        if any(self.is_subject_paused(each.name, each.subject) for each in cross_account.accounts):
             return True
         imports = [each for each in account.config.service_imports if matches(local_service_subject(each), subject)]
         return any(self._may_reach_paused_group(each.account, each.subject.encode()) for each in imports)
 
-    def covers(self, account: str, subject: Subject) -> bool:
+    def is_subject_paused(self, account: str, subject: Subject) -> bool:
         """Return whether ``subject`` addresses a paused stream of ``account``."""
         paused = self._accounts.get(account)
-        return paused is not None and paused.covers(subject)
+        return paused is not None and paused.is_subject_paused(subject)
 
     def _may_reach_paused_group(self, account: str, pattern: Subject) -> bool:
         """Return whether a request through the imported service ``pattern`` of ``account`` may reach a paused group."""

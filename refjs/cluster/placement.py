@@ -99,7 +99,9 @@ def choose(
     if len(candidates) < config.num_replicas:
         return _Reasons().error()
     reasons = _Reasons()
-    fit = [each for each in candidates if _fits(each, config, reasons, spread, has_it=each.server in keep)]
+    fit = [
+        each for each in candidates if _satisfies_constraints(each, config, reasons, spread, has_it=each.server in keep)
+    ]
     positions = {server: index for index, server in enumerate(keep)}
     shrinks = len(keep) > config.num_replicas  # when scaling down, drop offline servers first
     preferred = spread.preferred.get(config.name, [])
@@ -166,7 +168,9 @@ def unique_tag_of(each: Candidate, spread: Spread) -> str:
     return next((tag.lower() for tag in tags if tag.lower().startswith(spread.unique_tag)), "")
 
 
-def _fits(candidate: Candidate, config: StreamConfig, reasons: _Reasons, spread: Spread, *, has_it: bool) -> bool:
+def _satisfies_constraints(
+    candidate: Candidate, config: StreamConfig, reasons: _Reasons, spread: Spread, *, has_it: bool
+) -> bool:
     """Return whether a server satisfies the stream's constraints. If not, record the reason in ``reasons``."""
     status = candidate.status
     if status is None:

@@ -175,18 +175,18 @@ class PullRecovery:
         for inbox in list(self.inboxes.values()):
             for request, leader in inbox.requests:
                 if leader == server:
-                    self.repeat(inbox.account, inbox.subject, request, now)
+                    self.queue_until_leader(inbox.account, inbox.subject, request, now)
             inbox.requests = deque([each for each in inbox.requests if each[1] != server])
             if not inbox.requests:
                 self._forget_inbox(inbox)
         jetstream = self._broker.jetstream
-        if jetstream is not None and self._roster.understands(server, Capability.SESSIONS):
+        if jetstream is not None and self._roster.has_capability(server, Capability.SESSIONS):
             for streams in jetstream.streams.values():
                 for host in streams.hosts.values():
                     for consumer in host.consumers.values():
                         consumer.service.waiting()  # This drops the requests whose inbox has no subscriber.
 
-    def repeat(self, account: Account, subject: Subject, request: PullRequest, now: Nanos) -> None:
+    def queue_until_leader(self, account: Account, subject: Subject, request: PullRequest, now: Nanos) -> None:
         """Queue the remainder of ``request`` until its consumer has a leader."""
         self.orphans.append(_Orphan(account, subject, request, now + ELECTION_WAIT))
         self.retry_at = self._orphaned_at = now
@@ -204,7 +204,7 @@ class PullRecovery:
             if is_paused(account.name, orphan.subject):
                 orphan.until = max(orphan.until, self.retry_at + ELECTION_WAIT // 2)
                 self.orphans.append(orphan)
-            elif len(leaders) == 1 and (not leaders[0] or self._roster.understands(leaders[0], Capability.SESSIONS)):
+            elif len(leaders) == 1 and (not leaders[0] or self._roster.has_capability(leaders[0], Capability.SESSIONS)):
                 message = Message(
                     orphan.subject, reply, len(REPEATED), REPEATED + encode_remaining_request(orphan.request, now)
                 )

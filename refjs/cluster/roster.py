@@ -48,7 +48,7 @@ class Roster:
             self._capabilities[server] = capabilities
             self._last_sent.append(SendPeer(server, self._describe()))
 
-    def lost(self, server: ServerId) -> None:
+    def mark_offline(self, server: ServerId) -> None:
         """Mark an unreachable server as offline immediately."""
         self._heard.pop(server, None)
 
@@ -74,14 +74,14 @@ class Roster:
         """Return the latest status of ``server``, or None if it has never reported a status."""
         return self._describe() if server == self.me else self._statuses.get(server)
 
-    def understands(self, server: str, capability: Capability) -> bool:
+    def has_capability(self, server: str, capability: Capability) -> bool:
         """Return whether ``server`` announced ``capability`` when it last connected to this server."""
         announced = self._capabilities.get(server)
         return announced is not None and capability in announced
 
     def lacks_capability(self, server: str, capability: Capability) -> bool:
         """Return whether ``server`` has connected to this server without announcing ``capability``."""
-        return server in self._capabilities and not self.understands(server, capability)
+        return server in self._capabilities and not self.has_capability(server, capability)
 
     def heard_at(self, server: ServerId) -> Nanos:
         """Return the time of the last status message from ``server``, or 0 if none is recorded."""

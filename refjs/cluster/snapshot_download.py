@@ -73,7 +73,7 @@ def send_snapshot_part(logs: ClusterLogs, group: Group, host: StreamHost, note: 
     size, writer = config.snapshot_part * config.snapshot_window, Writer()
     writer.blob(note.body)
     writer.encoded(source.read_part(Position(held, seq, offset), size, partial(read_body_or_repair, logs, group, host)))
-    logs.send(note.sender, group, Topic.PART, writer.done())
+    logs.send(note.sender, group, Topic.PART, writer.to_bytes())
 
 
 def drop_snapshots(group: Group, now: Nanos = 0) -> None:
@@ -83,7 +83,7 @@ def drop_snapshots(group: Group, now: Nanos = 0) -> None:
         if not now or index not in in_flight or now - read_at > _IDLE_MAX:
             del work.sources[index]
             if not work.sources:
-                group.bodies.segments.usage.unpin()
+                group.bodies.segments.usage.allow_deletion()
             if not now and index in in_flight:
                 work.wants_source = True
                 group.raft.cancel_snapshot(index)
@@ -145,7 +145,7 @@ def _begin_download(group: Group, host: StreamHost, *, reuses_messages: bool) ->
 def _encode_part_request(offer: InstallSnapshot, download: Download) -> bytes:
     writer = Writer()
     writer.u64s([offer.term, offer.snapshot.index, *download.builder.position])
-    return writer.done()
+    return writer.to_bytes()
 
 
 def _find_own_body(
@@ -166,7 +166,7 @@ def receive_snapshot_part(logs: ClusterLogs, group: Group, host: StreamHost, not
     builder, bodies = download.builder, group.bodies
     download.ask_at, download.patience = 0, _PATIENCE_MIN
     try:
-        builder.apply_part(reader.rest(), partial(_find_own_body, logs, group, host, download.survivors))
+        builder.apply_part(reader.read_remaining(), partial(_find_own_body, logs, group, host, download.survivors))
         bodies.rotate_segment_if_full()
         if not builder.is_complete:
             return

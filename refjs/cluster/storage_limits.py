@@ -70,9 +70,12 @@ class StorageLimits:
         self._jetstream = jetstream
         self.quota: ServerQuota = jetstream.server_quota
         self.backlogs: dict[str, _Backlog] = {}
-        """The streams that are behind. Without any, only snapshots must pass ``admit`` while there is space."""
+        """The streams that are behind.
 
-    def admit(self, received: GroupMessage) -> GroupMessage | None:
+        Without any, only snapshots must pass ``trim_to_free_space`` while there is space.
+        """
+
+    def trim_to_free_space(self, received: GroupMessage) -> GroupMessage | None:
         """Return the part of a Raft message that the server has room for, or None to ignore the message."""
         message, group = received.message, self._logs.groups.get(received.group)
         host = self._jetstream.host_of(received.group)

@@ -54,7 +54,7 @@ def access_of(url: str) -> Access:
             raise TargetError("Use only one login: a password, a token, an nkey or a credentials file.")
         login, sign = _read_key_credentials(files[0], needs_jwt="creds" in options)
     tls = _tls_context(options) if _uses_tls(parts, options) else None
-    return Access(tuple(_address(url, host) for host in hosts), login, sign, tls, "tls_first" in options)
+    return Access(tuple(_parse_address(url, host) for host in hosts), login, sign, tls, "tls_first" in options)
 
 
 def parse_url(url: str) -> Address:
@@ -107,7 +107,7 @@ def _split_target(url: str) -> tuple[SplitResult, list[str]]:
     return merged, [host for each in urls for host in each.netloc.rpartition("@")[2].split(",")]
 
 
-def _address(url: str, text: str) -> Address:
+def _parse_address(url: str, text: str) -> Address:
     try:
         parts = urlsplit(f"//{text}")
         host, port = parts.hostname, parts.port

@@ -93,7 +93,7 @@ def load(folder: Path) -> dict[str, Requirement]:
     """
     rules: dict[str, Requirement] = {}
     for path in sorted(folder.glob("*.md")):
-        for rule in parse(path.read_text(encoding="utf-8"), path.name):
+        for rule in parse_rules(path.read_text(encoding="utf-8"), path.name):
             if rule.id in rules:
                 raise CatalogueError(f"{rule.id} is defined in {rules[rule.id].file} and again in {path.name}")
             rules[rule.id] = rule
@@ -102,7 +102,7 @@ def load(folder: Path) -> dict[str, Requirement]:
     return rules
 
 
-def parse(text: str, file: str) -> list[Requirement]:
+def parse_rules(text: str, file: str) -> list[Requirement]:
     """Return the rules in the text of one catalogue file, in order."""
     rules: list[Requirement] = []
     section, general_source = "", ""

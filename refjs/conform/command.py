@@ -22,13 +22,13 @@ from refjs.conform.check_server import IN_PROCESS, check_server, detect_server_l
 from refjs.conform.flags import URL_HELP, add_shared_flags, target_url_from_args
 from refjs.conform.hunting import command as hunting_command
 from refjs.conform.hunting import trace_command
-from refjs.conform.hunting.confirmation import confirmed
-from refjs.conform.internal_error import INTERNAL_ERROR, InternalError, recorded
+from refjs.conform.hunting.confirmation import reproduce_findings
+from refjs.conform.internal_error import INTERNAL_ERROR, InternalError, recording_errors
 from refjs.conform.levels import level_of_vector
 from refjs.conform.limits import MAX_JOBS, bounded_int_parser
 from refjs.conform.link import TargetError
 from refjs.conform.redaction import Secrets, redact_arguments, redact_url
-from refjs.conform.releases import named
+from refjs.conform.releases import parse_release
 from refjs.conform.report import counted
 from refjs.conform.reports import baseline, failures, generated
 from refjs.conform.reports.as_vector import stable_vector_id
@@ -170,7 +170,7 @@ def run(args: argparse.Namespace) -> int:
     """Run a parsed ``refjs conform`` command and return the exit code."""
     commands: Mapping[str, Callable[[argparse.Namespace, Console], int]] = {
         "run": _run_vectors,
-        "compare": _compare,
+        "compare": _compare_servers,
         "export": _export_vectors,
         "validate": _validate_files,
         "trace": trace_command.run,
@@ -193,7 +193,9 @@ def run(args: argparse.Namespace) -> int:
         return _print_error(f"{error.filename or 'System error'}: {error.strerror or error}.", WRONG_USAGE)
     except Exception as error:  # noqa: BLE001 (exit code 1 would look like a failed vector)
         failed = InternalError.of(f"running {args.conform_command}", error)
-        secrets = Secrets.of(getattr(args, "url", None) or getattr(args, "against", None), getattr(args, "start", None))
+        secrets = Secrets.from_target(
+            getattr(args, "url", None) or getattr(args, "against", None), getattr(args, "start", None)
+        )
         return _print_error(
             secrets.redact(f"{failed} It occurred in {failed.stack.rpartition(' > ')[2]}."), INTERNAL_ERROR
         )
@@ -226,10 +228,12 @@ def _run_vectors(args: argparse.Namespace, console: Console) -> int:
         survey = _survey_server(args, excused)
         profile = profile_of_release(survey.profile.checked_as)
         written, decided = survey.split(written)
-        cases = _cases(args, profile, survey.selection)
-        _check_selection(args, [*decided, *written, *cases], " that applies to this server" * survey.selection.is_empty)
+        cases = _select_cases(args, profile, survey.tests_worth_running)
+        _check_selection(
+            args, [*decided, *written, *cases], " that applies to this server" * survey.tests_worth_running.is_empty
+        )
         progress.update(description="Running vectors", total=len(written) + len(cases))
-        with generated.writing(cases, profile) as (entries, by_id):
+        with generated.converting_in_background(cases, profile) as (entries, by_id):
             verdicts = check_server(
                 args.url,
                 written,
@@ -240,12 +244,12 @@ def _run_vectors(args: argparse.Namespace, console: Console) -> int:
                 more=survey.runnable_vectors(entries),
                 on_done=progress.advance,
             )
-        verdicts = survey.completed(verdicts, decided)
+        verdicts = survey.merge_outcomes(verdicts, decided)
         progress.update(description="Grouping failures")
         results = Results(url=args.url, start=args.start, jobs=args.jobs, verdicts=verdicts)
-        with recorded(results.errors, "reading the failures"):
+        with recording_errors(results.errors, "reading the failures"):
             results.failures += failures.of_vectors(verdicts, by_id)
-    code = write_reports(args, results, console, confirmed)
+    code = write_reports(args, results, console, reproduce_findings)
     if verdicts.lost:
         missed = counted(sum(each.reason == LOST for each in verdicts.outcomes), "vector")
         return _print_error(f"The server became unreachable, so {missed} did not run. {verdicts.lost}", UNREACHABLE)
@@ -256,7 +260,7 @@ def _list_vectors(args: argparse.Namespace, console: Console) -> int:
     with Progress("Listing vectors"):
         written = corpus.choose(corpus.read(args.file), args.vector, args.requirement)
         written = [each for each in written if not args.level or level_of_vector(each.vector) in args.level]
-        cases = _cases(args, DEFAULT, Selection(wanted=frozenset(args.level)))
+        cases = _select_cases(args, DEFAULT, Selection(wanted=frozenset(args.level)))
         lines = [f"{each.vector.id:18} {each.path:40} {each.vector.title}" for each in written]
         lines += [f"{stable_vector_id(case):18} {case.name:40} {case.title}" for case in cases]
     _check_selection(args, lines)
@@ -277,12 +281,12 @@ def _survey_server(args: argparse.Namespace, excused: Mapping[str, str]) -> Surv
 
 def _parse_release(text: str) -> Profile:
     try:
-        return profile_of_release(named(text))
+        return profile_of_release(parse_release(text))
     except ValueError as error:
         raise UsageError(f"{error}.") from error
 
 
-def _cases(args: argparse.Namespace, profile: Profile, selection: Selection) -> list[Case]:
+def _select_cases(args: argparse.Namespace, profile: Profile, selection: Selection) -> list[Case]:
     """Return the generated test cases that the command-line options select.
 
     The expected results of generated cases come from refjs, so running them against the in-process refjs broker proves
@@ -312,7 +316,7 @@ def _export_vectors(args: argparse.Namespace, console: Console) -> int:
     return MET
 
 
-def _compare(args: argparse.Namespace, console: Console) -> int:
+def _compare_servers(args: argparse.Namespace, console: Console) -> int:
     entries = _select_vectors(args)
     targets = [_split_name_and_url(argument) for argument in args.urls]
 

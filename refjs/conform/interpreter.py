@@ -62,7 +62,7 @@ from refjs.conform.vector import (
     Vector,
     Wait,
     check_step_size,
-    duration,
+    parse_duration,
 )
 from refjs.lazy_dataclass import dataclass
 from refjs.types.units import MILLISECOND, SECOND, Nanos
@@ -320,7 +320,7 @@ class VectorRun:
                 if step.peer:
                     self._await_route(step.on, step.peer)
             case Wait():
-                self._wait(duration(step.time))
+                self._wait(parse_duration(step.time))
             case Restart() | Stop() | Start() | Reload():
                 self._operate_server(step)
             case _:
@@ -413,14 +413,14 @@ class VectorRun:
         if _ERROR_LINE.fullmatch(wanted):  # An error with different wording has a different length.
             self._recv_line(session, decode_text(wanted.removesuffix(b"\r\n")), step.within)
             return
-        self._wait_until(lambda: len(session.received) >= len(wanted) or session.closed, duration(step.within))
+        self._wait_until(lambda: len(session.received) >= len(wanted) or session.closed, parse_duration(step.within))
         got = session.received[: len(wanted)]
         if got != wanted:
             raise _StepFailedError(Difference("", show(decode_text(wanted)), _describe_received(session, got)))
         session.received = session.received[len(wanted) :]
 
     def _recv_line(self, session: Session, pattern: object, within: str) -> None:
-        self._wait_until(lambda: b"\r\n" in session.received or session.closed, duration(within))
+        self._wait_until(lambda: b"\r\n" in session.received or session.closed, parse_duration(within))
         line, found, rest = session.received.partition(b"\r\n")
         if not found:
             raise _StepFailedError(Difference("", show(pattern), _describe_received(session, line)))
@@ -435,7 +435,7 @@ class VectorRun:
 
     def _expect_closed(self, step: Closed) -> None:
         session = self._get_session(step.on)
-        self._wait_until(lambda: session.closed, duration(step.within))
+        self._wait_until(lambda: session.closed, parse_duration(step.within))
         if session.received:
             raise _StepFailedError(Difference("", "no more data", show(decode_text(session.received))))
         if not session.closed:
@@ -472,7 +472,7 @@ class VectorRun:
         if step.eventually is None:
             self._request_once(step)
             return
-        deadline = self.link.now() + duration(step.eventually)
+        deadline = self.link.now() + parse_duration(step.eventually)
         while True:
             try:
                 self._request_once(step)
@@ -503,7 +503,11 @@ class VectorRun:
     def _expect_messages(self, step: Expect) -> None:
         subscriptions = self._get_subscriptions(step.sub)
         wanted = len(step.messages)
-        within = duration(step.within) if self.timeout == TIMEOUT else min(duration(step.within), 2 * self.timeout)
+        within = (
+            parse_duration(step.within)
+            if self.timeout == TIMEOUT
+            else min(parse_duration(step.within), 2 * self.timeout)
+        )
         self._wait_until(lambda: sum(len(each.waiting) for each in subscriptions) >= wanted, within)
         taken = _take_messages(subscriptions, wanted)
         if step.order == "any" and len(taken) == wanted:
@@ -534,7 +538,7 @@ class VectorRun:
 
     def _expect_silence(self, step: Silent) -> None:
         if step.wait is not None:
-            self._wait(duration(step.wait))
+            self._wait(parse_duration(step.wait))
         if step.sub is None:
             self._expect_silent_connection(step.on)
             return

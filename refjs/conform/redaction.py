@@ -89,7 +89,7 @@ class Secrets:
         self._pattern = re.compile("|".join(patterns)) if patterns else None
 
     @classmethod
-    def of(cls, url: str | None, command: str | None) -> Secrets:
+    def from_target(cls, url: str | None, command: str | None) -> Secrets:
         """Return the secrets in a target's URL and start command."""
         found = _split_url(url or "")[1]
         _redact_command(command or "", found)

@@ -13,7 +13,7 @@ from typing import Final, TypeAlias, final
 
 from refjs.conform.concurrency import map_groups_concurrently
 from refjs.conform.corpus import Entry, Profile, profile_from_info, reason_to_skip
-from refjs.conform.internal_error import InternalError, recorded
+from refjs.conform.internal_error import InternalError, recording_errors
 from refjs.conform.interpreter import CLOSED, Failure, VectorRun
 from refjs.conform.leftovers import sweep
 from refjs.conform.levels import configures_authentication, needs_global_subjects
@@ -22,7 +22,7 @@ from refjs.conform.liveness import Liveness, is_first_connect_failure
 from refjs.conform.login import AUTH_REQUIRED, omits_connect
 from refjs.conform.matching import PatternError, Scope, substitute_in_text
 from refjs.conform.owned.server_pool import ServerPool
-from refjs.conform.timeouts import TimeoutTracker, without
+from refjs.conform.timeouts import TimeoutTracker, truncate_before_failure
 from refjs.conform.vector import Need, Request, Vector, VectorError
 from refjs.lazy_dataclass import dataclass
 from refjs.types.units import Nanos
@@ -283,7 +283,7 @@ def _split_off_exclusive(entries: Iterable[Entry], exclusive: list[Entry]) -> It
 
 
 def _yield_until_error(entries: Iterable[Entry], errors: list[InternalError]) -> Iterator[Entry]:
-    with recorded(errors, "generating vectors"):
+    with recording_errors(errors, "generating vectors"):
         yield from entries
 
 
@@ -331,7 +331,7 @@ def _check_server(
     if reason:
         return Outcome(entry, Verdict.SKIPPED, reason)
     foreseen = timeouts.predict_failure(entry.vector)
-    tried = entry.vector if foreseen is None else without(entry.vector, foreseen)
+    tried = entry.vector if foreseen is None else truncate_before_failure(entry.vector, foreseen)
     link = connect()
     try:
         reason = link.admit(entry.vector) or _login_conflict(entry.vector, profile, link)

@@ -86,7 +86,7 @@ class Survey:
     _outcomes: dict[str, Outcome] = field(default_factory=dict)
 
     @property
-    def selection(self) -> Selection:
+    def tests_worth_running(self) -> Selection:
         """The generated tests that are worth running on this server."""
         levels = {_blocked_level(entry) for entry in self.broken if entry.name not in SUBSCRIPTIONS}
         # Generated tests expect the responses of a standalone server.
@@ -130,7 +130,7 @@ class Survey:
                 return Outcome(entry, Verdict.SKIPPED, f"{BLOCKED}{basic.vector.id}")
         return None
 
-    def note(self, outcome: Outcome, required: Collection[Level]) -> None:
+    def record_outcome(self, outcome: Outcome, required: Collection[Level]) -> None:
         """Record the outcome of a basic vector. A level in ``required`` is broken, not absent, if its vector fails.
 
         The failure that shows an absent level stays a failure, because a feature that a change has broken completely
@@ -151,7 +151,7 @@ class Survey:
             outcome = Outcome(entry, Verdict.SKIPPED, f"{NO_LEVEL}{level}", outcome.failure, outcome.transcript)
         self._outcomes[entry.vector.id] = outcome
 
-    def completed(self, report: Report, decided: Iterable[Outcome]) -> Report:
+    def merge_outcomes(self, report: Report, decided: Iterable[Outcome]) -> Report:
         """Return ``report`` with the outcomes that ``split`` returned."""
         return replace(
             report,
@@ -204,5 +204,5 @@ def run_survey(
         # A wrong verdict here would hide a whole level, so each failure is confirmed. Cluster vectors already retry.
         again = check([each.entry for each in outcomes if _has_failed(each) and not each.entry.vector.servers])
         for outcome in {each.entry.name: each for each in [*outcomes, *again]}.values():
-            found.note(outcome, required)
+            found.record_outcome(outcome, required)
     return found

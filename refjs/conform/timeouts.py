@@ -54,7 +54,7 @@ class TimeoutTracker:
         return None
 
 
-def without(vector: Vector, failure: Failure) -> Vector:
+def truncate_before_failure(vector: Vector, failure: Failure) -> Vector:
     """Return a copy of ``vector`` that ends just before the step named in ``failure``."""
     index = step_index(failure.location)
     assert index is not None, "the failure must be in one of the steps"

@@ -384,7 +384,7 @@ def _flatten_steps(steps: list[Step]) -> Iterator[Single]:
 # ------------------------------------------------------------------------------------------------------- reading
 
 
-def duration(text: str) -> Nanos:
+def parse_duration(text: str) -> Nanos:
     """Convert a duration such as ``300ms`` to nanoseconds."""
     text = text.rstrip()  # The `$` in the schema's pattern allows a trailing newline.
     digits = text.rstrip("msh")
@@ -437,7 +437,7 @@ def _cost_of_steps(steps: list[Step]) -> _Cost:
 def _cost_of_step(step: Step) -> _Cost:
     if isinstance(step, Repeat):
         return _Cost(*(step.times * each for each in _cost_of_steps(step.steps)))
-    if isinstance(step, Request) and duration(step.eventually or "0s") > limits.MAX_RETRY_TIME:
+    if isinstance(step, Request) and parse_duration(step.eventually or "0s") > limits.MAX_RETRY_TIME:
         raise PatternError(f"`eventually` is {step.eventually}, but the limit is {limits.MAX_RETRY_TIME // HOUR}h")
     size = 0
     if isinstance(step, Body):
@@ -445,7 +445,7 @@ def _cost_of_step(step: Step) -> _Cost:
         size = size if step.json is ABSENT else len(json.dumps(step.json, ensure_ascii=False, separators=(",", ":")))
         check_step_size(size := size * step.repeat)
     times = [getattr(step, name, None) or "0s" for name in ("time", "wait", "within", "eventually")]
-    return _Cost(1, size, sum(map(duration, times)))
+    return _Cost(1, size, sum(map(parse_duration, times)))
 
 
 def check_step_size(size: int) -> None:
@@ -498,14 +498,16 @@ def _parse_step(value: _Object, location: str) -> Step:
     if "steps" in members:
         members["steps"] = _parse_steps(members["steps"], f"{location}.steps")
     if "expect" in members:
-        members["expect"] = _message(members["expect"], f"{location}.expect")
+        members["expect"] = _check_message_pattern(members["expect"], f"{location}.expect")
     if "messages" in members:
         messages = enumerate(members["messages"])
-        members["messages"] = [_message(each, f"{location}.messages[{number}]") for number, each in messages]
+        members["messages"] = [
+            _check_message_pattern(each, f"{location}.messages[{number}]") for number, each in messages
+        ]
     return STEPS[value["op"]](**members)
 
 
-def _message(value: _Object, location: str) -> Message:
+def _check_message_pattern(value: _Object, location: str) -> Message:
     for name, pattern in value.items():
         check_pattern(pattern, f"{location}.{name}")
     _check_payload_fields(value, location, needed=False)

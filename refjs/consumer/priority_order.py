@@ -51,7 +51,7 @@ class Line:
             line.popleft()
         return None
 
-    def take(self) -> tuple[int, PullRequest]:
+    def pop_request(self) -> tuple[int, PullRequest]:
         """Remove the first pull request, and return it with its position in the serving order."""
         turn, request = self._line.popleft()
         return turn + self._later, request
@@ -74,7 +74,7 @@ class Line:
         """Remove the pull requests that are no longer waiting from this queue."""
         self._line, self._later = deque(self.items()), 0
 
-    def merge(self, other: Line) -> None:
+    def merge_queue(self, other: Line) -> None:
         """Move all waiting pull requests from the queue ``other`` into this queue."""
         self._line, self._later = deque(sorted([*self.items(), *other.items()], key=_by_turn)), 0
         other._line.clear()
@@ -115,7 +115,7 @@ class _Lines(RequestOrder):
         Any earlier pull requests that the priority policy skipped also move to the back of the serving order
         (CON-PRI-008).
         """
-        turn, request = line.take()
+        turn, request = line.pop_request()
         passed = turn - self._first
         if passed:
             for each in self._all_queues():
@@ -132,11 +132,11 @@ class _Lines(RequestOrder):
         the serving order.
         """
         *others, last = self.all()
-        _, request = line.take()
+        _, request = line.pop_request()
         if request is last and others:
             first = self._queue_for_request(others[0])
             first.head()  # Discard the requests at the front that are no longer waiting.
-            first.take()
+            first.pop_request()
             self.add(others[0])
 
     def all(self) -> list[PullRequest]:
@@ -194,7 +194,7 @@ class Overflow(_Lines):
         assert self._next is not None, "head() must be called first"
         self._serve_head(self._next, done=done)
 
-    def refused(self) -> None:
+    def drop_over_byte_limit(self) -> None:
         assert self._next is not None, "head() must be called first"
         self._refuse_head(self._next)
 
@@ -240,12 +240,12 @@ class Prioritized(_Lines):
         return None
 
     def served(self, *, done: bool) -> None:
-        _, request = self._next.take()
+        _, request = self._next.pop_request()
         if not done:
             self.add(request)
 
-    def refused(self) -> None:
-        self._next.take()
+    def drop_over_byte_limit(self) -> None:
+        self._next.pop_request()
 
     def all(self) -> list[PullRequest]:
         return [request for line in self._lines for _, request in line.items()]
@@ -284,27 +284,27 @@ class Pinned(_Lines):
         found = (self._named if self.pin else self._nameless).head()
         unknown = self._former.head()
         while unknown is not None and (found is None or unknown[0] < found[0]):
-            self.unpinned_requests.append(self._former.take()[1])
+            self.unpinned_requests.append(self._former.pop_request()[1])
             unknown = self._former.head()
         return None if found is None else found[1]
 
-    def choose(self, pin: str) -> None:
+    def pin_next_client(self, pin: str) -> None:
         """Pin the client that sent the next request, and assign it the ID ``pin``."""
         head = self._nameless.head()
         assert head is not None, "a request must be waiting"
         assert not self.pin, "a client is already pinned"
         self.pin = pin
-        _, request = self._nameless.take()
+        _, request = self._nameless.pop_request()
         request.priority_options = PriorityOptions(request.priority_options.group, pin=pin)
         self._named.add_first(head[0], request)
 
     def release(self) -> None:
         """Unpin the pinned client."""
         self.pin = ""
-        self._former.merge(self._named)
+        self._former.merge_queue(self._named)
 
     def served(self, *, done: bool) -> None:
         self._serve_head(self._named if self.pin else self._nameless, done=done)
 
-    def refused(self) -> None:
+    def drop_over_byte_limit(self) -> None:
         self._refuse_head(self._named if self.pin else self._nameless)

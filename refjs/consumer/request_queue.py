@@ -126,7 +126,7 @@ class RequestOrder(ABC):
         """Remove the request that was just served if it is ``done``, and otherwise move it to the back."""
 
     @abstractmethod
-    def refused(self) -> None:
+    def drop_over_byte_limit(self) -> None:
         """Remove the next request because a message exceeds its byte limit."""
 
     @abstractmethod
@@ -170,7 +170,7 @@ class RoundRobin(RequestOrder):
         else:
             self._queue.rotate(-1)
 
-    def refused(self) -> None:
+    def drop_over_byte_limit(self) -> None:
         self._queue.popleft()
 
     def all(self) -> list[PullRequest]:
@@ -272,9 +272,9 @@ class WaitQueue:
         elif self._count > 1:
             self._turns.served(done=False)
 
-    def refuse(self, request: PullRequest) -> None:
+    def drop_over_byte_limit(self, request: PullRequest) -> None:
         """Remove ``request``, which must be next in the queue, because a message exceeds its byte limit."""
-        self._turns.refused()
+        self._turns.drop_over_byte_limit()
         self._unregister_request(request)
 
     def give_back(self, request: PullRequest, size: int) -> None:
@@ -294,7 +294,7 @@ class WaitQueue:
         if request.bytes_left >= 0:
             request.bytes_left += size
 
-    def drop(self, request: PullRequest) -> None:
+    def remove_request(self, request: PullRequest) -> None:
         """Remove ``request`` from the queue."""
         assert request.waiting, "only a waiting request can be dropped"
         self._unregister_request(request)
@@ -315,7 +315,7 @@ class WaitQueue:
         self._turns.compact()
         return requests
 
-    def heard(self, reply: Subject, now: Nanos) -> None:
+    def postpone_heartbeats(self, reply: Subject, now: Nanos) -> None:
         """Postpone the heartbeats of the requests with the inbox ``reply``, which has just received a message."""
         if self._with_heartbeat:
             for request in self._with_heartbeat.get(reply, ()):
@@ -324,7 +324,8 @@ class WaitQueue:
     def take_due(self, now: Nanos) -> PullRequest | None:
         """Return the next pull request that has expired or needs a heartbeat, or None.
 
-        The caller must either remove the request with ``drop`` or schedule its next heartbeat with ``beat``.
+        The caller must either remove the request with ``remove_request`` or schedule its next heartbeat with
+        ``schedule_heartbeat``.
         """
         deadline = self.next_deadline()
         if deadline is None or deadline > now:
@@ -333,7 +334,7 @@ class WaitQueue:
         request.watched = 0
         return request
 
-    def beat(self, request: PullRequest, now: Nanos) -> None:
+    def schedule_heartbeat(self, request: PullRequest, now: Nanos) -> None:
         """Schedule the next heartbeat of a request whose heartbeat was due."""
         request.next_heartbeat = now + request.heartbeat
         self._watch(request)

@@ -62,7 +62,7 @@ def fork(consumer: Consumer) -> Consumer:
     """Return an independent copy of ``consumer``."""
     writer = Writer()
     write_consumer(writer, consumer)
-    return read_consumer(Reader(writer.done()))
+    return read_consumer(Reader(writer.to_bytes()))
 
 
 def _write_position(writer: Writer, position: SequenceInfo) -> None:

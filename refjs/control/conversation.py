@@ -117,12 +117,12 @@ class Conversation:
 
     def close(self, reason: str) -> None:
         """Stop passing traffic, and close the socket after the pending control requests have been answered."""
-        self.ended()
+        self.mark_ended()
         self._reason = reason
         if not self._requests:
             self.member.emit(CloseConnection(self.conn, reason))
 
-    def ended(self) -> None:
+    def mark_ended(self) -> None:
         """Record that the connection carries no more traffic."""
         self.is_closed = True
         self._sandbox.reactions.wake_waiter()
@@ -193,7 +193,7 @@ class Conversation:
             if is_control and self._start_control_request(operation):
                 continue
             seen = traffic.classify_inbound(operation.subject)
-            reactions.received(seen, operation)
+            reactions.record_client_message(seen, operation)
             if rules and seen.kind == "publish":
                 seen = seen._replace(stream=self._stream_for(seen.subject))
             rule = self._match_rule(seen, operation.headers()) if rules else None

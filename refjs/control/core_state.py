@@ -147,7 +147,7 @@ def load_memory_streams(broker: Broker, saved: list[tuple[bytes, bytes]]) -> Non
     for encoded, state in saved:
         [assignment] = read_assignments(encoded)
         assignment.reply = b""
-        jetstream._apply(assignment)
+        jetstream._apply_metadata_entry(assignment)
         host = jetstream.host_of(assignment.group)
         if host is not None:  # The stream's account exists on this server.
             host.stop_serving()

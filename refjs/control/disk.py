@@ -18,7 +18,7 @@ class _File:
     def __init__(self, data: bytes) -> None:
         self.data: bytes | bytearray = data
 
-    def writable(self) -> bytearray:
+    def writable_buffer(self) -> bytearray:
         """Return the content as a buffer that only this file uses."""
         if not isinstance(self.data, bytearray):
             self.data = bytearray(self.data)
@@ -46,7 +46,7 @@ class VolatileDisk:
         self.blocking_syncs = 0
         """The number of fsyncs for which the server has waited without doing other work."""
 
-    def _put(self, name: str, file: _File) -> None:
+    def _add_file(self, name: str, file: _File) -> None:
         if name not in self._files:
             insort(self._names, name)
         self._files[name] = file
@@ -73,9 +73,9 @@ class VolatileDisk:
         file = self._files.get(name)
         self._unsynced.setdefault(name, -1 if file is None else len(file.data))
         if file is None:
-            self._put(name, _File(data))
+            self._add_file(name, _File(data))
         else:
-            file.writable().extend(data)
+            file.writable_buffer().extend(data)
 
     def read(self, name: str) -> bytes:
         """Return the contents of the file ``name``, or empty bytes if the file does not exist."""
@@ -92,7 +92,7 @@ class VolatileDisk:
         self.sync()
         file = self._files.get(name)
         if file is not None:
-            file.writable()[at : at + len(data)] = data
+            file.writable_buffer()[at : at + len(data)] = data
 
     def sync(self) -> None:
         """Make all writes durable."""
@@ -108,20 +108,20 @@ class VolatileDisk:
         self.sync()
         file = self._files.get(name)
         if file is not None:
-            del file.writable()[size:]
+            del file.writable_buffer()[size:]
 
     def replace(self, name: str, data: bytes) -> None:
         """Replace the contents of the file ``name`` with ``data``."""
         self._check_write_space(name, len(data))
         self.sync()
-        self._put(name, _File(data))
+        self._add_file(name, _File(data))
 
     def link(self, name: str, other: str) -> None:
         """Create ``other`` as a hard link to the file ``name``."""
         self.sync()
         file = self._files.get(name)
         if file is not None:
-            self._put(other, file)
+            self._add_file(other, file)
 
     def remove(self, name: str) -> None:
         """Remove the file ``name`` if it exists."""

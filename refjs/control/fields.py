@@ -148,7 +148,7 @@ def _parse_text_list(value: object) -> list[str] | None:
     return values if values and all(_parse_text(each) is not None for each in values) else None
 
 
-def _bytes(value: object) -> bytes | None:
+def _parse_base64(value: object) -> bytes | None:
     try:
         return base64.b64decode(value, validate=True) if isinstance(value, str) else None
     except ValueError:
@@ -169,7 +169,7 @@ def integer(least: int, most: int = _NUMBER_MAX) -> Kind:
     )
 
 
-def choice(*words: str) -> Kind:
+def enum_kind(*words: str) -> Kind:
     """Return the type whose values are ``words``."""
     return Kind(
         f"one of {', '.join(words)}",
@@ -186,7 +186,7 @@ FLAG: Final = Kind("true or false", {"type": "boolean"}, lambda value: value if 
 CHANCE: Final = Kind(
     "a number above 0 and at most 1", {"type": "number", "exclusiveMinimum": 0, "maximum": 1}, _parse_probability
 )
-BYTES: Final = Kind("base64 text", {"type": "string", "contentEncoding": "base64"}, _bytes)
+BYTES: Final = Kind("base64 text", {"type": "string", "contentEncoding": "base64"}, _parse_base64)
 DURATION: Final = Kind(
     'a length of time that has a unit and is not negative, such as "30s", "1h30m" or "7d"',
     {"type": "string", "pattern": r"^\+?(0|([0-9]*\.?[0-9]*(ns|us|µs|μs|ms|s|m|h|d))+)$"},

@@ -67,7 +67,7 @@ class Hub:
     def started(self) -> None:
         """Start the core of the root test server, after ``server`` has opened its ports."""
         try:
-            self.root.boot(new_clock())
+            self.root.start_cores(new_clock())
         except ClaimsError as error:
             raise StartError(str(error)) from error
 
@@ -88,7 +88,7 @@ class Hub:
     # -- test servers ---------------------------------------------------------------------------------------------
 
     async def open(self, size: int, clock: TestClock, *, seed: int | None, sync_always: bool) -> Sandbox:
-        """Open the ports of a new test server. The caller must then start its cores with ``Sandbox.boot``."""
+        """Open the ports of a new test server. The caller must then start its cores with ``Sandbox.start_cores``."""
         if len(self.sandboxes) > _SANDBOXES_MAX:
             raise ControlError(f"there are already {_SANDBOXES_MAX} test servers; delete each one after its test", 429)
         names = [f"n{index + 1}" for index in range(size)]
@@ -123,7 +123,7 @@ class Hub:
         self.sandboxes[sandbox.id] = sandbox
         return sandbox
 
-    async def discard(self, sandbox: Sandbox) -> None:
+    async def stop_sandbox(self, sandbox: Sandbox) -> None:
         """Stop a test server and close its ports."""
         self.sandboxes.pop(sandbox.id, None)
         await sandbox.close()

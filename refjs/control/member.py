@@ -184,7 +184,7 @@ class Member:
                 conversation.receive(event.operations)
         else:
             if isinstance(event, ConnectionClosed) and event.conn in self.conversations:
-                self.conversations.pop(event.conn).ended()
+                self.conversations.pop(event.conn).mark_ended()
             self.turn(event)
 
     def turn(self, event: NodeEvent) -> None:
@@ -304,7 +304,7 @@ class Member:
                 self.take(event)
         for conversation in self.conversations.values():
             conversation.close(_DOWN)
-        for conn in self.server.event_loop.connected():
+        for conn in self.server.event_loop.connection_ids():
             if conn not in self.conversations:  # This is a leaf node connection.
                 self.emit(CloseConnection(conn, _DOWN))
         self.sandbox.stopped(self)

@@ -28,7 +28,7 @@ from refjs.control.fields import (
     TEXTS,
     Field,
     Json,
-    choice,
+    enum_kind,
     integer,
 )
 
@@ -209,8 +209,8 @@ _FAULTS: Final = (
         "add a rule that applies a fault to matching messages",
         "refjs.control.outages:add_rule",
         (
-            Field("action", choice(*ACTIONS), "what happens to a matching message", required=True, positional=True),
-            Field("on", choice(*TRAFFIC), "the kind of message to match", "publish"),
+            Field("action", enum_kind(*ACTIONS), "what happens to a matching message", required=True, positional=True),
+            Field("on", enum_kind(*TRAFFIC), "the kind of message to match", "publish"),
             Field("subject", SUBJECT, "match this subject"),
             Field("stream", TEXT, "match the messages of this stream"),
             Field("consumer", TEXT, "match the messages of this consumer"),

@@ -101,7 +101,7 @@ def partition(sandbox: Sandbox, *, isolated: list[str], stream: str | None, dura
     members = _select_servers(sandbox, isolated, stream)
     if len(members) == len(sandbox.members):
         raise ControlError("a partition needs a server on each side; isolate fewer servers")
-    return _begin_outage(sandbox, Outage("partition", members, sandbox.reconnect), duration)
+    return _begin_outage(sandbox, Outage("partition", members, sandbox.connect_routes), duration)
 
 
 def disk_full(

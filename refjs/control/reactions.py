@@ -143,7 +143,7 @@ class Reactions:
             if len(expected.deliveries) > _TRACKED_MAX:
                 expected.deliveries = dict(list(expected.deliveries.items())[_TRACKED_MAX // 2 :])
 
-    def received(self, seen: Traffic, message: Message) -> None:
+    def record_client_message(self, seen: Traffic, message: Message) -> None:
         """Record a message from a client."""
         self.messages += 1
         expected = self._expected.get((seen.stream, seen.consumer))
@@ -172,7 +172,7 @@ class Reactions:
             awaited = self._awaited_consumers(end) if wait else []
             if awaited:
                 quiet = 0
-                if not await self._until(lambda: not self._awaited_consumers(end), wait / _SLICES / SECOND):
+                if not await self._wait_until(lambda: not self._awaited_consumers(end), wait / _SLICES / SECOND):
                     await self._ping_clients(silent)
                     self._count_slice(end, silent)
             elif messages == self.messages and not self._sandbox.is_busy:
@@ -186,7 +186,7 @@ class Reactions:
         await self._ping_clients(Counter())
         self._sandbox.check_alive()
 
-    async def _until(self, is_done: Callable[[], bool], seconds: float) -> bool:
+    async def _wait_until(self, is_done: Callable[[], bool], seconds: float) -> bool:
         """Wait at most ``seconds`` for a condition, and return whether it holds."""
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
@@ -212,7 +212,7 @@ class Reactions:
         def late() -> list[Client]:
             return [each for each in asked if each.pings and each.is_reachable]
 
-        if not await self._until(lambda: not late(), _PONG_SECONDS):
+        if not await self._wait_until(lambda: not late(), _PONG_SECONDS):
             for each in late():
                 each.is_silent = True
                 silent[Silence(each.name, "ping")] = 1

@@ -59,7 +59,7 @@ class Outage:
         return f"{self.kind} of {', '.join(member.name for member in self.members)}"
 
     @property
-    def isolated(self) -> list[Member]:
+    def isolated_servers(self) -> list[Member]:
         """The servers that this fault cuts off from the others."""
         return self.members if self.kind == "partition" else []
 
@@ -103,7 +103,7 @@ class Sandbox:
         self._timer: asyncio.TimerHandle | None = None
 
     @property
-    def bug(self) -> BaseException | None:
+    def internal_error(self) -> BaseException | None:
         """The internal error that has stopped one of the servers, if any."""
         failures = [member.server.failure for member in self.members]
         return next((each.exception() for each in failures if each.done()), None)
@@ -112,8 +112,10 @@ class Sandbox:
         """Raise ``ControlError`` if the test server has been deleted or has stopped after an internal error."""
         if self.is_closed:
             raise ControlError(f"the test server {self.id} has been deleted", 404)
-        if self.bug is not None:
-            raise ControlError(f"the test server {self.id} stopped after an internal error: {self.bug!r}", 500)
+        if self.internal_error is not None:
+            raise ControlError(
+                f"the test server {self.id} stopped after an internal error: {self.internal_error!r}", 500
+            )
 
     def leading_hosts(self) -> Iterator[StreamHost]:
         """Yield each stream that a running server leads."""
@@ -161,7 +163,7 @@ class Sandbox:
                 self._immediate.append(partial(receiver.take, event))
 
     def _are_connected(self, one: Member, other: Member) -> bool:
-        return all((one in each.isolated) == (other in each.isolated) for each in self.outages.values())
+        return all((one in each.isolated_servers) == (other in each.isolated_servers) for each in self.outages.values())
 
     def drain(self) -> None:
         """Deliver the messages between members, and complete fsyncs, until nothing is left.
@@ -287,9 +289,9 @@ class Sandbox:
         """Introduce a member that has a new core to the other members."""
         self.recorder.attach(member.broker)
         self.expect_recovery()
-        self.after(0, lambda: self.reconnect(member))
+        self.after(0, lambda: self.connect_routes(member))
 
-    def reconnect(self, member: Member) -> None:
+    def connect_routes(self, member: Member) -> None:
         """Report the routes between ``member`` and the members that it can reach as established."""
         for other in self.members:
             if other is not member and other.is_up and member.is_up and self._are_connected(member, other):
@@ -304,7 +306,7 @@ class Sandbox:
             if other is not member and self._are_connected(member, other):
                 self.after(0, partial(other.take, PeerLost(ServerId(member.name))))
 
-    def boot(self, clock: TestClock, snapshot: Snapshot | None = None) -> None:
+    def start_cores(self, clock: TestClock, snapshot: Snapshot | None = None) -> None:
         """Replace the clock and all cores. Start with the data of ``snapshot``, or else with empty disks.
 
         If a core cannot start, the exception leaves the test server unchanged.

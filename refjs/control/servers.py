@@ -63,11 +63,11 @@ async def create(  # noqa: PLR0913 - one argument per request field
     created = await hub.open(size, clock, seed=seed, sync_always=sync_always)
     try:
         if saved is None:
-            created.boot(new_clock(start, frozen=frozen))
+            created.start_cores(new_clock(start, frozen=frozen))
         else:
             snapshots.start(saved, created, frozen=frozen)
     except BaseException:
-        await hub.discard(created)
+        await hub.stop_sandbox(created)
         raise
     return status(created)
 
@@ -76,7 +76,7 @@ def delete(hub: Hub, sandbox: Sandbox) -> Json:
     """Handle the operation ``delete``."""
     if sandbox is hub.root:
         raise ControlError(f"the test server {sandbox.id} ends with the process; name another in the field server", 409)
-    hub.spawn(hub.discard(sandbox))  # The reply may have to leave through one of the server's own sockets.
+    hub.spawn(hub.stop_sandbox(sandbox))  # The reply may have to leave through one of the server's own sockets.
     del hub.sandboxes[sandbox.id]
     return {"text": [f"Deleted test server {sandbox.id}."]}
 
@@ -94,5 +94,5 @@ async def reset(sandbox: Sandbox, *, frozen: bool, start: Moment | None) -> Json
     """Handle the operation ``reset``."""
     async with sandbox.lock:
         sandbox.check_alive()
-        sandbox.boot(new_clock(start, frozen=frozen))
+        sandbox.start_cores(new_clock(start, frozen=frozen))
     return {"text": [f"The test server is empty, and its clock is at {format_time(sandbox.now)}."]}

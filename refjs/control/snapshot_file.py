@@ -52,7 +52,7 @@ class Snapshot:
             writer.blobs(list(disk.values()))
         writer.blobs([assignment for assignment, _ in self.memory_streams])
         writer.blobs([state for _, state in self.memory_streams])
-        body = writer.done()
+        body = writer.to_bytes()
         return _HEAD + sha256(body).digest() + body
 
 

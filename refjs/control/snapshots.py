@@ -23,7 +23,7 @@ _SNAPSHOTS_MAX: Final = 1000
 def start(snapshot: Snapshot, sandbox: Sandbox, *, frozen: bool = False) -> None:
     """Give a test server the data and the clock of a snapshot."""
     try:
-        sandbox.boot(TestClock(snapshot.now, frozen=snapshot.frozen or frozen), snapshot)
+        sandbox.start_cores(TestClock(snapshot.now, frozen=snapshot.frozen or frozen), snapshot)
     except (CorruptData, DiskError) as error:
         raise ControlError(DAMAGED) from error
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from refjs.jetstream.consumers.reply_subjects import is_whole, parse_clamped_number, to_v1_subject
+from refjs.jetstream.consumers.reply_subjects import has_all_ack_tokens, parse_clamped_number, to_v1_subject
 from refjs.types.units import Seq, Subject
 
 _ACK: Final = b"$JS.ACK."
@@ -42,7 +42,7 @@ def classify_outbound(subject: Subject, reply: Subject) -> Traffic:
 
 
 def _classify_by_ack_subject(kind: str, subject: Subject, ack: Subject) -> Traffic:
-    old = ack if is_whole(ack) else to_v1_subject(ack)
+    old = ack if has_all_ack_tokens(ack) else to_v1_subject(ack)
     if not old:
         return Traffic(kind, subject)
     _, _, stream, consumer, _, seq, *_ = old.split(b".")

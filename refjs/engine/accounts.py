@@ -48,19 +48,19 @@ class Accounts:
         """Return the account called ``name``, or None if it does not exist."""
         return self.by_name.get(name)
 
-    def watch(self, watcher: AccountWatcher) -> None:
+    def add_watcher(self, watcher: AccountWatcher) -> None:
         """Notify ``watcher`` of every existing account and of all future account changes."""
         self.watchers.append(watcher)
         for account in self.by_name.values():
             watcher.account_added(account)
 
-    def unwatch(self, watcher: AccountWatcher) -> None:
+    def remove_watcher(self, watcher: AccountWatcher) -> None:
         """Unregister ``watcher`` after reporting every account to it as removed."""
         for account in self.by_name.values():
             watcher.account_removed(account)
         self.watchers.remove(watcher)
 
-    def put(self, config: AccountConfig) -> Account:
+    def add_or_update(self, config: AccountConfig) -> Account:
         """Add the account that ``config`` describes, or update the account if it exists. Return the account."""
         account = self.by_name.get(config.name)
         if account is None:

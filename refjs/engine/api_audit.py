@@ -85,7 +85,7 @@ class ApiAudit:
         if self._open:
             self._open.pop((account.name, reply), None)
 
-    def answered(self, account: Account, reply: Subject, response: bytes) -> None:
+    def publish_advisory(self, account: Account, reply: Subject, response: bytes) -> None:
         """Publish the audit advisory for a request that has received its response."""
         if self.watcher is not None:
             self.watcher(reply, response)
@@ -100,4 +100,4 @@ class ApiAudit:
         members.optional_text("request", body)
         members.text("response", response.decode())
         members.optional_text("domain", self._options.domain)
-        self._router.post(account, _SUBJECT, b"", 0, members.done().encode())
+        self._router.post(account, _SUBJECT, b"", 0, members.to_json().encode())

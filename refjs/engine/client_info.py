@@ -59,7 +59,7 @@ def certificates_json(tls: TlsState) -> str:
 
     members.text("spki_sha256", tls.key_pin)
     members.text("cert_sha256", sha256(tls.certificates[0]).hexdigest())
-    return array([members.done()])
+    return array([members.to_json()])
 
 
 def client_json(connection: Connection, *, rtt: bool = True) -> str:
@@ -83,4 +83,4 @@ def client_json(connection: Connection, *, rtt: bool = True) -> str:
     members.optional_texts("tags", jwt_tags_of(connection))
     members.text("kind", "Client" if client_type(connection.kind) else "Leafnode")
     members.optional_text("client_type", client_type(connection.kind))
-    return members.done()
+    return members.to_json()

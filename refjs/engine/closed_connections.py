@@ -91,7 +91,7 @@ def remember(connection: Connection) -> bytes:
     out.texts(jwt_tags_of(connection))
     out.flag(connection.connected and account.name != GLOBAL)
     out.blob(b"\n".join([_encode_subscription(s) for s in islice(connection.subs.values(), _SUBSCRIPTIONS_MAX)]))
-    return out.done()
+    return out.to_bytes()
 
 
 def is_record_of_connection(record: bytes, conn: ConnId) -> bool:

@@ -267,7 +267,7 @@ class LocalLogs(Logs):
         log.schedule_maintenance()
         self._streams[assignment.group] = log
         if log.is_new and assignment.group in self._known and assignment.group not in self._unassigned:
-            self._emptied[assignment.group] = assignment.label
+            self._emptied[assignment.group] = assignment.log_label
         return log, log.replica
 
     def _encrypted_groups(self) -> Container[str]:
@@ -331,7 +331,7 @@ class LocalLogs(Logs):
     def take_fsync_request(self) -> bool:
         if not self._rolled or self._cleaning:
             return False
-        self._cleaning, self._rolled = [(log, log.unneeded()) for log in self._rolled], []
+        self._cleaning, self._rolled = [(log, log.removable_segments()) for log in self._rolled], []
         return True
 
     def synced(self) -> None:

@@ -139,7 +139,7 @@ class MessageTrace:
         """Record the publishing client, and the error if the publish was rejected."""
         self._record_ingress(Party(CLIENT, cid, name), account, subject, error)
 
-    def arrived(self, sender: Party, account: str, subject: Subject) -> None:
+    def record_arrival(self, sender: Party, account: str, subject: Subject) -> None:
         """Record that the message came from another server, and continue that server's numbering of hops."""
         self._hop = headers.get(self._block, HOP) or b""
         self._record_ingress(sender, account, subject, "")
@@ -205,7 +205,7 @@ class MessageTrace:
         members.optional_text("queue", _decode_utf8(queue))
         self._add_event(3, members)
 
-    def forwarded(self, receiver: Party, account: str = "", error: str = "") -> bytes:
+    def record_forwarding(self, receiver: Party, account: str = "", error: str = "") -> bytes:
         """Record that the message was passed to another server, or why it was not. Return the ID of the hop."""
         self._hops += 1
         hop = b"%b.%d" % (self._hop, self._hops) if self._hop else b"%d" % self._hops
@@ -215,7 +215,7 @@ class MessageTrace:
         if account not in ("", self._account):
             members.text("acc", account)
         members.optional_text("error", error)
-        self._events.append((3, members.done()))
+        self._events.append((3, members.to_json()))
         return hop
 
     def defer_until_stored(self, stream: str, subject: Subject) -> Callable[[GroupOutcome], None]:
@@ -259,7 +259,7 @@ class MessageTrace:
 
     def _add_event(self, rank: int, members: Members) -> None:
         if not self.hidden:
-            self._events.append((rank, members.done()))
+            self._events.append((rank, members.to_json()))
 
     # -- output -------------------------------------------------------------------------------------------------
 
@@ -276,10 +276,10 @@ class MessageTrace:
         request.number("msgsize", self._size)
         members = Members()
         members.raw("server", server)
-        members.raw("request", request.done())
+        members.raw("request", request.to_json())
         members.optional_number("hops", self._hops)
         members.raw("events", array([text for _, text in sorted(self._events, key=_event_rank)]))
-        return members.done().encode()
+        return members.to_json().encode()
 
     def _headers_json(self) -> str:
         values: dict[str, list[str]] = {}

@@ -55,7 +55,7 @@ class ServerFacts:
     blocks: tuple[tuple[str, str], ...] = ()
     """The configured ``cluster``, ``leaf`` and ``websocket`` blocks of ``/varz``, as pairs of name and JSON."""
 
-    def block(self, name: str) -> str:
+    def varz_block(self, name: str) -> str:
         """Return the JSON of a ``/varz`` block, or an empty object if the block is not configured."""
         return dict(self.blocks).get(name, "{}")
 

@@ -95,7 +95,7 @@ class RequestInfo:
             members.text("kind", "Client" if client_type(who.kind) else "Leafnode")
             members.optional_text("client_type", client_type(who.kind))
         members.optional_text("reply", self.reply.decode(errors="replace"))
-        return members.done()
+        return members.to_json()
 
 
 def client_json(connection: Connection, server: BrokerOptions, *, with_jwt: bool = True) -> str:

@@ -256,7 +256,7 @@ class Distribution:
         message, is_followed = self.message, link.traces and not is_tracing_disabled(self.message)
         if not is_tracing_disabled(message):
             error = "" if link.traces else NOT_SUPPORTED if trace.only else NOT_FOLLOWED
-            hop = trace.forwarded(Party(LEAF, link.conn, link.remote_name), self.account, error)
+            hop = trace.record_forwarding(Party(LEAF, link.conn, link.remote_name), self.account, error)
             message = with_hop(message, hop)
         if is_followed or not trace.only:
             link.forward_message(message, queues)
@@ -265,7 +265,7 @@ class Distribution:
         link = member.link
         if link is not None and not self._would_loop_back(member) and not is_tracing_disabled(self.message):
             error = PUBLISH_DENIED if link.to_hub else SUBSCRIBE_DENIED
-            trace.forwarded(Party(LEAF, link.conn, link.remote_name), self.account, error)
+            trace.record_forwarding(Party(LEAF, link.conn, link.remote_name), self.account, error)
 
 
 @final

@@ -109,17 +109,17 @@ class ServerQuota:
         self.is_bounded = True
         """Whether the last capacity check found any limit on the server's memory or storage."""
 
-    def join(self, member: Member) -> None:
+    def add_account(self, member: Member) -> None:
         """Add an account's quota to the server-wide totals."""
         self._members.append(member)
 
-    def leave(self, member: Member) -> None:
+    def remove_account(self, member: Member) -> None:
         """Remove an account's quota from the server-wide totals."""
         self._members.remove(member)
         for storage in _KINDS:
-            self.reserve(storage, -member.reserved(storage))
+            self.reserve_bytes(storage, -member.reserved(storage))
 
-    def reserve(self, storage: StorageKind, size: int) -> None:
+    def reserve_bytes(self, storage: StorageKind, size: int) -> None:
         """Add a stream's ``max_bytes`` to the reserved bytes. A negative ``size`` releases a reservation."""
         self._reserved[storage] += size
 
@@ -134,7 +134,7 @@ class ServerQuota:
         A stream without ``max_bytes`` can be created if at least one byte is unreserved. ``before`` is the stream's
         current configuration, if the stream exists.
         """
-        if self._is_placing and before is None and config.storage is StorageKind.FILE and not self.disk.accepts(0):
+        if self._is_placing and before is None and config.storage is StorageKind.FILE and not self.disk.has_room_for(0):
             return table.STORAGE_RESOURCES_EXCEEDED
         limit = self._reservation_limit(config.storage)
         if limit == NO_LIMIT or not self._is_placing:
@@ -175,7 +175,7 @@ class ServerQuota:
         """Count about ``size`` newly stored bytes, and return whether the limits or the disk may refuse them."""
         self._unmeasured -= size
         disk = self.disk
-        if disk.accepted + size > disk.credit and not disk.accepts(size):
+        if disk.accepted + size > disk.credit and not disk.has_room_for(size):
             return True
         disk.accepted += size
         return self._unmeasured < 0

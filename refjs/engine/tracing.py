@@ -32,7 +32,7 @@ def find_trace_destination(engine: Engine, account: Account, block: bytes, *, co
     return message_trace.destination_from_headers(block, config.trace_dest if is_sampled else "")
 
 
-def begin(engine: Engine, account: Account, target: Subject, block: bytes, size: int) -> MessageTrace:
+def begin_message_trace(engine: Engine, account: Account, target: Subject, block: bytes, size: int) -> MessageTrace:
     """Start tracing the next message, and publish its trace on ``target`` in ``account`` after ``end``."""
     router = engine.router
     router.propose_deferred()  # Earlier messages must not appear in this message's trace.
@@ -56,10 +56,10 @@ def receive(engine: Engine, account: Account, routed: RouteTo, hop: TracedHop) -
     """Deliver and trace a traced message from another cluster server."""
     message, router = routed.message, engine.router
     block = message.headers()
-    trace = begin(
+    trace = begin_message_trace(
         engine, account, find_trace_destination(engine, account, block, continues=True), block, len(message.body)
     )
-    trace.arrived(Party(ROUTE, engine.hooks.route_id(hop.sender), hop.sender), account.name, message.target)
+    trace.record_arrival(Party(ROUTE, engine.hooks.route_id(hop.sender), hop.sender), account.name, message.target)
     for part in hop.parts:
         receiver = engine.accounts.get(part.account)
         if receiver is account and part.message.target == message.target:
@@ -77,11 +77,11 @@ def _route_to_peer(engine: Engine, trace: MessageTrace, routed: RouteTo) -> None
     assert hop is not None, "the router collects only traced messages"
     receiver = Party(ROUTE, engine.hooks.route_id(routed.peer), routed.peer)
     if not engine.cluster_view.understands(routed.peer, Capability.MESSAGE_ORIGIN):
-        trace.forwarded(receiver, error=NOT_SUPPORTED if trace.only else NOT_FOLLOWED)
+        trace.record_forwarding(receiver, error=NOT_SUPPORTED if trace.only else NOT_FOLLOWED)
         if not trace.only:
             router.routed += hop.parts
         return
-    number = trace.forwarded(receiver)
+    number = trace.record_forwarding(receiver)
     hop.sender = engine.options.server_name
     for each in [routed, *hop.parts]:
         each.message = message_trace.with_hop(each.message, number)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, final
 
 from refjs.consumer.consumer import Consumer
 from refjs.explain import consumer_log
-from refjs.explain.phrases import code, describe_duration, format_count, listed
+from refjs.explain.phrases import code, describe_duration, format_count, join_first_few
 from refjs.explain.record import Decision, Delivery
 from refjs.explain.recorder import Recorder
 from refjs.jetstream.consumers.push_delivery import PushDelivery
@@ -41,7 +41,7 @@ class ConsumerState:
         served = host.consumers.get(consumer.name)
         self._service = None if served is None else served.service
         self._now = recorder.servers.now()
-        self.history = recorder.record.select(
+        self.history = recorder.record.select_decisions(
             lambda each: (each.consumer, each.stream, each.account) == (consumer.name, host.name, self._account)
         )
 
@@ -52,7 +52,7 @@ class ConsumerState:
         blockers = self.delivery_blockers() if has_work else self._explain_pause()
         idle = [each for each in blockers if each.cause == "no_pull_request"]
         found = [each for each in blockers if each.cause != "no_pull_request"]
-        found += consumer_log.misconfigurations(consumer, self._stream.config)
+        found += consumer_log.find_misconfigurations(consumer, self._stream.config)
         due = [seq for seq in consumer.pending.due() if consumer.is_exhausted(seq)]
         if consumer.exhausted or due:
             found.append(consumer_log.max_deliver_decision(consumer, [*consumer.exhausted, *due]))
@@ -140,7 +140,7 @@ class ConsumerState:
             seq for seq, _ in pending.items() if (each := self._find_delivery(seq)) is not None and each.nak_delay
         ]
         if delayed:
-            said += f" Messages that a nak has delayed still count as unacknowledged ({listed(delayed)})."
+            said += f" Messages that a nak has delayed still count as unacknowledged ({join_first_few(delayed)})."
         change = "Acknowledge or terminate messages, or raise `max_ack_pending`. All clients of a consumer share it."
         return [Decision("max_ack_pending", said, "CON-DLV-007", change)]
 
@@ -227,7 +227,7 @@ class ConsumerState:
             return []
         if next_matching(store, consumer.filters, 0) is not None:
             return []
-        subjects = listed(code(each) for each in store.subjects.values)
+        subjects = join_first_few(code(each) for each in store.subjects.values)
         said = (
             f"Not delivered: the filter of consumer {self._name} ({self._format_filters()}) matches none of the "
             f"stream's {format_count(len(store), 'message')}. Their subjects are {subjects}."
@@ -265,7 +265,7 @@ class ConsumerState:
             return []
         said = (
             f"Consumer {self._name} has divided its messages among {len(clients)} connections "
-            f"({listed(f'`{each}`' for each in clients.values())})."
+            f"({join_first_few(f'`{each}`' for each in clients.values())})."
         )
         change = "To receive every message in each application, give each application its own consumer."
         return [Decision("shared", said, "CON-PUL-012", change)]
@@ -282,4 +282,4 @@ class ConsumerState:
         return f", delivered {describe_duration(self._now - delivery.at)} ago" + (f" to `{client}`" if client else "")
 
     def _format_filters(self) -> str:
-        return listed(map(code, self._consumer.filters))
+        return join_first_few(map(code, self._consumer.filters))

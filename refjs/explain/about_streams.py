@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Final
 
 from refjs.explain.about_consumers import ConsumerState
-from refjs.explain.phrases import code, describe_duration, format_count, listed, text
+from refjs.explain.phrases import code, describe_duration, format_count, join_first_few, text
 from refjs.explain.record import Decision
 from refjs.explain.recorder import Recorder
 from refjs.explain.servers import StreamView
@@ -28,7 +28,7 @@ def explain_missing_stream(recorder: Recorder, account: str, stream: str) -> lis
     if "stream_deleted" in latest:
         return [latest["stream_deleted"]]
     created = latest.get("memory_stream_created")
-    restarts = recorder.record.select(lambda each: each.cause == "restarted")
+    restarts = recorder.record.select_decisions(lambda each: each.cause == "restarted")
     if created is not None and restarts and restarts[-1].serial > created.serial:
         said = f"Stream {code(stream)} had memory storage, so it was lost when the server restarted."
         return [Decision("lost_in_restart", said, "STR-SEQ-004", "Use file storage.", restarts[-1].at)]
@@ -41,7 +41,9 @@ def explain_missing_stream(recorder: Recorder, account: str, stream: str) -> lis
 
 def _explain_power_failure(recorder: Recorder, write: Decision, what: str) -> list[Decision]:
     """Blame the first power failure after ``write``, if there was one, for the loss of ``what``."""
-    failures = recorder.record.select(lambda each: each.cause == "power_failure" and each.serial > write.serial)
+    failures = recorder.record.select_decisions(
+        lambda each: each.cause == "power_failure" and each.serial > write.serial
+    )
     return [replace(each, text=f"{what} was lost. {each.text}") for each in failures[:1]]
 
 
@@ -59,7 +61,7 @@ def explain_stream(recorder: Recorder, account: str, view: StreamView) -> list[D
     if not info.state.last_seq:
         inputs = [f"publishes on {code(each)}" for each in view.config.subjects]
         inputs += [f"copies from stream {code(each.source.name)}" for each in origins]
-        said = f"Stream {code(view.config.name)} has never stored a message. It accepts {listed(inputs)}."
+        said = f"Stream {code(view.config.name)} has never stored a message. It accepts {join_first_few(inputs)}."
         change = "Explain the subject of a publish to see where it went."
         return [*found, Decision("never_stored", said, "STR-PUB-001", change)]
     return [*found, _explain_retention(view, f"holds {format_count(info.state.messages, 'message')}")]
@@ -81,8 +83,9 @@ def _explain_not_copied(recorder: Recorder, account: str, view: StreamView, orig
     if not len(store) or next_matching(store, filters, 0) is not None:
         return []
     said = (
-        f"Stream {name} copies nothing from {code(source.name)}, because its filter ({listed(map(code, filters))}) "
-        f"matches none of the subjects there ({listed(map(code, store.subjects.values))})."
+        f"Stream {name} copies nothing from {code(source.name)}, because its filter "
+        f"({join_first_few(map(code, filters))}) "
+        f"matches none of the subjects there ({join_first_few(map(code, store.subjects.values))})."
     )
     change = "Correct the `filter_subject`, or the `src` of the subject transforms, which is also a filter."
     return [Decision("origin_filtered", said, "STR-SRC-001", change)]

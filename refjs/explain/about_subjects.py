@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Final
 
 from refjs.explain.about_streams import explain_message, explain_missing_stream
-from refjs.explain.phrases import code, listed, text
+from refjs.explain.phrases import code, join_first_few, text
 from refjs.explain.record import Decision, Publication
 from refjs.explain.recorder import Recorder
 from refjs.explain.servers import StreamView
@@ -28,7 +28,7 @@ def explain_subject(recorder: Recorder, account: str, subject: bytes, past: list
     faults = [each for each in past if each.cause == "fault"][-1:]
     # A fault rule is recorded just before the publish that it hits.
     since = [each for each in past if last is None or each.serial + (each.cause == "fault") > last.serial]
-    streams = servers.capturing(account, subject)
+    streams = servers.streams_for_subject(account, subject)
     subscribers = [each[1] for each in servers.subscriptions() if each[0] == account and matches(each[2], subject)]
     outages = [each for view in streams for each in servers.explain_stream_outage(view)]
     found = list(outages)
@@ -50,7 +50,9 @@ def explain_subject(recorder: Recorder, account: str, subject: bytes, past: list
     found += losses + whereabouts + misses + faults
     if last is None and (streams or subscribers):
         receivers = [f"stream {code(each.config.name)}" for each in streams] + [f"`{each}`" for each in subscribers]
-        found.append(Decision("receivers", f"A publish on {name} would reach {listed(receivers)}.", "PRO-DLV-001"))
+        found.append(
+            Decision("receivers", f"A publish on {name} would reach {join_first_few(receivers)}.", "PRO-DLV-001")
+        )
     if not found and last is not None:
         found.append(Decision("handled", f"The server handled the request {name} without an error.", at=last.at))
     return found
@@ -97,7 +99,7 @@ def _explain_lost_reply(recorder: Recorder, account: str, subject: bytes, last: 
         return is_denied and matches(each.subject.encode(), reply)
 
     lead = f"The reply to the request on {code(subject)} could not reach `{last.client}`. "
-    found = [replace(each, text=lead + each.text) for each in recorder.record.select(blocks)[-1:]]
+    found = [replace(each, text=lead + each.text) for each in recorder.record.select_decisions(blocks)[-1:]]
     if answer is not None and not answer.had_receiver:
         said = f"`{answer.client}` replied on `{last.reply}`, but no client subscribed to that subject at the time."
         change = "Subscribe to the reply subject before the request, and wait longer for the reply."
@@ -108,7 +110,7 @@ def _explain_lost_reply(recorder: Recorder, account: str, subject: bytes, last: 
 def _explain_routing(
     subject: bytes, last: Publication, streams: list[StreamView], subscribers: list[str], *, is_answered: bool
 ) -> list[Decision]:
-    name, receivers, found = code(subject), listed(f"`{each}`" for each in last.receivers), []
+    name, receivers, found = code(subject), join_first_few(f"`{each}`" for each in last.receivers), []
     if not last.had_receiver and not last.hid_echo:
         result = "The request had no responders" if last.reply else "The message was dropped"
         said = f"{result}: no stream and no subscriber matched {name} when `{last.client}` published it."
@@ -143,13 +145,16 @@ def _explain_routing(
         said = f"The last message on {name}, from `{last.client}`, was delivered to {receivers}."
         if others := [each for each in subscribers if each not in last.receivers]:
             said += (
-                f" It did not reach {listed(f'`{each}`' for each in others)}. "
+                f" It did not reach {join_first_few(f'`{each}`' for each in others)}. "
                 "Only one member of a queue group receives "
                 "a message, and a later subscription receives nothing."
             )
         found.append(Decision("routed", said, "PRO-DLV-002" if others else "PRO-DLV-001"))
     elif not found:
-        to = listed(f"stream {code(each.config.name)}" for each in streams) or "another server, account or subject"
+        to = (
+            join_first_few(f"stream {code(each.config.name)}" for each in streams)
+            or "another server, account or subject"
+        )
         found.append(
             Decision("routed", f"The last message on {name}, from `{last.client}`, went to {to}.", "PRO-DLV-001")
         )

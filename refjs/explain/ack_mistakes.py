@@ -9,7 +9,12 @@ from refjs.explain.phrases import code, describe_duration
 from refjs.explain.record import Decision, Record, only
 from refjs.explain.servers import Servers
 from refjs.jetstream.consumers import acks
-from refjs.jetstream.consumers.reply_subjects import AckPosition, is_whole, parse_clamped_number, to_v1_subject
+from refjs.jetstream.consumers.reply_subjects import (
+    AckPosition,
+    has_all_ack_tokens,
+    parse_clamped_number,
+    to_v1_subject,
+)
 from refjs.types.config import AckPolicy
 from refjs.types.message import Message
 from refjs.types.units import Nanos, Seq
@@ -24,9 +29,9 @@ class AckSubject(NamedTuple):
     seq: Seq
 
 
-def parse(subject: bytes) -> AckSubject | None:
+def parse_ack_subject(subject: bytes) -> AckSubject | None:
     """Parse an ack subject in either format, or return None if the subject is malformed."""
-    whole = subject if is_whole(subject) else to_v1_subject(subject)
+    whole = subject if has_all_ack_tokens(subject) else to_v1_subject(subject)
     if not whole:
         return None
     _, _, stream, consumer, *numbers = whole.split(b".")
@@ -38,7 +43,7 @@ def parse(subject: bytes) -> AckSubject | None:
 
 def check(record: Record, servers: Servers, account: str, message: Message, now: Nanos) -> list[Decision]:
     """Return the mistake in an ack as a list with one element, or an empty list if the ack is correct."""
-    ack = parse(message.subject)
+    ack = parse_ack_subject(message.subject)
     if ack is None:
         said = f"The ack on {code(message.subject)} was ignored, because its subject is malformed."
         return [Decision("malformed_ack", said, "CON-DLV-001", "Send the ack to the unchanged reply subject.")]

@@ -11,7 +11,7 @@ from refjs.engine.connection import Connection
 from refjs.explain import about_streams
 from refjs.explain.about_consumers import ConsumerState
 from refjs.explain.about_subjects import explain_subject
-from refjs.explain.phrases import client_label, code, format_count, listed, text
+from refjs.explain.phrases import client_label, code, format_count, join_first_few, text
 from refjs.explain.record import Decision
 from refjs.explain.recorder import Recorder
 from refjs.subject.grammar import has_wildcards, matches
@@ -98,7 +98,7 @@ def explain(recorder: Recorder, question: Question) -> Explanation:
 
 def _explain_subject(recorder: Recorder, question: Question) -> tuple[list[Decision], list[Decision]]:
     subject, raw = text(question.subject), question.subject.encode(errors="replace")
-    past = recorder.record.select(lambda each: each.subject == subject)
+    past = recorder.record.select_decisions(lambda each: each.subject == subject)
     if not past and has_wildcards(raw):
         raise QuestionError(f"{code(raw)} has a wildcard; name the exact subject of a message.")
     account = question.account or _likely_account(recorder, raw, past)
@@ -111,14 +111,14 @@ def _likely_account(recorder: Recorder, subject: bytes, past: list[Decision]) ->
     servers, shown = recorder.servers, text(subject)
     accounts = [account for account, each in reversed(recorder.record.publications) if each == shown]
     accounts += [each.account for each in past[-1:]]
-    accounts += [each for each in servers.accounts() if servers.capturing(each, subject)]
+    accounts += [each for each in servers.accounts() if servers.streams_for_subject(each, subject)]
     accounts += [account for account, _, pattern, _ in servers.subscriptions() if matches(pattern, subject)]
     accounts += [each.account.name for each in servers.connections().values()]
     return accounts[0] if accounts else GLOBAL
 
 
 def _suggest_known_names(what: str, names: Iterable[str]) -> str:
-    shown = listed(map(code, sorted(names)))
+    shown = join_first_few(map(code, sorted(names)))
     return f"use one of these {what}: {shown}" if shown else f"the server has no {what}"
 
 
@@ -130,7 +130,7 @@ def _locate_stream(recorder: Recorder, question: Question) -> tuple[str, str]:
         for view in servers.streams(account):
             places[account, view.config.name] = set() if view.host is None else set(view.host.replica.consumers)
     existing = set(places)
-    for each in recorder.record.select(lambda each: bool(each.stream)):
+    for each in recorder.record.select_decisions(lambda each: bool(each.stream)):
         places.setdefault((each.account, each.stream), set()).add(each.consumer)
     fitting = [place for place in places if question.account in ("", place[0]) and question.stream in ("", place[1])]
     if not fitting:
@@ -144,7 +144,7 @@ def _locate_stream(recorder: Recorder, question: Question) -> tuple[str, str]:
             )
     fitting = [place for place in fitting if place in existing] or fitting
     if len(fitting) > 1:
-        choices = listed(f"{code(name)} in {code(account)}" for account, name in fitting)
+        choices = join_first_few(f"{code(name)} in {code(account)}" for account, name in fitting)
         raise QuestionError(f"Several streams fit the question; name the stream and its account ({choices}).")
     return fitting[0]
 
@@ -177,7 +177,9 @@ def _explain_stream(
 
 
 def _explain_missing_consumer(recorder: Recorder, account: str, stream: str, name: str) -> list[Decision]:
-    past = recorder.record.select(lambda each: (each.consumer, each.stream, each.account) == (name, stream, account))
+    past = recorder.record.select_decisions(
+        lambda each: (each.consumer, each.stream, each.account) == (name, stream, account)
+    )
     causes = ("deleted_for_inactivity", "ordered_consumer_ended", "consumer_deleted", "request_failed")
     ends = [each for each in past if each.cause in causes]
     if ends:
@@ -192,7 +194,7 @@ def _explain_missing_consumer(recorder: Recorder, account: str, stream: str, nam
 
 def _explain_msg_id(recorder: Recorder, question: Question) -> tuple[list[Decision], list[Decision]]:
     msg_id = text(question.msg_id)
-    past = recorder.record.select(
+    past = recorder.record.select_decisions(
         lambda each: (
             each.msg_id == msg_id and question.stream in ("", each.stream) and question.account in ("", each.account)
         )
@@ -212,7 +214,7 @@ def _connection(recorder: Recorder, name: str) -> tuple[list[Decision], list[Dec
 
     connections = recorder.servers.connections()
     open_now = [each for each in connections.values() if fits(client_label(each), each.id)]
-    past = recorder.record.select(
+    past = recorder.record.select_decisions(
         lambda each: fits(each.client, each.connection[1]) if each.connection else each.client == shown
     )
     if not open_now and not past:
@@ -225,7 +227,7 @@ def _connection(recorder: Recorder, name: str) -> tuple[list[Decision], list[Dec
     reasons = sorted(latest.values(), key=lambda each: (not each.change, -each.serial))
     for each in open_now:
         reasons += _explain_queue_groups(recorder, each)
-        subjects = listed(code(subscription.subject) for subscription in each.subs.values()) or "nothing"
+        subjects = join_first_few(code(subscription.subject) for subscription in each.subs.values()) or "nothing"
         said = (
             f"`{client_label(each)}` is connected to account {code(each.account.name)} and subscribes to {subjects}. "
             f"It has sent {format_count(each.in_msgs, 'message')} and received {each.out_msgs:,}."
@@ -246,7 +248,7 @@ def _explain_queue_groups(recorder: Recorder, connection: Connection) -> list[De
             said = (
                 f"`{client_label(connection)}` receives only some messages on {code(each.subject)}. Each "
                 "message goes to "
-                f"one of the {len(members)} members of the queue group {code(each.queue)} ({listed(members)})."
+                f"one of the {len(members)} members of the queue group {code(each.queue)} ({join_first_few(members)})."
             )
             change = "To receive every message, subscribe without a queue group, or in a different one."
             found.append(Decision("queue_group", said, "PRO-DLV-002", change))

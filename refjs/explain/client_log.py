@@ -171,7 +171,7 @@ class ClientLog:
             self._record_mistake(
                 connection, Decision("headers_stripped", said, "PRO-DLV-006", "Set `headers` in CONNECT.")
             )
-        ack = ack_mistakes.parse(message.reply) if message.reply.startswith(b"$JS.ACK.") else None
+        ack = ack_mistakes.parse_ack_subject(message.reply) if message.reply.startswith(b"$JS.ACK.") else None
         if ack is not None:
             key = (connection.account.name, ack.stream, ack.consumer, ack.seq)
             decision = note_delivery(self._record, key, ack.delivery, self._engine.now).decision

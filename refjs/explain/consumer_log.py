@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 from refjs.consumer import entries
 from refjs.consumer.consumer import Applied, Consumer
 from refjs.engine.observer import Change
-from refjs.explain.phrases import code, describe_duration, format_count, listed
+from refjs.explain.phrases import code, describe_duration, format_count, join_first_few
 from refjs.explain.record import ROUTINE_MAX, Decision, Delivery, Record, only, remember
 from refjs.replica.entries import CreateConsumer, ForConsumer
 from refjs.replica.outcomes import ConsumerGone
@@ -68,11 +68,11 @@ def created(log: Writer, entry: CreateConsumer) -> None:
                 )
                 decision.change = "Create a consumer with the deliver policy `all`."
         log.add(decision)
-    for mistake in misconfigurations(consumer, stream.config):
+    for mistake in find_misconfigurations(consumer, stream.config):
         log.record_misconfiguration(mistake)
 
 
-def misconfigurations(consumer: Consumer, stream: StreamConfig) -> list[Decision]:
+def find_misconfigurations(consumer: Consumer, stream: StreamConfig) -> list[Decision]:
     """Return the settings of a consumer that the server accepts but that are probably mistakes."""
     config, name, found = consumer.config, code(consumer.name), []
     ack_wait = consumer.ack_wait(1) if config.ack_policy in (AckPolicy.EXPLICIT, AckPolicy.ALL) else 0
@@ -91,7 +91,7 @@ def misconfigurations(consumer: Consumer, stream: StreamConfig) -> list[Decision
         for pattern in [each for each in consumer.filters if not any(collides(each, own) for own in subjects)]:
             said = (
                 f"The filter {code(pattern)} of consumer {name} can match no subject of stream {code(stream.name)} "
-                f"({listed(map(code, subjects))})."
+                f"({join_first_few(map(code, subjects))})."
             )
             found.append(Decision("filter_outside_stream", said, "CON-POS-009", "Correct the filter."))
     for mistake in found:
@@ -99,7 +99,7 @@ def misconfigurations(consumer: Consumer, stream: StreamConfig) -> list[Decision
     return found
 
 
-def inactivity(consumer: Consumer, now: Nanos) -> Decision:
+def inactivity_decision(consumer: Consumer, now: Nanos) -> Decision:
     """Return the decision to delete a consumer because of its ``inactive_threshold``."""
     config = consumer.config
     if config.ack_policy is AckPolicy.NONE and config.mem_storage and not config.durable_name:
@@ -124,7 +124,7 @@ def inactivity(consumer: Consumer, now: Nanos) -> Decision:
     )
 
 
-def deleted(log: Writer, name: str, idle: Decision | None) -> None:
+def record_deletion(log: Writer, name: str, idle: Decision | None) -> None:
     """Record that a consumer was deleted. ``idle`` is the decision to delete it for inactivity, if there was one."""
     outcome = log.change.outcome
     if isinstance(outcome, ConsumerGone) and outcome.found:
@@ -159,7 +159,7 @@ def applied(log: Writer, entry: ForConsumer) -> None:
 
 def max_deliver_decision(consumer: Consumer, seqs: list[Seq]) -> Decision:
     """Return the decision to stop redelivering messages that have reached ``max_deliver``."""
-    what = f"message {seqs[0]}" if len(seqs) == 1 else f"messages {listed(seqs)}"
+    what = f"message {seqs[0]}" if len(seqs) == 1 else f"messages {join_first_few(seqs)}"
     said = (
         f"Consumer {code(consumer.name)} no longer delivers {what}: `max_deliver` ({consumer.config.max_deliver}) "
         "was reached without an ack. Reaching that limit does not remove a message from the stream."

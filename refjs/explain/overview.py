@@ -89,7 +89,7 @@ def suspicious(recorder: Recorder) -> list[Decision]:
     """Return the warnings and conditions that most likely explain why a test failed, most relevant first."""
     servers, record = recorder.servers, recorder.record
     found = recorder.warnings()[-_PROBLEMS_MAX // 2 :]
-    found += record.select(lambda each: each.cause == "deleted_for_inactivity")[-2:]
+    found += record.select_decisions(lambda each: each.cause == "deleted_for_inactivity")[-2:]
     questions = [
         Question(subject=subject, account=account) for account, subject in _subjects_without_receiver(recorder)
     ]

@@ -49,7 +49,7 @@ def format_count(count: int, noun: str) -> str:
     return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
-def listed(items: Iterable[object]) -> str:
+def join_first_few(items: Iterable[object]) -> str:
     """Return the first few distinct items, separated by commas."""
     distinct = [str(each) for each in dict.fromkeys(items)]
     rest = len(distinct) - _LISTED_MAX

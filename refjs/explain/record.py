@@ -162,13 +162,13 @@ class Record:
             mistake.count = known.count + 1
         remember(self.warnings, key, mistake, WARNINGS_MAX)
 
-    def select(self, wanted: Callable[[Decision], bool]) -> list[Decision]:
+    def select_decisions(self, wanted: Callable[[Decision], bool]) -> list[Decision]:
         """Return the decisions for which ``wanted`` is true, oldest first."""
         return list(merge(filter(wanted, self.routine), filter(wanted, self.rare), key=lambda each: each.serial))
 
     def stream_decisions(self, account: str, stream: str) -> list[Decision]:
         """Return the decisions about a stream, without those about an earlier stream that had the same name."""
-        found = self.select(lambda each: each.stream == stream and each.account == account)
+        found = self.select_decisions(lambda each: each.stream == stream and each.account == account)
         start = max((index for index, each in enumerate(found) if each.cause in _CREATED), default=0)
         return found[start:]
 

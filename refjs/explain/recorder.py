@@ -10,7 +10,7 @@ from refjs.consumer.consumer import Consumer
 from refjs.engine.connection import Connection
 from refjs.engine.observer import Change
 from refjs.explain.client_log import ClientLog
-from refjs.explain.phrases import code, listed
+from refjs.explain.phrases import code, join_first_few
 from refjs.explain.record import Decision, Record
 from refjs.explain.servers import Servers
 from refjs.explain.stream_log import StreamLog
@@ -47,7 +47,7 @@ class Recorder:
 
     def power_failed(self, names: list[str]) -> None:
         """Record that the servers ``names`` have lost everything that they wrote after their last fsync."""
-        said = f"A power failure of {listed(map(code, names))} discarded all data written since the last fsync."
+        said = f"A power failure of {join_first_few(map(code, names))} discarded all data written since the last fsync."
         change = "Set `sync_always`, or keep replicas on servers that do not fail together."
         self.record.add(Decision("power_failure", said, "STR-SEQ-004", change, self.servers.now()))
 
@@ -84,4 +84,4 @@ class _ServerObserver:
         self._streams.changed(change, self._engine.now, is_replicated=not self._engine.cluster_view.is_standalone)
 
     def inactive(self, account: str, stream: str, consumer: Consumer) -> None:
-        self._streams.inactive(account, stream, consumer, self._engine.now)
+        self._streams.mark_inactive_consumer(account, stream, consumer, self._engine.now)

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, NamedTuple, final
 
 from refjs.broker.broker import Broker
-from refjs.explain.phrases import client_label, code, format_count, listed
+from refjs.explain.phrases import client_label, code, format_count, join_first_few
 from refjs.explain.record import ClientKey, Decision
 from refjs.subject.grammar import matches
 
@@ -61,7 +61,7 @@ class Servers:
                 views.append(StreamView(streams.assignments[name], streams.configs[name], streams.hosts.get(name)))
         return views[0] if len(views) == 1 else max(views, key=_rank_replica, default=None)
 
-    def capturing(self, account: str, subject: bytes) -> list[StreamView]:
+    def streams_for_subject(self, account: str, subject: bytes) -> list[StreamView]:
         """Return the streams whose subjects match ``subject``."""
         return [
             view
@@ -108,15 +108,21 @@ class Servers:
         name, peers = code(view.config.name), view.assignment.peers
         faults = [each.jetstream.fault for each in self.brokers() if each.jetstream and each.jetstream.fault]
         if view.host is None and all(each in self.faults for each in peers):
-            text = f"Stream {name} is unavailable. Every server that holds it is down ({listed(map(code, peers))})."
+            text = (
+                f"Stream {name} is unavailable. Every server that holds it is down "
+                f"({join_first_few(map(code, peers))})."
+            )
             change = "Restart a server. A stream needs three replicas to survive the failure of a server."
             return [Decision("replicas_down", text, "CLU-RD-004", change)]
         if view.host is None:
-            text = f"Stream {name} is on {listed(map(code, peers))}, and no server that answers here holds a replica."
+            text = (
+                f"Stream {name} is on {join_first_few(map(code, peers))}, and no server that answers here holds a "
+                "replica."
+            )
             return [Decision("stream_elsewhere", text, "CLU-RD-004", "Start one of those servers, or ask it directly.")]
         online, needed = _reachable_peers(view), len(peers) // 2 + 1
         if len(online) < needed:
-            missing = listed(code(each) for each in peers if each not in online)
+            missing = join_first_few(code(each) for each in peers if each not in online)
             text = (
                 f"Stream {name} has no quorum. With {format_count(len(peers), 'replica')} it needs {needed} servers, "
                 f"and it cannot reach {missing}."

@@ -72,7 +72,7 @@ class StreamLog:
             consumer_log.created(log, entry)
         elif isinstance(entry, DeleteConsumer):
             idle = self._inactive.pop((change.assignment.account, change.assignment.name, entry.name), None)
-            consumer_log.deleted(log, entry.name, idle)
+            consumer_log.record_deletion(log, entry.name, idle)
         elif isinstance(entry, Adopt):
             _record_config_change(log)
         else:
@@ -81,9 +81,9 @@ class StreamLog:
         if change.removed or change.emptied:
             _record_removals(log)
 
-    def inactive(self, account: str, stream: str, consumer: Consumer, now: Nanos) -> None:
+    def mark_inactive_consumer(self, account: str, stream: str, consumer: Consumer, now: Nanos) -> None:
         """Remember that the next deletion of ``consumer`` is caused by its ``inactive_threshold``."""
-        self._inactive[account, stream, consumer.name] = consumer_log.inactivity(consumer, now)
+        self._inactive[account, stream, consumer.name] = consumer_log.inactivity_decision(consumer, now)
 
 
 def _list_publishes(change: Change) -> Sequence[tuple[Publish | None, GroupOutcome]]:

@@ -83,18 +83,18 @@ class AccountQuota:
     def register_stream(self, config: StreamConfig) -> None:
         """Count a new or updated stream."""
         self._release_reservation(config.name)
-        self.assigned.put(config)
-        self._server.reserve(config.storage, max(config.max_bytes, 0))
+        self.assigned.set_stream(config)
+        self._server.reserve_bytes(config.storage, max(config.max_bytes, 0))
 
     def remove(self, name: str) -> None:
         """Stop counting a deleted stream."""
         self._release_reservation(name)
-        self.assigned.drop(name)
+        self.assigned.remove_stream(name)
 
     def _release_reservation(self, name: str) -> None:
         known = self.assigned.configs.get(name)
         if known is not None:
-            self._server.reserve(known.storage, -max(known.max_bytes, 0))
+            self._server.reserve_bytes(known.storage, -max(known.max_bytes, 0))
         self.mark_usage_stale(name)
 
     def mark_usage_stale(self, name: str) -> None:
@@ -102,7 +102,7 @@ class AccountQuota:
         if self.limits_bytes:
             self._stored.changed[name] = None
 
-    def check_new(self, config: StreamConfig, *, with_proposed: bool = False) -> ApiError | None:
+    def check_new_stream(self, config: StreamConfig, *, with_proposed: bool = False) -> ApiError | None:
         """Return an error if the account's limits do not allow a new stream.
 
         The account's limits are checked even if a stream with the requested name already exists. If ``with_proposed``
@@ -111,7 +111,7 @@ class AccountQuota:
         return self.check_capacity(config, with_proposed=with_proposed) or self.check_max_bytes(config)
 
     def check_capacity(self, config: StreamConfig, *, with_proposed: bool = False) -> ApiError | None:
-        """Make those checks of ``check_new`` that precede the validation of the configuration (CFG-JS-003)."""
+        """Make those checks of ``check_new_stream`` that precede the validation of the configuration (CFG-JS-003)."""
         if self._tiers and tier_name(config.num_replicas) not in self._tiers:
             return table.NO_LIMITS
         limits = self._limits_of(config.num_replicas)

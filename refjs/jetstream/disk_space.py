@@ -11,7 +11,7 @@ from refjs.types.log_line import Level
 def has_disk_space(engine: Engine, storage: StorageKind, size: int) -> bool:
     """Return whether the disk has room for ``size`` more bytes of messages, and log it if not (STR-LIM-014)."""
     # In a cluster, the Raft log of a memory stream is on disk too.
-    if (storage is StorageKind.MEMORY and engine.cluster_view.is_standalone) or engine.logs.disk.accepts(size):
+    if (storage is StorageKind.MEMORY and engine.cluster_view.is_standalone) or engine.logs.disk.has_room_for(size):
         return True
     log_full_disk(engine)
     return False

@@ -22,15 +22,15 @@ class ByteTotals:
         self._streams: dict[str, tuple[StorageKind, int, int]] = {}
         self._sums: dict[tuple[StorageKind, int], int] = {}
 
-    def put(self, name: str, config: StreamConfig, size: int) -> None:
+    def set_stream_bytes(self, name: str, config: StreamConfig, size: int) -> None:
         """Set the bytes of a stream."""
-        self.drop(name)
+        self.remove_stream(name)
         if size:
             key = config.storage, config.num_replicas
             self._streams[name] = config.storage, config.num_replicas, size
             self._sums[key] = self._sums.get(key, 0) + size
 
-    def drop(self, name: str) -> None:
+    def remove_stream(self, name: str) -> None:
         """Stop counting a stream."""
         known = self._streams.pop(name, None)
         if known is not None:
@@ -55,27 +55,27 @@ class Reservations:
 
     def __init__(self) -> None:
         self.configs: dict[str, StreamConfig] = {}
-        """The configurations by stream name. Change them only through ``put`` and ``drop``."""
+        """The configurations by stream name. Change them only through ``set_stream_bytes`` and ``remove_stream``."""
         self.counts: dict[int, int] = {}
         """The number of streams for each replica count."""
         self.reserved = ByteTotals()
 
-    def put(self, config: StreamConfig) -> None:
+    def set_stream(self, config: StreamConfig) -> None:
         """Add a stream or replace its configuration."""
         self._adjust_stream_count(self.configs.get(config.name), -1)
         self._adjust_stream_count(config, 1)
         self.configs[config.name] = config
-        self.reserved.put(config.name, config, max(config.max_bytes, 0))
+        self.reserved.set_stream_bytes(config.name, config, max(config.max_bytes, 0))
 
-    def drop(self, name: str) -> None:
+    def remove_stream(self, name: str) -> None:
         """Remove a stream if it is in the set."""
         self._adjust_stream_count(self.configs.pop(name, None), -1)
-        self.reserved.drop(name)
+        self.reserved.remove_stream(name)
 
     def clear(self) -> None:
         """Remove all streams."""
         for name in list(self.configs):
-            self.drop(name)
+            self.remove_stream(name)
 
     def _adjust_stream_count(self, config: StreamConfig | None, delta: int) -> None:
         if config is not None:
@@ -109,9 +109,9 @@ class StoredBytes:
         for name in changed:
             stream = self._hosted(name)
             if stream is not None:
-                self._totals.put(name, stream.config, stream.store.bytes)
+                self._totals.set_stream_bytes(name, stream.config, stream.store.bytes)
             elif name in self._configs:
-                self._totals.put(name, self._configs[name], reported.get(name, 0))
+                self._totals.set_stream_bytes(name, self._configs[name], reported.get(name, 0))
             else:
-                self._totals.drop(name)
+                self._totals.remove_stream(name)
         return self._totals

@@ -28,10 +28,13 @@ def has_process_groups() -> bool:
     return hasattr(os, "killpg") and hasattr(signal, "SIGKILL")
 
 
-def launch(
+def launch_process(
     command: Sequence[str], log: Path, *, cwd: Path | None = None, env: Mapping[str, str] | None = None
 ) -> Process:
-    """Start a process that appends its output to ``log``. Call ``kill_group`` or ``unwatch`` when it has ended."""
+    """Start a process that appends its output to ``log``.
+
+    Call ``kill_group`` or ``unwatch_process`` when it has ended.
+    """
     if has_process_groups():
         _watchdog.start()  # If this process were killed while it starts the watchdog, the server would survive.
     with log.open("ab") as output:
@@ -49,7 +52,7 @@ def launch(
     return process
 
 
-def unwatch(process: Process) -> None:
+def unwatch_process(process: Process) -> None:
     """Stop watching a process that has ended, because the operating system may reuse its ID."""
     _watchdog.forget(process.pid)
 
@@ -80,7 +83,7 @@ def kill_group(process: Process) -> None:
     else:
         process.kill()
     process.wait()
-    unwatch(process)
+    unwatch_process(process)
 
 
 def poll_for(seconds: float) -> Iterator[None]:

@@ -295,7 +295,7 @@ class DiskStore(Store):
                 self._state_elsewhere and self.wal.recover_with_checkpoint(spare.first_index, spare.checkpoint)
             ) or recovery
         if self._has_spare and recovery.checkpoint and spare.checkpoint != recovery.checkpoint:
-            self._spare.reset(recovery.first_index, recovery.checkpoint, [])
+            self._spare.replace_with_checkpoint(recovery.first_index, recovery.checkpoint, [])
         return recovery
 
     def _recover_hard_state(self, found: Recovered) -> None:
@@ -321,7 +321,7 @@ class DiskStore(Store):
 
     def create(self, *, is_new_group: bool = False) -> None:
         self._is_new_group = is_new_group
-        self.wal.reset(1, b"", [])
+        self.wal.replace_with_checkpoint(1, b"", [])
         self.save_hard_state(HardState())
 
     def save_hard_state(self, hard_state: HardState) -> None:
@@ -337,7 +337,7 @@ class DiskStore(Store):
         self._hard_states_size = len(data) if begins_anew else self._hard_states_size + len(data)
 
     def append(self, entry: Entry) -> None:
-        self.wal.gather(entry.index, encode_entry(entry))
+        self.wal.buffer_record(entry.index, encode_entry(entry))
 
     def flush(self) -> None:
         self.wal.flush()
@@ -352,9 +352,9 @@ class DiskStore(Store):
             self._past.keep(self.wal, snapshot.index, past_max)
         records = [encode_entry(entry) for entry in entries]
         checkpoint = encode_snapshot(snapshot)
-        self.wal.reset(snapshot.index + 1, checkpoint, records)
+        self.wal.replace_with_checkpoint(snapshot.index + 1, checkpoint, records)
         if self._state_elsewhere and len(snapshot.members.voters) == 1:
-            self._spare.reset(snapshot.index + 1, checkpoint, [])
+            self._spare.replace_with_checkpoint(snapshot.index + 1, checkpoint, [])
             self._has_spare = True
         elif self._has_spare:
             self._disk.remove(self._spare.name)
@@ -428,7 +428,7 @@ def _encode_hard_state(hard_state: HardState) -> bytes:
     out.u64(hard_state.term)
     out.text(hard_state.vote)
     out.u64(hard_state.fence)
-    body = out.done()
+    body = out.to_bytes()
     return crc32(body).to_bytes(_CHECKSUM_SIZE, "big") + body
 
 
@@ -475,6 +475,6 @@ def _decode_hard_state(data: bytes) -> tuple[HardState, int] | None:
         version, hard_state = reader.u64(), HardState(reader.u64(), ServerId(reader.text()), reader.u64())
     except CorruptData:
         return None
-    size = len(data) - len(reader.rest())
+    size = len(data) - len(reader.read_remaining())
     checks = crc32(data[_CHECKSUM_SIZE:size]).to_bytes(_CHECKSUM_SIZE, "big") == data[:_CHECKSUM_SIZE]
     return (hard_state, size) if checks and version == _VERSION else None

@@ -74,7 +74,7 @@ def encode(message: Message) -> bytes:
             _write_message_header(out, _TIMEOUT_NOW, message)
         case _:
             assert_never(message)
-    return out.done()
+    return out.to_bytes()
 
 
 def pieces_of(message: AppendEntries) -> list[bytes]:
@@ -85,7 +85,7 @@ def pieces_of(message: AppendEntries) -> list[bytes]:
     out.u64(message.prev_term)
     out.u64(message.commit)
     out.u64(len(message.entries))
-    pieces = [out.done()]
+    pieces = [out.to_bytes()]
     for entry in message.entries:
         if len(entry.data) < _KEPT_SIZE:
             encoded = encode_entry(entry)
@@ -169,7 +169,7 @@ def encode_members(members: Members) -> bytes:
     """Encode a group's membership as the data of a ``PEERS`` entry."""
     out = Writer()
     _write_members(out, members)
-    return out.done()
+    return out.to_bytes()
 
 
 def _write_members(out: Writer, members: Members) -> None:
@@ -197,7 +197,7 @@ def encode_snapshot(snapshot: Snapshot) -> bytes:
     out.u64(snapshot.term)
     _write_members(out, snapshot.members)
     out.blob(snapshot.data)
-    return out.done()
+    return out.to_bytes()
 
 
 def decode_truncated_snapshot(data: bytes) -> Snapshot:
@@ -206,7 +206,7 @@ def decode_truncated_snapshot(data: bytes) -> Snapshot:
     index, term = reader.u64(), reader.u64()
     members = _read_members(reader)
     reader.u64()
-    return Snapshot(index, term, members, reader.rest())
+    return Snapshot(index, term, members, reader.read_remaining())
 
 
 def decode_snapshot(data: bytes) -> Snapshot:

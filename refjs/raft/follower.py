@@ -44,7 +44,7 @@ from refjs.types.units import ServerId
 
 def on_append(state: State, message: AppendEntries) -> None:
     """Handle an AppendEntries message, which carries log entries or serves as a heartbeat."""
-    if not _follow(state, message, message.prev_index):
+    if not _accept_leader(state, message, message.prev_index):
         return
     memory_log = state.memory_log
     if memory_log.last_index == 0 and _may_have_history(state, message):
@@ -55,7 +55,7 @@ def on_append(state: State, message: AppendEntries) -> None:
         return
     _take_entries(state, message)
     match = message.prev_index + len(message.entries)
-    _commit(state, min(message.commit, match))
+    _advance_commit(state, min(message.commit, match))
     if state.hard_state.fence == UNTIL_CAUGHT_UP:
         match = _catch_up(state, message, match)
     _send_append_accepted(state, message.source, match)
@@ -72,7 +72,7 @@ def _may_have_history(state: State, message: AppendEntries) -> bool:
     return state.hard_state.vote != message.source or message.entries[0].term != message.term
 
 
-def _follow(state: State, message: Message, index: int) -> bool:
+def _accept_leader(state: State, message: Message, index: int) -> bool:
     """Accept the sender as leader unless its term is stale, and return whether to process the message."""
     if message.term < state.term:
         _send_append_rejected(state, message.source, index, 0)
@@ -111,7 +111,7 @@ def _take_entries(state: State, message: AppendEntries) -> None:
 def on_snapshot(state: State, message: InstallSnapshot) -> None:
     """Handle a snapshot chunk, which the leader sends if it has compacted entries that this follower needs."""
     snapshot = message.snapshot
-    if not _follow(state, message, snapshot.index):
+    if not _accept_leader(state, message, snapshot.index):
         return
     if state.memory_log.last_index == 0:
         _begin_catch_up(state)
@@ -128,7 +128,7 @@ def on_snapshot(state: State, message: InstallSnapshot) -> None:
             state.restore(whole)
             if is_requested:  # The leader ends a requested transfer only after the last chunk is acknowledged.
                 _ack_snapshot_chunks(state, message, message.parts)
-        _commit(state, snapshot.index)
+        _advance_commit(state, snapshot.index)
     else:  # This follower does not need the snapshot. Acknowledge all chunks so that the leader stops sending them.
         _ack_snapshot_chunks(state, message, message.parts)
     _send_append_accepted(state, message.source, snapshot.index)
@@ -149,7 +149,7 @@ def _receive_requested_snapshot(state: State, message: InstallSnapshot) -> None:
     whole = _store_snapshot_chunk(state, message)
     if whole is not None:
         state.renew(whole)
-        _commit(state, whole.index)
+        _advance_commit(state, whole.index)
         _ack_snapshot_chunks(state, message, message.parts)
 
 
@@ -212,7 +212,7 @@ def on_term_report(state: State, reply: VoteReply) -> None:
         _send_append_accepted(state, state.leader, state.memory_log.last_index)
 
 
-def _commit(state: State, index: int) -> None:
+def _advance_commit(state: State, index: int) -> None:
     state.commit = max(state.commit, index)
     regain_vote(state)
 

@@ -67,7 +67,7 @@ def flush(state: State) -> None:
     for peer, progress in state.progress.items():
         if progress.asked:
             _send_snapshot(state, progress)
-        while progress.next <= state.memory_log.last_index and progress.ready(state.config.window):
+        while progress.next <= state.memory_log.last_index and progress.can_send_entries(state.config.window):
             if not _replicate_to_follower(state, peer, progress):
                 break
         if progress.snapshot_transfer is not None:
@@ -137,7 +137,7 @@ def _send_snapshot(state: State, progress: Progress) -> None:
 
 def _send_snapshot_chunks(state: State, peer: ServerId, snapshot_transfer: SnapshotTransfer) -> None:
     """Send as many snapshot chunks as the flow control window allows."""
-    for number in snapshot_transfer.take(state.config.snapshot_window):
+    for number in snapshot_transfer.next_chunks_to_send(state.config.snapshot_window):
         part = snapshot_transfer.part(number)
         state.send(InstallSnapshot(state.config.me, peer, state.term, part, number, snapshot_transfer.parts))
 
@@ -157,7 +157,7 @@ def _send_heartbeat(state: State, peer: ServerId, progress: Progress) -> None:
     progress.commit_sent = max(progress.commit_sent, min(commit, prev_index))
 
 
-def beat(state: State) -> None:
+def send_heartbeats(state: State) -> None:
     """Send a heartbeat to every follower, and retry messages that may have been lost."""
     state.heartbeat_at = next_beat(state.now, state.config.heartbeat)
     for peer, progress in state.progress.items():
@@ -193,7 +193,7 @@ def on_snapshot_progress(state: State, reply: SnapshotHeld) -> None:
         snapshot_transfer = progress.snapshot_transfer
         if snapshot_transfer is None:
             progress.asked = progress.asked or reply.index == 0
-        elif snapshot_transfer.snapshot.index == reply.index and snapshot_transfer.answered(reply.held):
+        elif snapshot_transfer.snapshot.index == reply.index and snapshot_transfer.record_received_chunks(reply.held):
             progress.beats = 0
             if snapshot_transfer.renews and reply.held == snapshot_transfer.parts:
                 progress.note_snapshot_installed(progress.match, state.memory_log.base_index)

@@ -50,7 +50,7 @@ class MemoryLog:
         assert self.base_index < index
         return self._entries[index - self.base_index - 1]
 
-    def holds(self, entry: Entry) -> bool:
+    def contains_entry(self, entry: Entry) -> bool:
         """Return whether the log contains an entry equal to ``entry``."""
         return self.base_index < entry.index <= self.last_index and self.entry(entry.index) == entry
 
@@ -114,7 +114,7 @@ class MemoryLog:
         self._entries = []
         self.base_index, self.base_term = index, term
 
-    def fork(self) -> MemoryLog:
+    def clone(self) -> MemoryLog:
         """Return an independent copy of the log that shares the immutable entries."""
         return MemoryLog(self.base_index, self.base_term, self._entries.copy())
 

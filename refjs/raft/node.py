@@ -22,7 +22,6 @@ from refjs.raft.follower import on_append, on_snapshot, on_term_report, regain_v
 from refjs.raft.leader import (
     advance_commit,
     append,
-    beat,
     check_quorum,
     flush,
     hand_over,
@@ -30,6 +29,7 @@ from refjs.raft.leader import (
     on_accepted,
     on_rejected,
     on_snapshot_progress,
+    send_heartbeats,
 )
 from refjs.raft.messages import (
     AppendAccepted,
@@ -136,7 +136,7 @@ class Raft:
             return
         self.state.now = now
         try:
-            _dispatch(self.state, message)
+            _dispatch_message(self.state, message)
         except DiskError as error:
             self._halt(error)
 
@@ -255,7 +255,7 @@ class Raft:
         state = self.state
         if state.role is Role.LEADER and not self.halted:
             state.now = now
-            beat(state)
+            send_heartbeats(state)
 
     def campaign_soon(self, turn: int, now: Nanos) -> None:
         """Shorten the election timeout of a server that knows no leader to little more than a heartbeat interval.
@@ -382,7 +382,7 @@ class Raft:
 
         An election among servers with empty logs does not wait for votes from removed voters.
         """
-        self.state.members.give_up(voters)
+        self.state.members.record_removed_voters(voters)
 
     def step_down(self, now: Nanos) -> None:
         """Step down as leader so that the group can elect a new leader."""
@@ -413,7 +413,7 @@ class Raft:
         """Provide ``data``, a full snapshot at the last applied index, for followers that need a snapshot."""
         state = self.state
         state.offered = Snapshot(
-            state.applied, state.memory_log.term_at(state.applied), state.members.at(state.applied), data
+            state.applied, state.memory_log.term_at(state.applied), state.members.members_at_index(state.applied), data
         )
         state.snapshot_wanted = False
 
@@ -446,7 +446,7 @@ class Raft:
         is_newer = index > (state.snapshot.index if state.snapshot else 0)
         if self.halted or not (is_newer or again or state.snapshot_wanted):
             return
-        snapshot = Snapshot(index, state.memory_log.term_at(index), state.members.at(index), data)
+        snapshot = Snapshot(index, state.memory_log.term_at(index), state.members.members_at_index(index), data)
         try:
             state.store.save_snapshot(
                 snapshot, state.memory_log.slice(index + 1, state.memory_log.last_index), past_max
@@ -467,7 +467,7 @@ class Raft:
         return (
             state.role is Role.LEADER
             and state.commit == state.applied
-            and state.outbox.empty
+            and state.outbox.is_empty
             and has_nothing_to_send(state)
         )
 
@@ -484,8 +484,8 @@ class Raft:
             except DiskError as error:
                 self._halt(error)
         if self.halted:
-            return Ready(state.outbox.take()[0], 0, [], None)
-        messages, ticket = state.outbox.take()
+            return Ready(state.outbox.pop_ready()[0], 0, [], None)
+        messages, ticket = state.outbox.pop_ready()
         snapshot, state.restoring = state.restoring, None
         if state.commit == state.applied:
             return Ready(messages, ticket, [], snapshot)
@@ -587,12 +587,12 @@ def _advance_leader(state: State) -> None:
         # apply the whole log before it proposes entries again.
         state.lead_began = state.memory_log.last_index
     if state.now >= state.heartbeat_at:
-        beat(state)
+        send_heartbeats(state)
     if state.config.quorum_check and state.now >= state.quorum_at:
         check_quorum(state)
 
 
-def _dispatch(state: State, message: Message) -> None:
+def _dispatch_message(state: State, message: Message) -> None:
     if isinstance(message, AppendEntries):  # under mypyc, isinstance is faster than a match statement
         on_append(state, message)
     elif isinstance(message, AppendAccepted):

@@ -59,7 +59,7 @@ class Outbox:
         else:
             self._held.append((after, message))
 
-    def done(self, ticket: int, term: int) -> None:
+    def release_after_sync(self, ticket: int, term: int) -> None:
         """Release the messages that were waiting for fsync number ``ticket`` or an earlier fsync.
 
         A held message is dropped instead of sent if its term is older than ``term``.
@@ -75,7 +75,7 @@ class Outbox:
             elif message.term >= term:
                 self._messages.append(message)
 
-    def take(self) -> tuple[list[Message], int]:
+    def pop_ready(self) -> tuple[list[Message], int]:
         """Return and clear the messages that are ready to send and the pending fsync request."""
         messages, self._messages = self._messages, []
         ticket, self.wanted = self.wanted, 0
@@ -86,11 +86,11 @@ class Outbox:
         self._messages, self._held, self.wanted = [], [], 0
 
     @property
-    def empty(self) -> bool:
+    def is_empty(self) -> bool:
         """Whether the outbox has no ready messages, no held messages and no pending fsync request."""
         return not self._messages and not self._held and self.wanted == 0
 
-    def fork(self) -> Outbox:
+    def clone(self) -> Outbox:
         """Return an independent copy of the outbox that shares the message objects."""
         copy = Outbox()
         copy.issued, copy.synced, copy.wanted = self.issued, self.synced, self.wanted

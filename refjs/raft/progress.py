@@ -54,7 +54,7 @@ class Progress:
         self.fenced = False  # whether the follower is recovering from data loss, so cannot become a voter
         self.heard_at = heard_at
 
-    def ready(self, window: int) -> bool:
+    def can_send_entries(self, window: int) -> bool:
         """Return whether flow control allows the leader to send entries now."""
         if self.mode is Mode.REPLICATE:
             return len(self.in_flight) < window
@@ -126,7 +126,7 @@ class Progress:
         copy.match, copy.mode, copy.waiting, copy.beats = self.match, self.mode, self.waiting, self.beats
         copy.in_flight, copy.commit_sent, copy.asked = self.in_flight.copy(), self.commit_sent, self.asked
         copy.fenced = self.fenced
-        copy.snapshot_transfer = None if self.snapshot_transfer is None else self.snapshot_transfer.fork()
+        copy.snapshot_transfer = None if self.snapshot_transfer is None else self.snapshot_transfer.clone()
         return copy
 
     def fingerprint(self) -> tuple[object, ...]:

@@ -52,7 +52,7 @@ class Membership:
         self.lowered = quorum if quorum < self.majority() else 0
         self.quorum = self.lowered or self.majority()
 
-    def give_up(self, voters: Peers) -> None:
+    def record_removed_voters(self, voters: Peers) -> None:
         """Record which voters are permanently removed.
 
         The quorum reverts to a normal majority when the list of removed voters becomes empty.
@@ -62,7 +62,7 @@ class Membership:
             self._recompute_membership()
             self.lower(self.lowered)
 
-    def at(self, index: int) -> Members:
+    def members_at_index(self, index: int) -> Members:
         """Return the membership as of the entry at ``index``, which must not precede the log's base index."""
         members = self._base
         for changed, to in self._changes:
@@ -70,7 +70,7 @@ class Membership:
                 members = to
         return members
 
-    def change(self, index: int, members: Members) -> None:
+    def record_change(self, index: int, members: Members) -> None:
         """Record that the entry at ``index`` changes the membership to ``members``."""
         assert index > self.last_change
         self._changes.append((index, members))
@@ -89,7 +89,7 @@ class Membership:
         self._recompute_membership()
         self.lower(self.lowered)
 
-    def fork(self) -> Membership:
+    def clone(self) -> Membership:
         """Return an independent copy of the membership."""
         copy = Membership(self._base)
         copy._changes, copy.lowered, copy.given_up = self._changes.copy(), self.lowered, self.given_up

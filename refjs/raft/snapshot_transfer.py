@@ -37,7 +37,7 @@ class SnapshotTransfer:
         whole, begin = self.snapshot, number * self._size
         return Snapshot(whole.index, whole.term, whole.members, whole.data[begin : begin + self._size])
 
-    def take(self, window: int) -> range:
+    def next_chunks_to_send(self, window: int) -> range:
         """Return the numbers of the next snapshot chunks to send, so that at most ``window`` are in flight.
 
         The returned chunks are marked as sent.
@@ -46,7 +46,7 @@ class SnapshotTransfer:
         self.sent = max(self.sent, due.stop)
         return due
 
-    def answered(self, held: int) -> bool:
+    def record_received_chunks(self, held: int) -> bool:
         """Record how many chunks the follower has received. Return whether the count increased."""
         self._reported = held
         more = held > self.held
@@ -63,7 +63,7 @@ class SnapshotTransfer:
         """
         self.sent = self.held = min(self._reported, self.parts - 1)
 
-    def fork(self) -> SnapshotTransfer:
+    def clone(self) -> SnapshotTransfer:
         """Return an independent copy of the transfer that shares the snapshot."""
         copy = SnapshotTransfer(self.snapshot, self._size, renews=self.renews)
         copy.sent, copy.held, copy._reported = self.sent, self.held, self._reported
@@ -96,7 +96,7 @@ class SnapshotParts:
             return None
         return Snapshot(head.index, head.term, head.members, b"".join([self._parts[at] for at in range(message.parts)]))
 
-    def fork(self) -> SnapshotParts:
+    def clone(self) -> SnapshotParts:
         """Return an independent copy that shares the chunk data."""
         copy = SnapshotParts(self.term, self.index)
         copy.held, copy._parts = self.held, self._parts.copy()

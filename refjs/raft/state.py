@@ -90,7 +90,7 @@ class State:
         self.offered: Snapshot | None = None
         """A full snapshot that the application provided for the next snapshot transfers."""
         self.memory_log = _memory_log(recovered)
-        self.members = _membership(config, recovered)
+        self.members = _recover_membership(config, recovered)
         # Volatile state, which is reset by a restart.
         self.role = Role.FOLLOWER
         self.leader = NOBODY
@@ -214,7 +214,7 @@ class State:
         self.memory_log.append(entry)
         self.store.append(entry)
         if entry.kind is EntryKind.PEERS:
-            self.members.change(entry.index, decode_members(entry.data))
+            self.members.record_change(entry.index, decode_members(entry.data))
         self.note_unsynced(entry.index)
 
     def note_unsynced(self, index: int) -> None:
@@ -263,7 +263,7 @@ class State:
         while self.unsynced and self.unsynced[0][0] <= ticket:
             self.durable = self.unsynced[0][1]
             del self.unsynced[0]
-        self.outbox.done(ticket, self.term)
+        self.outbox.release_after_sync(ticket, self.term)
 
     def fence_off(self) -> None:
         """Move to a new term and stop voting, because this server may have lost entries that it acknowledged."""
@@ -280,8 +280,8 @@ class State:
         copy.hard_state, copy.snapshot, copy.memory_log, copy.members = (
             self.hard_state,
             self.snapshot,
-            self.memory_log.fork(),
-            self.members.fork(),
+            self.memory_log.clone(),
+            self.members.clone(),
         )
         copy.role, copy.leader, copy.commit, copy.applied = self.role, self.leader, self.commit, self.applied
         copy.snapshot_wanted, copy.renewing, copy.catch_up_target = (
@@ -291,8 +291,8 @@ class State:
         )
         copy.is_new_group = self.is_new_group
         copy.catch_up_leader, copy.reported_terms = self.catch_up_leader, self.reported_terms.copy()
-        copy.restoring, copy.outbox, copy.durable = self.restoring, self.outbox.fork(), self.durable
-        copy.gathering = None if self.gathering is None else self.gathering.fork()
+        copy.restoring, copy.outbox, copy.durable = self.restoring, self.outbox.clone(), self.durable
+        copy.gathering = None if self.gathering is None else self.gathering.clone()
         copy.unsynced, copy.hard_state_ticket = self.unsynced.copy(), self.hard_state_ticket
         copy.early = self.early
         copy.opening_ticket, copy.votes = self.opening_ticket, self.votes.copy()
@@ -356,9 +356,9 @@ def _memory_log(recovered: Recovered) -> MemoryLog:
     return MemoryLog(snapshot.index, snapshot.term, list(recovered.entries))
 
 
-def _membership(config: RaftConfig, recovered: Recovered) -> Membership:
+def _recover_membership(config: RaftConfig, recovered: Recovered) -> Membership:
     members = Membership(Members(config.peers) if recovered.snapshot is None else recovered.snapshot.members)
     for entry in recovered.entries:
         if entry.kind is EntryKind.PEERS:
-            members.change(entry.index, decode_members(entry.data))
+            members.record_change(entry.index, decode_members(entry.data))
     return members

@@ -115,7 +115,9 @@ class FastBatches:
             return [*replies, FlowAck(batch.acked, batch.interval)]
         batch.seq = step.seq - 1
         return replies + (
-            [self._finish_batch(batch)] if step.operation == "eob" else self._store(stream, batch, message, step)
+            [self._finish_batch(batch)]
+            if step.operation == "eob"
+            else self._store_message(stream, batch, message, step)
         )
 
     def _check_step(self, stream: Stream, step: FastStep) -> ApiError | None:
@@ -130,7 +132,7 @@ class FastBatches:
             (is_new and len(self.open) >= _OPEN_MAX, 10211, "batch publish too many inflight"),
         )
 
-    def _store(self, stream: Stream, batch: FastBatch, message: Message, step: FastStep) -> list[FastReply]:
+    def _store_message(self, stream: Stream, batch: FastBatch, message: Message, step: FastStep) -> list[FastReply]:
         """Publish a message of the batch, and return the replies (STR-FST-007)."""
         is_last, must_succeed = step.operation == "commit", batch.first.gaps == "fail"
         outcome = self._publish_member(stream, atomic_batch.remove_api_level(message))

@@ -214,7 +214,7 @@ class GroupCodec:
             return b"".join([varint(_PUBLISHES), varint(len(encoded)), *encoded])
         writer = Writer()
         _write_rare(writer, entry)
-        return writer.done()
+        return writer.to_bytes()
 
     def decode(self, data: bytes) -> GroupEntry:
         """Decode the entry in ``data``. Raise ``CorruptData`` if the bytes are not a valid entry."""

@@ -102,7 +102,7 @@ class AssignStream:
         """
 
     @property
-    def label(self) -> str:
+    def log_label(self) -> str:
         """The account and stream name, formatted for log messages."""
         return f"'{self.account} > {self.name}'"
 
@@ -120,7 +120,7 @@ class AssignStream:
         move = Move(origin, before.config, before.began)
         return self._copy_with(config, self.revision + 1, peers, self.initial_members, move)
 
-    def finalized(self, term: int) -> AssignStream:
+    def after_move(self, term: int) -> AssignStream:
         """Return the stream's assignment as it is once the move to the new servers is complete.
 
         After a move, the stream's own Raft log defines its members, and the old servers may delete their replicas.
@@ -328,7 +328,7 @@ class MetadataCodec:
                     writer.text(entry.group)
             case _:
                 assert_never(entry)
-        return writer.done()
+        return writer.to_bytes()
 
     def decode(self, data: bytes) -> MetaEntry:
         """Decode the entry in ``data``. Raise ``CorruptData`` if the bytes are not a valid entry."""
@@ -353,7 +353,7 @@ def write_assignments(assignments: list[AssignStream]) -> bytes:
     codec, writer = MetadataCodec(), Writer()
     for each in assignments:
         writer.blob(codec.encode(each.succeeded_by(each.config, each.revision)))
-    return writer.done()
+    return writer.to_bytes()
 
 
 def read_assignments(data: bytes) -> list[AssignStream]:

@@ -67,9 +67,9 @@ class _History:
             if entry is None:
                 self.settled.clear()
             else:
-                self._apply(entry)
+                self._apply_entry(entry)
 
-    def _apply(self, entry: MetaEntry) -> None:
+    def _apply_entry(self, entry: MetaEntry) -> None:
         key = entry.account, entry.name
         known = self.streams.get(key)
         self.accounts[entry.account] = None
@@ -151,7 +151,7 @@ class MetadataRepair:
         streams: list[AssignStream] = []
         for key, known in self._history.streams.items():
             if known.group not in groups and key not in self._history.settled:
-                self._changes.append(f"{known.label} has no files, so it is taken as deleted")
+                self._changes.append(f"{known.log_label} has no files, so it is taken as deleted")
                 continue
             own = None
             if known.group in current and self._has_loss:
@@ -160,7 +160,7 @@ class MetadataRepair:
             if own is None or (own.config, own.revision) == (known.config, known.revision):
                 streams.append(known if known.peers else own or self._assign_to_this_server(known))
             else:
-                self._changes.append(f"{known.label} has the configuration that its own files record")
+                self._changes.append(f"{known.log_label} has the configuration that its own files record")
                 streams.append(own)
         return streams
 
@@ -204,7 +204,7 @@ class MetadataRepair:
             overlaps = any(list(captured.patterns_colliding(subject)) for subject in subjects)
             if overlaps or (stream.account, stream.name) in kept:
                 where = go_quote(_STREAMS + stream.group)
-                text = f"{stream.label} in {where} is left out, because a newer stream has its name or subjects"
+                text = f"{stream.log_label} in {where} is left out, because a newer stream has its name or subjects"
                 self._changes.append(text)
                 self._superseded.append(stream.group)
                 continue
@@ -212,7 +212,7 @@ class MetadataRepair:
             for subject in subjects:
                 captured.insert(subject, stream.name)
             if stream.group not in known:
-                self._changes.append(f"{stream.label} was recovered from its own files")
+                self._changes.append(f"{stream.log_label} was recovered from its own files")
         return sorted(kept.values(), key=lambda each: each.timestamp)
 
     # -- reading ------------------------------------------------------------------------------------------------
@@ -268,7 +268,7 @@ class MetadataRepair:
         self._write_unidentified_list()
         copy = f"; the old file is kept as {self._back_up_damaged_log()}" if log.problem or log.is_torn else ""
         disk.sync_now()
-        Wal(disk, log.file, log.cipher).reset(log.next_index + 1, write_assignments(streams), [])
+        Wal(disk, log.file, log.cipher).replace_with_checkpoint(log.next_index + 1, write_assignments(streams), [])
         disk.sync_now()
         count = f"{len(streams)} stream{'' if len(streams) == 1 else 's'}"
         if log.is_missing:

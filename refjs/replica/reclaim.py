@@ -138,7 +138,7 @@ class Reclaimer:
 
     def _remove_segments(self) -> None:
         self._segments.remove_unused()
-        self._disk.refresh()
+        self._disk.refill_reserve()
 
     def _choose_segments(self, replica: Replica) -> None:
         """List the segments that are worth emptying. The one that is cheapest to empty comes last."""

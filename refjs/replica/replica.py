@@ -87,7 +87,7 @@ def checkpoint_with_index(store: MessageStore, around: tuple[bytes, bytes]) -> b
     writer.u64(_INDEX_VERSION)
     writer.encoded(around[0])
     paging.write_index(store, writer)
-    return writer.done() + around[1]
+    return writer.to_bytes() + around[1]
 
 
 @final
@@ -227,12 +227,12 @@ class Replica:
             return Unexpected()
         seq = entry.seq if entry.key == MIRROR else 0
         if seq and seq <= stream.store.last_seq:  # A purge skipped this sequence (STR-PRG-005).
-            self.positions.note(entry)
+            self.positions.record_last_copied(entry)
             return Removed(0)
         consumers = self.interested(message.subject)
         outcome = copy(stream, message, seq, wanted=self.is_wanted(message.subject), remembers_id=entry.remembers_id)
         if not isinstance(outcome, Refused):
-            self.positions.note(entry)
+            self.positions.record_last_copied(entry)
         self._notify_published(outcome, consumers)
         return outcome
 
@@ -470,7 +470,7 @@ class Replica:
 
     def _release_for_consumer(self, entry: ReleaseForConsumer) -> Removed:
         store, before = self.stream.store, len(self.stream.store)
-        messages = store.between(entry.start, entry.end, lambda _subject: True)
+        messages = store.messages_between(entry.start, entry.end, lambda _subject: True)
         retention.remove_acked(self.stream, messages, self.without(entry.name))
         self._notify_removed()
         return Removed(before - len(store))
@@ -478,7 +478,9 @@ class Replica:
     def _remove_unneeded(self, entry: RemoveUnneeded) -> Removed:
         """Remove the messages in one sequence range that no consumer needs, when switching to interest retention."""
         before, all_go = len(self.stream.store), not self.consumers
-        messages = self.stream.store.between(entry.start, entry.end, lambda each: all_go or bool(self.interested(each)))
+        messages = self.stream.store.messages_between(
+            entry.start, entry.end, lambda each: all_go or bool(self.interested(each))
+        )
         retention.remove_acked(self.stream, messages, self.interested)
         self._notify_removed()
         return Removed(before - len(self.stream.store))
@@ -569,7 +571,7 @@ class Replica:
         writer.flag(self.restoring)
         write(writer, self.stream)
         self._write_rest(writer)
-        return writer.done()
+        return writer.to_bytes()
 
     @staticmethod
     def revision_in(data: bytes) -> int:
@@ -605,7 +607,7 @@ class Replica:
         before.u64(self.revision)
         before.flag(self.restoring)
         self._write_rest(after)
-        return before.done() + head, expiry + after.done()
+        return before.to_bytes() + head, expiry + after.to_bytes()
 
     @classmethod
     def from_index(cls, data: bytes, profile: Profile, body_store: BodyStore) -> Replica:
@@ -623,7 +625,7 @@ class Replica:
         stream, lost = copy_stream(self.stream, body_store)
         writer = Writer()
         self._write_rest(writer)
-        return self._of(self.revision, stream, Reader(writer.done()), restoring=self.restoring), lost
+        return self._of(self.revision, stream, Reader(writer.to_bytes()), restoring=self.restoring), lost
 
     def _write_rest(self, writer: Writer) -> None:
         writer.u64(len(self.consumers))

@@ -43,7 +43,7 @@ def messages_kept_for(stream: Stream, consumer: Consumer) -> list[StoredMessage]
     return [message for message in stream.store.messages() if consumer.needs_message(message)]
 
 
-def unneeded(
+def find_unneeded_messages(
     stream: Stream, interested: Interested, most: int = 1 << 60, *, unwanted: bool = True
 ) -> list[StoredMessage]:
     """Return the messages that no consumer needs, oldest first.
@@ -85,7 +85,7 @@ def consumer_deleted(stream: Stream, interested: Interested, *, was_last: bool) 
         stream.empty()
         stream.store.pass_over(stream.store.last_seq + 1)  # Move a new stream's first sequence from 0 to 1.
     else:
-        for message in unneeded(stream, interested):
+        for message in find_unneeded_messages(stream, interested):
             stream.remove(message.seq)
 
 
@@ -101,5 +101,5 @@ def changed(stream: Stream, before: Retention, interested: Interested, *, has_co
     a consumer is deleted.
     """
     if is_change_to_interest(before, stream.config.retention):
-        for message in unneeded(stream, interested, unwanted=not has_consumers):
+        for message in find_unneeded_messages(stream, interested, unwanted=not has_consumers):
             stream.remove(message.seq)

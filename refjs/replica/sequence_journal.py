@@ -55,11 +55,11 @@ class SequenceJournal:
         if self.pending:
             name, writer = f"{self._directory}/{first_index}", Writer()
             writer.u64s(_run_length_encode(self.pending))
-            self.discard()
+            self.discard_unwritten()
             with suppress(DiskError):  # The journal is optional, and a write to the log reports a failed disk.
-                self._disk.append(name, encode_record(salt_of(name), zlib.compress(writer.done(), 1)))
+                self._disk.append(name, encode_record(salt_of(name), zlib.compress(writer.to_bytes(), 1)))
 
-    def discard(self) -> None:
+    def discard_unwritten(self) -> None:
         """Forget the facts that have not been written."""
         self.pending = []
 

@@ -61,7 +61,7 @@ class SnapshotSource:
         writer.flag(store.last_ts is not None)
         writer.i64(store.last_ts or 0)
         writer.blobs(list(replica.encode_around_index()))
-        self._rest = writer.done()
+        self._rest = writer.to_bytes()
 
     def read_part(self, position: Position, size: int, find_body: FindBody) -> bytes:
         """Return the part at ``position``, of about ``size`` bytes. Raise ``LostBodyError`` if the index is damaged."""
@@ -77,7 +77,7 @@ class SnapshotSource:
         else:
             writer.u64(len(self._rest))
             writer.blob(self._rest[position.offset : position.offset + size])
-        return writer.done()
+        return writer.to_bytes()
 
     def _write_messages(self, writer: Writer, seq: Seq, size: int, find_body: FindBody) -> None:
         messages, count = Writer(), 0
@@ -98,7 +98,7 @@ class SnapshotSource:
             seq, size, count = seq + 1, size - row.size - len(self._subjects[row.chain]), count + 1
         writer.u64(seq or self._last_seq + 1)
         writer.u64(count)
-        writer.encoded(messages.done())
+        writer.encoded(messages.to_bytes())
 
 
 @final

@@ -48,8 +48,8 @@ class StreamBodies(BodyStore):
     def needs_labels(self) -> bool:
         return True
 
-    def put(self, data: bytes, origin: int = 0, label: bytes = b"") -> int:
-        location = self.segments.put(b"".join((_LABELLED if label else b"", MARK.pack(origin), label, data)))
+    def store_body(self, data: bytes, origin: int = 0, label: bytes = b"") -> int:
+        location = self.segments.buffer_record(b"".join((_LABELLED if label else b"", MARK.pack(origin), label, data)))
         self.mark_in_use(location, len(data))
         return location
 
@@ -61,7 +61,7 @@ class StreamBodies(BodyStore):
 
     def copy(self, location: int, label: bytes = b"") -> int:
         body, origin = self.read_with_origin(location)
-        return self.put(body, origin, label)
+        return self.store_body(body, origin, label)
 
     def add_stray(self, location: int) -> None:
         self.segments.add_stray(location)
@@ -108,7 +108,7 @@ class StreamBodies(BodyStore):
     def survivors_in(self, number: int) -> dict[Seq, Survivor]:
         """Return the messages in the intact records of a segment that is not a Raft log file."""
         found: dict[Seq, Survivor] = {}
-        records = self.segments.records(number)
+        records = self.segments.read_records(number)
         next_index, last_seq = self.segments.usage.end_position(number)
         marks = {next_index: MARK.pack(last_seq)} | {index: data[:MARK_SIZE] for _, index, data in records if index}
         strays = [(first, last) for each, first, last in self.segments.usage.strays() if each == number]
@@ -142,7 +142,7 @@ class StreamBodies(BodyStore):
         return self.segments.max_uncompressed_size(list(self.segments.usage.used()))
 
     def mark_in_use(self, location: int, size: int) -> None:
-        self.segments.usage.claim(location, size + _OVERHEAD)
+        self.segments.usage.add_used_bytes(location, size + _OVERHEAD)
 
     def release(self, location: int, size: int) -> None:
         self.segments.usage.release(location, size + _OVERHEAD)

@@ -38,7 +38,7 @@ class StreamFiles:
         self._disk = disk
         self._keys = keys
         self._assignment = assignment
-        self._called = assignment.label
+        self._called = assignment.log_label
 
     def open(self, config: StreamConfig, profile: Profile, encrypted: Callable[[], Container[str]]) -> StreamLog:
         """Open the stream's log, or create it if it does not exist.
@@ -57,28 +57,28 @@ class StreamFiles:
             self._check_for_unknown_key(encrypted)
         else:
             self._remove_old_directories()
-        log = self._log(self._keys.current)
+        log = self._open_log(self._keys.current)
         log.open(config, self._assignment.timestamp, profile)
         return log
 
     def _check_file_permissions(self) -> None:
         """Raise ``NotAllowed`` if any file of the stream lacks read or write permission, even an unused file."""
         for key in (self._keys.current, *self._keys.former):
-            for name in self._files(key):
+            for name in self._list_files(key):
                 self._disk.read_part(name, 0, 1)
 
     def remove(self) -> None:
         """Remove all files of a deleted stream."""
         for key in (self._keys.current, *self._keys.former):
-            for name in self._files(key):
+            for name in self._list_files(key):
                 self._disk.remove(name)
 
-    def _files(self, key: str) -> list[str]:
+    def _list_files(self, key: str) -> list[str]:
         return self._disk.list(f"{self._directory_for_key(key)}/")
 
     def _has_complete_copy(self, key: str) -> bool:
         """Return whether a complete copy of the stream is stored under ``key``."""
-        files = self._files(key)
+        files = self._list_files(key)
         return bool(files) and f"{self._directory_for_key(key)}/{UNFINISHED}" not in files
 
     def _check_for_unknown_key(self, encrypted: Callable[[], Container[str]]) -> None:
@@ -92,13 +92,13 @@ class StreamFiles:
     def _legacy_file_name(self) -> str:
         return f"streams/{self._assignment.group}.log"
 
-    def _log(self, key: str) -> StreamLog:
+    def _open_log(self, key: str) -> StreamLog:
         cipher = self._keys.cipher(key, self._assignment.group)
         return StreamLog(self._disk, self._directory_for_key(key), self._called, cipher)
 
     def _migrate_from_old_key(self, key: str, config: StreamConfig, profile: Profile) -> StreamLog:
         """Copy the stream from the directory of a previous key, or from its unencrypted directory."""
-        former = self._log(key)
+        former = self._open_log(key)
         former.open(config, self._assignment.timestamp, profile)
         log = self._create_empty_log(config, profile)
         if not log.copy_from(former):
@@ -124,7 +124,7 @@ class StreamFiles:
         key = self._keys.current
         self._remove_directory(key)
         self._disk.replace(f"{self._directory_for_key(key)}/{UNFINISHED}", b"1")
-        log = self._log(key)
+        log = self._open_log(key)
         log.open(config, self._assignment.timestamp, profile)
         return log
 
@@ -138,14 +138,14 @@ class StreamFiles:
     def _remove_old_directories(self) -> None:
         """Remove the stream's directories for previous keys, unless they hold data that could not be copied."""
         for key in self._keys.former:
-            files = self._files(key)
+            files = self._list_files(key)
             if files and f"{self._directory_for_key(key)}/{KEPT}" not in files:
                 self._remove_directory(key)
 
     def _remove_directory(self, key: str) -> None:
         """Remove a stream's directory, marking it as unfinished first so that a partly removed copy is ignored."""
         marker = f"{self._directory_for_key(key)}/{UNFINISHED}"
-        files = [name for name in self._files(key) if name != marker]
+        files = [name for name in self._list_files(key) if name != marker]
         if files:
             self._disk.replace(marker, b"1")
             for name in files:

@@ -126,7 +126,7 @@ class StreamLog(Log[GroupEntry]):
         self.is_new, self._checkpoint_index = found.is_new, found.first_index
         self.replica = Replica(config, created, profile, self.body_store)
         if found.is_new:
-            self._segments.roll(b"")
+            self._segments.roll_segment(b"")
         elif found.checkpoint:
             self.replica = Replica.from_index(found.checkpoint, profile, self.body_store)
             self._checkpoint_size = len(found.checkpoint)
@@ -450,7 +450,7 @@ class StreamLog(Log[GroupEntry]):
         checkpoint = self.replica.index()
         self._checkpoint_size, self._checkpoint_index = len(checkpoint), segments.next_index
         self._headroom.reserve_for_checkpoint(len(checkpoint))
-        segments.roll(checkpoint)
+        segments.roll_segment(checkpoint)
         self._checkpoint_config, self._overhead = stream.config, segments.size - len(checkpoint)
         segments.usage.record_msg_id_range(segments.number, stream.id_seqs())
 
@@ -469,7 +469,7 @@ class StreamLog(Log[GroupEntry]):
         if not self._emptied_to:
             self._sparse = 0
 
-    def unneeded(self) -> list[int]:
+    def removable_segments(self) -> list[int]:
         """Return the segments that can be removed after the data written by ``flush`` is durable."""
         return self._segments.usage.dead_segments()
 

@@ -77,26 +77,26 @@ class ClientConnection(SocketConnection):
             return
         part = self._part
         if len(data) < part and not self._ahead:
-            self._take(data)
+            self._parse_and_forward(data)
             return
         self._ahead.extend([data[at : at + part] for at in range(0, len(data), part)])
         if not self._is_paused:  # If reading is paused, leave the chunks queued so that other clients get served.
-            self._pause()
+            self._pause_reading()
             self._resume_reading()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._is_stalled = True  # Set the flag permanently, because a closed socket never needs to be paused again.
         while self._ahead and not self._closing:
-            self._take(self._ahead.popleft())
+            self._parse_and_forward(self._ahead.popleft())
         super().connection_lost(exc)
 
-    def _take(self, data: bytes) -> None:
+    def _parse_and_forward(self, data: bytes) -> None:
         """Parse received data and pass the operations to the broker."""
         operations = self._parser.feed(data)
         if operations:
             host = self._host
             if host.tracer is not None:
-                host.tracer.trace_incoming(self._label(), operations)
+                host.tracer.trace_incoming(self._log_prefix(), operations)
             last = operations[-1]
             is_pipelined = len(operations) > 1 and isinstance(last, Message) and last.reply != b""
             self._part = _PART_OF_REQUESTS if is_pipelined else _PART
@@ -123,7 +123,7 @@ class ClientConnection(SocketConnection):
         if not self._closing and not self._is_stalled:
             self._host.stalled_clients += 1
             self._is_stalled = True
-            self._pause()
+            self._pause_reading()
             asyncio.get_running_loop().call_later(_STALL_MILLISECONDS / 1_000, self._end_stall)
 
     def _end_stall(self) -> None:
@@ -132,7 +132,7 @@ class ClientConnection(SocketConnection):
             self._debug(f"Timed out of fast producer stall ({_STALL_MILLISECONDS}ms)")
             self._resume_reading()
 
-    def _pause(self) -> None:
+    def _pause_reading(self) -> None:
         if not self._is_paused:
             self._is_paused = True
             self._transport.pause_reading()
@@ -142,7 +142,7 @@ class ClientConnection(SocketConnection):
         if self._closing or self._is_stalled:
             return
         if self._ahead:
-            self._take(self._ahead.popleft())
+            self._parse_and_forward(self._ahead.popleft())
             asyncio.get_running_loop().call_soon(self._resume_reading)
         else:
             self._is_paused = False

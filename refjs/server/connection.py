@@ -116,7 +116,7 @@ class SocketConnection(asyncio.Protocol):
         for watch in (self._watch, self._excess_watch):
             if watch is not None:
                 watch.cancel()
-        self._end("Read Error" if exc else "Client Closed")
+        self._mark_closing("Read Error" if exc else "Client Closed")
         self._host.leave(self._conn, self._closing)
 
     def close(self, reason: str, retry_after: Nanos = 0) -> None:
@@ -127,14 +127,14 @@ class SocketConnection(asyncio.Protocol):
         """
         if self._closing:
             return
-        self._end(reason)
+        self._mark_closing(reason)
         if self._layer is not None:
             self._layer.prepare_close(reason)
         self._transport.close()
         if self._watch is None:
             self._watch_progress()
 
-    def _end(self, reason: str) -> None:
+    def _mark_closing(self, reason: str) -> None:
         """Mark the connection as closing.
 
         If a connection is closed more than once, the reason given the first time is kept.
@@ -156,7 +156,7 @@ class SocketConnection(asyncio.Protocol):
         if self._closing:
             return
         if self._host.tracer is not None:
-            self._host.tracer.trace_outgoing(self._label(), data)
+            self._host.tracer.trace_outgoing(self._log_prefix(), data)
         self._transport.write(data)
         self._written += len(data)
         waiting = self._transport.get_write_buffer_size()
@@ -223,16 +223,16 @@ class SocketConnection(asyncio.Protocol):
     def _close_slow_consumer(self, reason: str, detected: str) -> None:
         if not self._closing:
             self.log(Level.INFO, f"Slow Consumer Detected: {detected}")
-            self._end(f"Slow Consumer ({reason})")
+            self._mark_closing(f"Slow Consumer ({reason})")
         self._transport.abort()
 
     # -- logging ------------------------------------------------------------------------------------------------
 
     def log(self, level: Level, text: str) -> None:
         """Write a log line prefixed with the connection's name."""
-        self._host.log.write(level, f"{self._label()} - {text}")
+        self._host.log.write(level, f"{self._log_prefix()} - {text}")
 
-    def _label(self) -> str:
+    def _log_prefix(self) -> str:
         """Return the connection's log prefix, which contains the address, the ID and (once known) the user."""
         return self._host.label(self._conn) or self._name
 

@@ -213,8 +213,8 @@ class EventLoop:
                     if conversation is not None:
                         conversation.send(effect.data)
                 else:
-                    self._perform(effect)
-            self._arm(now)
+                    self._perform_effect(effect)
+            self._arm_timer(now)
         except Exception as error:  # noqa: BLE001 - any broker bug must stop the whole server
             self.fail(error)
 
@@ -286,7 +286,7 @@ class EventLoop:
         if self._leaving:
             self._loop.call_soon(self._report_closed)
 
-    def connected(self) -> list[ConnId]:
+    def connection_ids(self) -> list[ConnId]:
         """Return the IDs of all connections."""
         return list(self._connections)
 
@@ -312,14 +312,14 @@ class EventLoop:
         for conversation in list(self._connections.values()):
             conversation.close(_SHUTDOWN)
 
-    def _perform(self, effect: CloseConnection | SyncDisk | CheckPassword | Reload | LogLine | SendPeer) -> None:
+    def _perform_effect(self, effect: CloseConnection | SyncDisk | CheckPassword | Reload | LogLine | SendPeer) -> None:
         match effect:
             case CloseConnection():
                 conversation = self._connections.get(effect.conn)
                 if conversation is not None:
                     conversation.close(effect.reason, effect.retry_after)
             case SyncDisk():
-                self._sync(effect.ticket)
+                self._request_fsync(effect.ticket)
             case CheckPassword():
                 self._check_password(effect)
             case Reload():
@@ -333,7 +333,7 @@ class EventLoop:
             case _:
                 assert_never(effect)
 
-    def _sync(self, ticket: int) -> None:
+    def _request_fsync(self, ticket: int) -> None:
         """Request an fsync of all written data. Requests made during an fsync are batched into the next fsync."""
         self._unsynced.append(ticket)
         if not self._is_syncing:
@@ -386,7 +386,7 @@ class EventLoop:
             for ticket in tickets:
                 self.turn(DiskSynced(ticket))
 
-    def _arm(self, now: Nanos) -> None:
+    def _arm_timer(self, now: Nanos) -> None:
         """Set the event loop timer to the broker's next deadline.
 
         If the timer fires before the broker's deadline, the timer is set again.
@@ -406,4 +406,4 @@ class EventLoop:
         if due is not None and due <= now:
             self.turn(DeadlineReached())
         elif not self._failed:
-            self._arm(now)
+            self._arm_timer(now)

@@ -83,9 +83,9 @@ def _leaf_json(config: LeafConfig, port: int) -> str:
         shown = Members()
         shown.text("local_account", remote.account or "$G")
         shown.raw("urls", string_array([_strip_scheme_and_user(url) for url in remote.urls]))
-        remotes.append(shown.done())
+        remotes.append(shown.to_json())
     members.optional_raw("remotes", array(remotes) if remotes else "")
-    return members.done()
+    return members.to_json()
 
 
 def _strip_scheme_and_user(url: str) -> str:
@@ -104,7 +104,7 @@ def _websocket_json(config: WebSocketConfig, port: int) -> str:
     members.optional_texts("allowed_origins", list(config.allowed_origins))
     members.optional_flag("compression", value=config.compression)
     _add_cert_expiry(members, config.tls)
-    return members.done()
+    return members.to_json()
 
 
 def _add_cert_expiry(members: Members, tls: TlsConfig | None) -> None:
@@ -134,4 +134,4 @@ def _cluster_json(config: ClusterConfig, port: int) -> str:
     members.optional_texts("urls", [_strip_scheme_and_user(url) for url in config.routes])
     members.number("tls_timeout", (2 * SECOND if config.tls is None else config.tls.timeout) // SECOND)
     members.optional_number("pool_size", config.pool_size)
-    return members.done()
+    return members.to_json()

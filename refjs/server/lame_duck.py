@@ -25,7 +25,7 @@ async def run_lame_duck_mode(node: EventLoop, announcement: Announcement) -> Non
         node.handle_cluster_event(Retiring())
         await _sleep(_HANDING_OVER)
     node.turn(Announced(announcement))
-    if not node.connected():
+    if not node.connection_ids():
         return
     await _sleep(node.limits.lame_duck_grace_period)
     node.log.note("Closing existing clients")
@@ -34,7 +34,7 @@ async def run_lame_duck_mode(node: EventLoop, announcement: Announcement) -> Non
 
 async def _close_gradually(node: EventLoop) -> None:
     """Close the connections in random order, spread over the lame duck duration and at most one second apart."""
-    left = node.connected()
+    left = node.connection_ids()
     random.shuffle(left)
     limits = node.limits
     apart = min(SECOND, (limits.lame_duck_duration - limits.lame_duck_grace_period) // max(1, len(left)))

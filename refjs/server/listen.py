@@ -36,17 +36,19 @@ class Sockets:
     def __init__(self, addresses: Iterable[tuple[str, int]] = ()) -> None:
         """Open a listening socket on each of ``addresses`` in order, stopping at the first address that fails.
 
-        An address that cannot be bound raises an error only later, when ``take`` is called for that address.
+        An address that cannot be bound raises an error only later, when ``get_listening_socket`` is called for that
+        address.
         """
         self._open: list[tuple[tuple[str, int], socket.socket]] = []
         with suppress(ListenError):
             for address in addresses:
                 self._open.append((address, listen(*address)))
 
-    def take(self, host: str, port: int) -> socket.socket:
+    def get_listening_socket(self, host: str, port: int) -> socket.socket:
         """Return the listening socket that was opened in advance for an address, or open a new socket.
 
-        ``take`` never returns the same socket twice. Raise ``ListenError`` if the address cannot be bound.
+        ``get_listening_socket`` never returns the same socket twice. Raise ``ListenError`` if the address cannot be
+        bound.
         """
         for index, (address, _) in enumerate(self._open):
             if address == (host, port):

@@ -47,7 +47,7 @@ class ClientListener:
         self._tls = tls_settings(options.tls)
         self._rate = HandshakeRate()
         try:
-            self._socket = sockets.take(options.host, options.port)
+            self._socket = sockets.get_listening_socket(options.host, options.port)
         except ListenError as error:
             where = at(options.host, 0 if options.port == RANDOM_PORT else options.port)
             raise StartError(f'Error listening on port: {where}, "{error}"') from error

@@ -123,7 +123,7 @@ class _HttpConnection:
         self._writer.write(_encode_response(reply, head, stays=stays))
         async with asyncio.timeout(TIMEOUT_SECONDS):
             await self._writer.drain()
-        self._early = request.rest() if stays else b""
+        self._early = request.remaining_bytes() if stays else b""
         return stays
 
     async def _read(self, request: RequestReader) -> bool:

@@ -36,7 +36,7 @@ class MonitorListener:
             raise StartError(f"Can't start monitoring: {both}")
         context = self._make_tls_context() if ports.tls_port else None
         try:
-            listener = sockets.take(self._host, self._wanted)
+            listener = sockets.get_listening_socket(self._host, self._wanted)
         except ListenError as error:
             raise StartError(f"Can't start monitoring: can't listen to the monitor port: {error}") from error
         self.port = bound_port(listener)

@@ -182,7 +182,9 @@ def open_claim_store(resolver: ResolverConfig, log: Log, system: str = "") -> Cl
     return files
 
 
-def greet(security: SecurityConfig, preload: tuple[tuple[str, str], ...], verify: Verify, log: Log) -> None:
+def log_trusted_operators(
+    security: SecurityConfig, preload: tuple[tuple[str, str], ...], verify: Verify, log: Log
+) -> None:
     """Log the trusted operators, as nats-server does."""
     if security.trust is None:
         return

@@ -259,7 +259,7 @@ class Server:
             node.turn(SecurityChanged(security))
         reported = (before.client_advertise, before.tls, before.allow_non_tls, before.websocket)
         if reported != (options.client_advertise, options.tls, options.allow_non_tls, options.websocket):
-            node.turn(Announced(self._announcement()))
+            node.turn(Announced(self._info_address_fields()))
         self._update_monitor_info(loaded=self._clock.now())
         for line in lines:
             self.log.note(line)
@@ -267,7 +267,7 @@ class Server:
             self._switch_jetstream(node)
         self.log.note(f"Reloaded server configuration ({options.config_digest})")
 
-    async def retire(self) -> None:
+    async def enter_lame_duck_mode(self) -> None:
         """Enter lame duck mode, and return after all clients have disconnected (PRO-LIV-003)."""
         from refjs.server.lame_duck import run_lame_duck_mode
 
@@ -280,9 +280,9 @@ class Server:
             self._leafnodes.close()
             self._gauges.closed_listeners += ("leafnode",) if self._leafnodes.port else ()
         if self._routes is not None:
-            others = self._routes.retire()
+            others = self._routes.stop_advertising()
             self._elsewhere = (others.clients, others.websockets, others.leafnodes)
-        announcement = self._announcement(lame_duck=True)
+        announcement = self._info_address_fields(lame_duck=True)
         await run_lame_duck_mode(self._node, announcement)
 
     async def close(self) -> None:
@@ -420,7 +420,7 @@ class Server:
         security, resolver = self._build_security_config(self.options), self.options.resolver
         claims: ClaimStore = MemoryClaims()
         if resolver.in_use:
-            operators.greet(security, resolver.preload, self._crypto.signature_matches, self.log)
+            operators.log_trusted_operators(security, resolver.preload, self._crypto.signature_matches, self.log)
             resolver = replace(resolver, preload=operators.filter_trusted_preload(resolver, security, self.log))
             claims = operators.open_claim_store(resolver, self.log, security.system_account)
         self._outside = ExternalServices(claims, self._keys, KnownZones())
@@ -476,7 +476,7 @@ class Server:
         assert self._node is not None, "the server must be started first"
         self._elsewhere = (positions.clients, positions.websockets, positions.leafnodes)
         self.broker.options.cluster_name = positions.cluster
-        self._node.turn(Announced(self._announcement()))
+        self._node.turn(Announced(self._info_address_fields()))
 
     def _cluster_name(self) -> str:
         """Return the cluster name. A standalone server can have one too, by which a hub knows it (LEAF-CLU-003)."""
@@ -486,7 +486,7 @@ class Server:
         is_leaf = self.options.leafnodes is not None and bool(self.options.leafnodes.remotes)
         return name or (self.name if is_leaf else "")
 
-    def _announcement(self, *, lame_duck: bool = False) -> Announcement:
+    def _info_address_fields(self, *, lame_duck: bool = False) -> Announcement:
         """Return the INFO fields with the addresses of this server and its cluster peers."""
         said = self.listeners.advertised_endpoints(lame_duck=lame_duck)
         urls, ws_urls, leafnode_urls = self._elsewhere

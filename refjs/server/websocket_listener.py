@@ -57,7 +57,7 @@ class WebSocketListener:
         self._config = config
         self._tls = tls_settings(config.tls)
         try:
-            self._socket = sockets.take(config.host, config.port)
+            self._socket = sockets.get_listening_socket(config.host, config.port)
         except ListenError as error:
             raise StartError(f"Unable to listen for websocket connections: {error}") from error
         self.port = bound_port(self._socket)

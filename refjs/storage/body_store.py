@@ -51,11 +51,11 @@ class BodyStore(ABC):
 
     @property
     def needs_labels(self) -> bool:
-        """Whether ``put`` and ``copy`` need a label for each message, because only this server has the messages."""
+        """Whether ``store_body`` and ``copy`` need a label, because only this server has the messages."""
         return False
 
     @abstractmethod
-    def put(self, data: bytes, origin: int = 0, label: bytes = b"") -> int:
+    def store_body(self, data: bytes, origin: int = 0, label: bytes = b"") -> int:
         """Store ``data`` and return its location.
 
         If ``data`` is a copy of part of another record, ``origin`` is the location of that record. A secure delete
@@ -64,11 +64,11 @@ class BodyStore(ABC):
 
     def put_all(self, pieces: list[bytes]) -> list[int]:
         """Store each blob separately, and return the locations of the blobs."""
-        return [self.put(data) for data in pieces]
+        return [self.store_body(data) for data in pieces]
 
     def copy(self, offset: int, label: bytes = b"") -> int:
         """Store the blob at ``offset`` again, and return the new location. May raise ``LostBodyError``."""
-        return self.put(self.read(offset), 0, label)
+        return self.store_body(self.read(offset), 0, label)
 
     def add_stray(self, offset: int) -> None:  # noqa: B027 - only files need a secure delete
         """Record that the record at ``offset`` holds message data that the index does not refer to."""

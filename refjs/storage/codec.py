@@ -33,7 +33,7 @@ class CorruptData(Exception):  # noqa: N818 - named after the condition, as in t
 
 @final
 class Writer:
-    """Encodes a sequence of values. ``done`` returns the encoded bytes."""
+    """Encodes a sequence of values. ``to_bytes`` returns the encoded bytes."""
 
     __slots__ = ("_out",)
 
@@ -100,7 +100,7 @@ class Writer:
         self.u64(numbers.itemsize)
         self.blob(numbers.tobytes())
 
-    def done(self) -> bytes:
+    def to_bytes(self) -> bytes:
         """Return all bytes written so far."""
         return bytes(self._out)
 
@@ -248,7 +248,7 @@ class Reader:
         """Read a list of strings."""
         return [self.text() for _ in range(self.count())]
 
-    def rest(self) -> bytes:
+    def read_remaining(self) -> bytes:
         """Consume and return all remaining bytes."""
         begin, self._at = self._at, len(self._data)
         return self._data[begin:]

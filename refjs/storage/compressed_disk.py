@@ -131,7 +131,7 @@ class CompressedDisk:
         writer.u64(len(job.table.starts))
         writer.column(job.table.starts)
         writer.column(job.table.positions)
-        table = encode_record(0, writer.done(), salt_at_offset(salt, position))
+        table = encode_record(0, writer.to_bytes(), salt_at_offset(salt, position))
         self._disk.append(job.name + SUFFIX, table)
         self._disk.overwrite(job.name + SUFFIX, 0, encode_record(0, _POINTER.pack(position, len(table)), salt))
         self._disk.sync_now()
@@ -189,12 +189,12 @@ class CompressedDisk:
         content.column([tag if tag <= 1 else tag + len(tags) - at for at, tag in enumerate(tags)])
         content.column([len(piece) for piece in pieces])
         content.encoded(b"".join(pieces))
-        data = zlib.compress(content.done(), _LEVEL) if method == _DEFLATE else content.done()
+        data = zlib.compress(content.to_bytes(), _LEVEL) if method == _DEFLATE else content.to_bytes()
         block = Writer()
         block.u64s([end, method, job.salt, job.segment])
         start = job.table.starts[-1]
         block.encoded(data if self._cipher is None else self._cipher.seal(data, _block_context(job.name, start)))
-        job.add(block.done(), end)
+        job.add(block.to_bytes(), end)
 
     # -- reading ------------------------------------------------------------------------------------------------
 
@@ -257,11 +257,15 @@ class CompressedDisk:
     def _decompress_block(self, name: str, at: int, block: bytes) -> bytes:
         reader, cipher = Reader(block), self._cipher
         _, method, salt, segment = reader.u64s()
-        data = reader.rest() if cipher is None else cipher.open(reader.rest(), _block_context(name, at))
+        data = (
+            reader.read_remaining()
+            if cipher is None
+            else cipher.open(reader.read_remaining(), _block_context(name, at))
+        )
         content = Reader(zlib.decompress(data) if method == _DEFLATE else data)
         count = content.u64()
         tags, sizes = content.column(count), content.column(count)
-        data, begin, records = content.rest(), 0, list[bytes]()
+        data, begin, records = content.read_remaining(), 0, list[bytes]()
         for position, tag in enumerate(tags):
             piece = data[begin : begin + sizes[position]]
             begin += len(piece)

@@ -64,11 +64,11 @@ def crc32c(data: bytes) -> int:
         back = 1 << (size - 1).bit_length() - 1  # The largest power of two below the size.
         if size - back < size >> 3:
             back >>= 1
-        number, size = _fold(number, size, back)
+        number, size = _shorten_keeping_crc(number, size, back)
     return _crc_by_table(number.to_bytes(size, "little"), 0) ^ _ALL
 
 
-def _fold(number: int, size: int, back: int) -> tuple[int, int]:
+def _shorten_keeping_crc(number: int, size: int, back: int) -> tuple[int, int]:
     """Shorten a ``size``-byte number without changing its CRC, and return the new number and its size.
 
     The leading bytes of the number are folded into its last ``back`` bytes.

@@ -77,6 +77,8 @@ class EncryptedFile:
         checkpoint = held.checkpoint if self._moved is None else self._moved(key, current, held.checkpoint)
         if held.damage is not None or checkpoint is None:
             return False
-        Wal(self._disk, *self._file_and_cipher(current)).reset(held.first_index, checkpoint, held.records)
+        Wal(self._disk, *self._file_and_cipher(current)).replace_with_checkpoint(
+            held.first_index, checkpoint, held.records
+        )
         self._disk.sync_now()
         return True

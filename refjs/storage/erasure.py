@@ -32,7 +32,7 @@ def erase_range(segments: Segments, number: int, strays: tuple[int, int], live: 
     ``live`` has the sorted offsets of the records that are in use. If the range starts before the first record, the
     segment's checkpoint is overwritten too. Raise ``Unreadable`` if the file cannot be read.
     """
-    (first, last), (begin, salt) = strays, segments.layout(number)
+    (first, last), (begin, salt) = strays, segments.first_offset_and_salt(number)
     head = LOG_HEADER_SIZE if segments.usage.log_layout(number)[0] else HEADER_SIZE
     position, stop = bisect_right(live, first), bisect_right(live, max(last, begin - 1))
     base = live[position - 1] if position else head

@@ -104,11 +104,11 @@ class HeadroomDisk:
         """The bytes that writes other than new messages can use, including the reserve."""
         return max(0, self.free + max(self._reserve, 0) - _BLOCKS)
 
-    def accepts(self, size: int) -> bool:
+    def has_room_for(self, size: int) -> bool:
         """Return whether the disk has room for a new message of ``size`` bytes."""
         if self.accepted + size <= self.credit:
             return True
-        self.refresh()
+        self.refill_reserve()
         left = self.free - self.accepted
         if self.is_full or left <= self.margin:
             return False
@@ -124,7 +124,7 @@ class HeadroomDisk:
 
     # -- the reserve --------------------------------------------------------------------------------------------
 
-    def refresh(self) -> None:
+    def refill_reserve(self) -> None:
         """Measure the free space, and refill the reserve as far as possible."""
         self.measure()
         if self._reserve_max and (self._reserve < self._reserve_max or self._is_over_quota):

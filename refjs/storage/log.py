@@ -205,5 +205,5 @@ class DurableLog(Log[E]):
     def compact(self, snapshot: bytes) -> None:
         # The snapshot forgets the deleted streams, so a power failure must not bring their files back.
         self._disk.sync_now()
-        self._wal.reset(self._wal.next_index, snapshot, [])
+        self._wal.replace_with_checkpoint(self._wal.next_index, snapshot, [])
         self.snapshot = snapshot

@@ -68,7 +68,7 @@ class LogSegments:
         is_current = log is not None and number == self.number and log.generation == self._generation
         return log.name if log is not None and is_current else self._name(number)
 
-    def reserve(self, number: int) -> None:
+    def reserve_segment(self, number: int) -> None:
         """Reserve the segment ``number`` for the next log file that is referenced."""
         self.number, self._log = number, None
 
@@ -87,7 +87,7 @@ class LogSegments:
         self._windows.forget()
         self._entries = {}
 
-    def locate(self, log: Wal, index: int, usage: SegmentUsage) -> int:
+    def locate_entry(self, log: Wal, index: int, usage: SegmentUsage) -> int:
         """Return the location of the committed entry ``index``, or 0 if the entry cannot be referenced.
 
         If the location has the bit ``IN_ENTRY``, adding a position below ``ENTRY_MAX`` gives the location of a body.
@@ -105,7 +105,7 @@ class LogSegments:
         self._end = log.offset_of(index + 1)
         return entry_location(self.number << SEGMENT_SHIFT | at, log.begin)
 
-    def complete(self, index: int, usage: SegmentUsage) -> int:
+    def turn_log_into_segment(self, index: int, usage: SegmentUsage) -> int:
         """Turn the current log file, up to the entry ``index``, into a segment. The next fsync makes it durable.
 
         Return the number of the segment, or 0 if nothing refers to the log file.
@@ -115,9 +115,9 @@ class LogSegments:
             return 0
         end = self._end
         if log.generation == self._generation:
-            log.link()
+            log.create_hard_link()
             end = max(end, log.offset_of(index + 1))
-        usage.complete(self.number, end)
+        usage.set_final_size(self.number, end)
         self._windows.forget()
         return self.number
 
@@ -129,7 +129,7 @@ class LogSegments:
         data = self._entries.get((number, at))
         if data is not None:
             return data
-        index, data = self._windows.record(number, at, salt, self._end if number == self.number else NO_END)
+        index, data = self._windows.read_record(number, at, salt, self._end if number == self.number else NO_END)
         if not index or not begin:
             raise LostBodyError(f"{self._file(number)} has no entry at byte {at}")
         try:

@@ -32,7 +32,7 @@ def parity_size(size: int) -> int:
     return _CHECK_SIZE * _block_count(size) + _row_width(size) + _BLOCK
 
 
-def repair(data: bytes, guarded: bytes) -> bytes:
+def repair_from_parity(data: bytes, guarded: bytes) -> bytes:
     """Repair ``data`` from its parity data as far as possible. The caller must verify the result with a checksum."""
     width = _row_width(len(data))
     repaired = bytearray(data)

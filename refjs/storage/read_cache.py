@@ -43,7 +43,7 @@ class ReadCache:
         """Discard all cached data."""
         self._windows = []
 
-    def record(self, number: int, at: int, salt: int, end: int = NO_END) -> tuple[int, bytes]:
+    def read_record(self, number: int, at: int, salt: int, end: int = NO_END) -> tuple[int, bytes]:
         """Return the number and the data of the record at offset ``at``. Raise ``LostBodyError`` if it is damaged.
 
         No bytes from offset ``end`` onwards are cached. A record from store formats 1 to 4 is accepted without the

@@ -47,7 +47,7 @@ class SegmentNames:
         """Use only serials above ``serial`` from now on."""
         self._newest = max(self._newest, serial)
 
-    def allocate(self, usage: SegmentUsage) -> int:
+    def allocate_number(self, usage: SegmentUsage) -> int:
         """Return the number of a new segment.
 
         A number that ``usage`` lists or has marked for deletion is taken, even if its file no longer exists.

@@ -81,7 +81,7 @@ class SegmentUsage:
     def __contains__(self, number: int) -> bool:
         return number in self._uses
 
-    def claim(self, location: int, size: int) -> None:
+    def add_used_bytes(self, location: int, size: int) -> None:
         """Record that ``size`` more bytes are in use in the segment of ``location``."""
         number = location >> SEGMENT_SHIFT
         use = self._uses.get(number)
@@ -108,7 +108,7 @@ class SegmentUsage:
 
     def keep(self, number: int) -> None:
         """Mark a segment as damaged, so that it is never deleted."""
-        self.claim(number << SEGMENT_SHIFT, 0)
+        self.add_used_bytes(number << SEGMENT_SHIFT, 0)
         self._uses[number].is_kept = True
 
     def add_strays(self, number: int, first: int, last: int) -> None:
@@ -128,12 +128,12 @@ class SegmentUsage:
 
     def record_msg_id_range(self, number: int, seqs: tuple[int, int]) -> None:
         """Record the first and last sequence of the messages whose IDs are in the checkpoint of a segment."""
-        self.claim(number << SEGMENT_SHIFT, 0)
+        self.add_used_bytes(number << SEGMENT_SHIFT, 0)
         self._uses[number].id_seqs = seqs
 
     def record_end_position(self, number: int, next_index: int, last_seq: int) -> None:
         """Record where the log and the stream stand at the end of a segment."""
-        self.claim(number << SEGMENT_SHIFT, 0)
+        self.add_used_bytes(number << SEGMENT_SHIFT, 0)
         self._uses[number].end = next_index, last_seq
 
     def end_position(self, number: int) -> tuple[int, int]:
@@ -155,7 +155,7 @@ class SegmentUsage:
 
     def add_log_segment(self, number: int, begin: int, salt: int) -> None:
         """Record that the segment ``number`` is a Raft log file whose records start at offset ``begin``."""
-        self.claim(number << SEGMENT_SHIFT, 0)
+        self.add_used_bytes(number << SEGMENT_SHIFT, 0)
         self._uses[number].begin, self._uses[number].salt = begin, salt
 
     def log_layout(self, number: int) -> tuple[int, int]:
@@ -168,15 +168,15 @@ class SegmentUsage:
         use = self._uses.get(number)
         return 0 if use is None else use.size
 
-    def complete(self, number: int, size: int) -> None:
+    def set_final_size(self, number: int, size: int) -> None:
         """Record the final size of a segment."""
-        self.claim(number << SEGMENT_SHIFT, 0)
+        self.add_used_bytes(number << SEGMENT_SHIFT, 0)
         self._uses[number].size = size
         self.released += max(size - self._uses[number].used, 0)
 
     def close(self, number: int, size: int) -> None:
         """Complete a segment, and find the segments that can now be deleted. Call this once for each checkpoint."""
-        self.complete(number, size)
+        self.set_final_size(number, size)
         for known, use in list(self._uses.items()):
             if use.is_dead() and use.was_dead and not self._is_pinned:
                 self._dead.append(known)
@@ -204,10 +204,10 @@ class SegmentUsage:
         return self._uses[number].is_dead() and not self._is_pinned
 
     def pin(self) -> None:
-        """Keep all segments until ``unpin``."""
+        """Keep all segments until ``allow_deletion``."""
         self._is_pinned = True
 
-    def unpin(self) -> None:
+    def allow_deletion(self) -> None:
         """Allow segments to be deleted again."""
         self._is_pinned, self.released = False, _UNKNOWN
 
@@ -243,7 +243,7 @@ class SegmentUsage:
         """Return the numbers of all segments that are worth compacting."""
         return [number for number, use in self._uses.items() if use.is_sparse()]
 
-    def small(self) -> list[int]:
+    def segments_to_merge(self) -> list[int]:
         """Return the small segments that are worth merging.
 
         A segment is included only if it is not much larger than the smaller ones together. Each message is therefore

@@ -109,9 +109,9 @@ class Opened:
 
 @final
 class Segments:
-    """The segment files in ``directory`` (``storage.segment_names``). Call ``open`` once, before the first ``roll``.
+    """The segment files in ``directory`` (``storage.segment_names``). Call ``open`` once, before ``roll_segment``.
 
-    Every method may raise ``DiskError``, except for ``append`` and ``put``, which only buffer data.
+    Every method may raise ``DiskError``, except for ``append`` and ``buffer_record``, which only buffer data.
     """
 
     def __init__(self, disk: Disk, directory: str, cipher: Cipher | None = None) -> None:
@@ -129,7 +129,7 @@ class Segments:
         self.former = 0
         """The number of the segment that holds the second-newest checkpoint, or 0 beside a log."""
         self._is_advanced = False
-        """Whether ``advance`` has started a segment whose header and checkpoint ``roll`` has not written yet."""
+        """Whether ``advance`` has started a segment whose header and checkpoint are not written yet."""
         self._cipher = cipher
         self._gathered: list[bytes] = []
         self._locations: list[int] = []
@@ -160,7 +160,7 @@ class Segments:
             return salt if _HEADER.unpack_from(data)[1] >= _SALTED else UNSALTED
         return salt if next_record_offset(data, HEADER_SIZE, len(data), salt) < len(data) else UNSALTED
 
-    def layout(self, number: int) -> tuple[int, int]:
+    def first_offset_and_salt(self, number: int) -> tuple[int, int]:
         """Return the offset of the first record after a segment's checkpoint, and the salt of the records.
 
         If the header is damaged, the offset is that of the header's end.
@@ -205,7 +205,7 @@ class Segments:
             found.holes.append(Hole(self.name(number), 0, begin, 2, 1, problem))
         for number, data, begin in reversed(after):
             if self.number:
-                self.usage.complete(self.number, self.size)
+                self.usage.set_final_size(self.number, self.size)
             self.number, self._file = number, self.name(number)
             self._read_records(number, data, begin, found)
         found.is_new = not after
@@ -246,11 +246,11 @@ class Segments:
         except Unreadable:
             return False
 
-    def resume(self, usage: Reader | None, *, beside_log: bool = False) -> None:
+    def start_segment(self, usage: Reader | None, *, beside_log: bool = False) -> None:
         """Start a new segment, for a caller that stores its checkpoint elsewhere, such as in a Raft snapshot.
 
-        Call ``resume`` instead of ``open`` if the checkpoint is not stored in the segment files. ``usage`` holds the
-        per-segment usage counts that were saved with the checkpoint. Segments that are not listed in ``usage`` are
+        Call ``start_segment`` instead of ``open`` if the checkpoint is not stored in the segment files. ``usage`` holds
+        the per-segment usage counts that were saved with the checkpoint. Segments that are not listed in ``usage`` are
         deleted. If ``usage`` is None, all segments are deleted.
 
         If ``beside_log`` is set, a segment number is reserved for the Raft log before each new segment, and the file of
@@ -264,18 +264,19 @@ class Segments:
         self._remove_unknown(numbers)
         self._uncompressed = dict.fromkeys([number for number in numbers if number in self.usage])
         for number in self._uncompressed:
-            self.trim(number)
+            self.truncate_to_checkpoint(number)
         self._clear_caches()
         self.logs.release_current_log()
-        self.logs.reserve(0)
+        self.logs.reserve_segment(0)
         self.number = 0
-        self.roll(b"", beside_log=beside_log)
+        self.roll_segment(b"", beside_log=beside_log)
 
-    def trim(self, number: int) -> None:
+    def truncate_to_checkpoint(self, number: int) -> None:
         """Cut off the data that was appended to a segment after the checkpoint had recorded its size.
 
-        In an earlier log file, that data is the entries that were copied to the next log file. Call ``trim`` only after
-        the log file has been replaced, because the segment is the same file until then.
+        In an earlier log file, that data is the entries that were copied to the next log file. Call
+        ``truncate_to_checkpoint`` only after the log file has been replaced, because the segment is the same file until
+        then.
         """
         name, size = self.name(number), self.usage.size(number)
         if not size or self.disk.is_compressed(name):
@@ -361,7 +362,7 @@ class Segments:
             self.usage.read(reader)
         except CorruptData as error:
             return begin, f"the checkpoint cannot be read: {error}"
-        found.checkpoint = reader.rest()
+        found.checkpoint = reader.read_remaining()
         found.first_index = self.next_index = first_index
         return begin, ""
 
@@ -435,7 +436,7 @@ class Segments:
         self.next_index = index + 1
         return self._buffer_record(index, data)
 
-    def put(self, data: bytes) -> int:
+    def buffer_record(self, data: bytes) -> int:
         """Buffer a record that is not a log entry, and return its location on disk."""
         return self._buffer_record(0, data)
 
@@ -471,7 +472,7 @@ class Segments:
             self._written = self.size
 
     def advance(self) -> None:
-        """Complete the current segment, and put further records into the next one, which ``roll`` must then write."""
+        """Complete the current segment. Further records go into the next one, which ``roll_segment`` must write."""
         self.flush()
         if self.number:
             self.usage.close(self.number, self.size)
@@ -480,21 +481,21 @@ class Segments:
         self._allocate_segment()
 
     def _allocate_segment(self) -> None:
-        self.number = self.names.allocate(self.usage)
+        self.number = self.names.allocate_number(self.usage)
         self._file, self.salt = self.name(self.number), self._salt_of(self.number)
         self.size = self._written = HEADER_SIZE
 
-    def roll(self, checkpoint: bytes, *, beside_log: bool = False) -> None:
+    def roll_segment(self, checkpoint: bytes, *, beside_log: bool = False) -> None:
         """Start a new segment file with ``checkpoint``, which is the state after applying all entries so far.
 
-        ``beside_log`` has the same meaning as for ``resume``.
+        ``beside_log`` has the same meaning as for ``start_segment``.
         """
         if beside_log:
             if self.logs.is_referenced:
                 self._uncompressed[self.logs.number] = None
             else:
                 self.names.release(self.logs.number)
-            self.logs.reserve(self.names.allocate(self.usage))
+            self.logs.reserve_segment(self.names.allocate_number(self.usage))
         if not self._is_advanced:
             self.advance()
         self._is_advanced = False
@@ -508,20 +509,20 @@ class Segments:
         self.size = self._written = HEADER_SIZE + len(before)
 
     def split(self) -> None:
-        """Continue in a new file without a checkpoint. Use this only beside a log (see ``resume``)."""
+        """Continue in a new file without a checkpoint. Use this only beside a log (see ``start_segment``)."""
         self.flush()
-        self.usage.complete(self.number, self.size)
+        self.usage.set_final_size(self.number, self.size)
         self._uncompressed[self.number] = None
         self._allocate_segment()
         self._gathered, self._written = [self._encode_header(0, b"")], 0
 
     def write_usage(self, writer: Writer) -> None:
-        """Encode the usage counts for ``resume``, which will treat the current segment as complete."""
+        """Encode the usage counts for ``start_segment``, which will treat the current segment as complete."""
         if self.usage.is_unused(self.number):
             self.usage.write(writer)
             return
         self.flush()
-        self.usage.complete(self.number, self.size)
+        self.usage.set_final_size(self.number, self.size)
         self.usage.write(writer)
         self.usage.reopen(self.number)
 
@@ -533,7 +534,7 @@ class Segments:
     def _encode_checkpoint(self, state: bytes) -> bytes:
         writer = Writer()
         self.usage.write(writer)
-        content, context = writer.done() + state, CONTEXT.pack(self.names.serial(self.number), 0)
+        content, context = writer.to_bytes() + state, CONTEXT.pack(self.names.serial(self.number), 0)
         return content if self._cipher is None else self._cipher.seal(content, context)
 
     def remove_dead(self, among: list[int] | None = None) -> None:
@@ -614,7 +615,7 @@ class Segments:
         """
         number, at = location >> SEGMENT_SHIFT, location & _OFFSET
         if number != self.number or at < self._written:
-            index, data = self._windows.record(number, at, self._salt_of(number))
+            index, data = self._windows.read_record(number, at, self._salt_of(number))
             return index, self._decrypt_record(data, number, at)
         data = self._find_buffered_record(at)
         record = parse_record(data, 0, len(data), salt_at_offset(self.salt, at))
@@ -653,13 +654,13 @@ class Segments:
     def _decrypt_record(self, data: bytes, number: int, at: int) -> bytes:
         return data if self._cipher is None else self._cipher.open(data, CONTEXT.pack(self.names.serial(number), at))
 
-    def records(self, number: int) -> list[tuple[int, int, bytes]]:
+    def read_records(self, number: int) -> list[tuple[int, int, bytes]]:
         """Return the location, the index and the data of every intact record after a segment's checkpoint.
 
         An erased record has the index 0 and no data.
         """
         try:
-            data, (at, salt) = self.disk.read(self.name(number)), self.layout(number)
+            data, (at, salt) = self.disk.read(self.name(number)), self.first_offset_and_salt(number)
         except Unreadable:
             return []
         found: list[tuple[int, int, bytes]] = []
@@ -682,7 +683,7 @@ class Segments:
         """Record that the record at ``location`` may hold a copy of a message that a secure delete must erase."""
         number = location >> SEGMENT_SHIFT
         if number == self.number:
-            self.usage.claim(location, 0)
+            self.usage.add_used_bytes(location, 0)
         at = offset_in_file(location, self.usage.log_layout(number)[0])
         self.usage.add_strays(number, at, at)
 
@@ -690,7 +691,7 @@ class Segments:
         """Return whether the record at ``location`` has been overwritten with zeros, or its file is gone."""
         number = location >> SEGMENT_SHIFT
         try:
-            index, data = self._windows.record(number, location & _OFFSET, self._salt_of(number))
+            index, data = self._windows.read_record(number, location & _OFFSET, self._salt_of(number))
         except LostBodyError:
             return number not in self.usage
         return index == 0 and not written_size(data)

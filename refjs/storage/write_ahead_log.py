@@ -35,7 +35,7 @@ from zlib import crc32
 from refjs.lazy_dataclass import dataclass
 from refjs.storage.cipher import Cipher, WrongKey
 from refjs.storage.disk import Disk, DiskError, Unreadable
-from refjs.storage.parity import compute_parity, intact_prefix_size, parity_size, repair
+from refjs.storage.parity import compute_parity, intact_prefix_size, parity_size, repair_from_parity
 from refjs.storage.records import (
     FRAME_SIZE,
     OVERHEAD,
@@ -127,8 +127,8 @@ class Wal:
     """A write-ahead log that appends and recovers records. Every method may raise ``DiskError``.
 
     Call ``recover`` once, before any other method. A damaged log accepts no records until ``truncate_from`` or
-    ``reset`` has discarded the unreadable part. Before the unreadable part is discarded, a copy of the damaged file is
-    saved as ``<name>.damaged``.
+    ``replace_with_checkpoint`` has discarded the unreadable part. Before the unreadable part is discarded, a copy of
+    the damaged file is saved as ``<name>.damaged``.
     """
 
     __slots__ = (
@@ -160,12 +160,15 @@ class Wal:
         self._log = written_as or name
         self.salt = UNSALTED
         self.generation = 0
-        """The number of times that ``reset`` has replaced the file. A record's offset is valid for one generation."""
+        """The number of times that ``replace_with_checkpoint`` has replaced the file.
+
+        A record's offset is valid for one generation.
+        """
         self.keep_as = ""
-        """The name under which the current file is kept when ``reset`` replaces it, or an empty string."""
+        """The name under which the current file is kept when a checkpoint replaces it, or an empty string."""
         self._is_linked = False
         self.checkpoint_as = ""
-        """The unused name of a file, in a durable directory, in which the next ``reset`` stores its checkpoint."""
+        """The unused name of a file, in a durable directory, in which the next checkpoint is stored."""
         self.checkpoint_file = ""
         """The file that holds the current checkpoint, or an empty string if the log file holds it."""
         self._cipher = cipher
@@ -230,11 +233,12 @@ class Wal:
     def migrate(self, recovery: Recovery) -> bool:
         """Atomically rewrite an intact log of an earlier format, and return whether the log was rewritten.
 
-        ``recovery`` is the result of ``recover``. A damaged log keeps its format until ``reset`` replaces it.
+        ``recovery`` is the result of ``recover``. A damaged log keeps its format until ``replace_with_checkpoint``
+        replaces it.
         """
         if self.salt or recovery.missing or recovery.damage is not None:
             return False
-        self.reset(recovery.first_index, recovery.checkpoint, recovery.records)
+        self.replace_with_checkpoint(recovery.first_index, recovery.checkpoint, recovery.records)
         return True
 
     def _read_records(self, data: bytes, checkpoint: bytes) -> Recovery:
@@ -250,7 +254,7 @@ class Wal:
             if problem:
                 return self._record_damage(at, problem, self.next_index, checkpoint, records)
             begin = at + FRAME_SIZE
-            records.append(self._decrypt(data[begin : begin + found.size], RECORD))
+            records.append(self._decrypt_record(data[begin : begin + found.size], RECORD))
             self._offsets.append(at)
             at += found.size + OVERHEAD
         self._size = at
@@ -302,9 +306,9 @@ class Wal:
         self.first_index, self._offsets, self._size = first_index, [], 0
         self._beginning = first_index, checkpoint, records
         if after.damage is None:
-            # Setting ``damage`` makes ``reset`` preserve the damaged file.
+            # Setting ``damage`` makes ``replace_with_checkpoint`` preserve the damaged file.
             self.damage = Damage(self.name, 0, first_index + len(known), _BAD_CHECKPOINT)
-            self.reset(first_index, checkpoint, records)
+            self.replace_with_checkpoint(first_index, checkpoint, records)
         repaired = f"{self.name}: the damaged checkpoint was rebuilt from {source}"
         return Recovery(
             first_index, checkpoint, records, after.damage, after.torn_bytes, missing=False, repaired=repaired
@@ -329,7 +333,7 @@ class Wal:
     def _load_checkpoint(self, head: _Head, stored: bytes) -> bytes | None:
         """Return the decrypted checkpoint that ``stored`` holds or names, or None if it is damaged beyond repair."""
         whole = self._verify_checkpoint(head, stored)
-        checkpoint = self._decrypt(whole, _CHECKPOINT) if whole else whole
+        checkpoint = self._decrypt_record(whole, _CHECKPOINT) if whole else whole
         if checkpoint is None or not head.is_apart:
             return checkpoint
         file = checkpoint.decode("utf-8", "surrogatepass")
@@ -348,7 +352,9 @@ class Wal:
             return checkpoint
         if len(checkpoint) != head.length or head.begin == HEADER_SIZE:
             return None
-        repaired = repair(checkpoint, self._disk.read_part(self.name, HEADER_SIZE, head.begin - HEADER_SIZE))
+        repaired = repair_from_parity(
+            checkpoint, self._disk.read_part(self.name, HEADER_SIZE, head.begin - HEADER_SIZE)
+        )
         if crc32(repaired, head.salt) != head.checksum:
             return None
         self._disk.overwrite(self.name, head.begin, repaired)
@@ -365,10 +371,10 @@ class Wal:
             raise DiskError(f"{self.name}: {_BAD_CHECKPOINT}")
         return checkpoint
 
-    def _decrypt(self, data: bytes, context: bytes) -> bytes:
+    def _decrypt_record(self, data: bytes, context: bytes) -> bytes:
         return data if self._cipher is None else self._cipher.open(data, context)
 
-    def _encrypt(self, data: bytes, context: bytes) -> bytes:
+    def _encrypt_record(self, data: bytes, context: bytes) -> bytes:
         return data if self._cipher is None else self._cipher.seal(data, context)
 
     def _record_damage(self, at: int, reason: str, index: int, checkpoint: bytes, records: list[bytes]) -> Recovery:
@@ -382,7 +388,7 @@ class Wal:
 
     def read(self, stretch: RecordReader, disk: Disk, first: int, size: int) -> list[bytes]:
         """Read and decrypt records from this log or an earlier version of its file. See ``RecordReader.read``."""
-        return [self._decrypt(data, RECORD) for data in stretch.read(disk, first, size)]
+        return [self._decrypt_record(data, RECORD) for data in stretch.read(disk, first, size)]
 
     def salt_from_content(self, data: bytes) -> int:
         """Return the salt of the records in ``data``, which is the content of a file of this log.
@@ -420,7 +426,9 @@ class Wal:
         while (at := next_record_offset(data, end, written, salt)) < written:
             found = parse_record(data, at, written, salt)
             with suppress(WrongKey):  # The copy is not rewritten when the key changes.
-                records[found.number] = self._decrypt(data[at + FRAME_SIZE : at + FRAME_SIZE + found.size], RECORD)
+                records[found.number] = self._decrypt_record(
+                    data[at + FRAME_SIZE : at + FRAME_SIZE + found.size], RECORD
+                )
             damaged, end = damaged + at - end, at + found.size + OVERHEAD
         is_known = bool(records) or not isinstance(head, str)
         return records, damaged + max(written - end, 0), 0 < written <= end, salt if is_known else 0
@@ -442,7 +450,7 @@ class Wal:
             return b"", []
         end, written = head.begin + head.length, written_size(data)
         guarded = data[HEADER_SIZE : head.begin]
-        checkpoint = repair(data[head.begin : end].ljust(head.length, b"\0"), guarded)
+        checkpoint = repair_from_parity(data[head.begin : end].ljust(head.length, b"\0"), guarded)
         records: list[bytes] = []
         while end < written:
             found = parse_record(data, end, written, head.salt)
@@ -454,16 +462,16 @@ class Wal:
 
     def append(self, index: int, data: bytes) -> None:
         """Append and write one record. ``index`` must equal ``next_index``."""
-        self.gather(index, data)
+        self.buffer_record(index, data)
         self.flush()
 
-    def gather(self, index: int, data: bytes) -> None:
+    def buffer_record(self, index: int, data: bytes) -> None:
         """Buffer one record, which the next ``flush`` writes to disk."""
         assert self.damage is None, "records cannot be appended to a damaged log"
         assert index == self.next_index, f"{self.name}: record {index} cannot follow {self.next_index - 1}"
         if self._size == 0:
-            self.reset(*self._beginning)
-        frame = encode_record(index, self._encrypt(data, RECORD), salt_at_offset(self.salt, self._size))
+            self.replace_with_checkpoint(*self._beginning)
+        frame = encode_record(index, self._encrypt_record(data, RECORD), salt_at_offset(self.salt, self._size))
         self._gathered.append(frame)
         self._offsets.append(self._size)
         self._size += len(frame)
@@ -491,7 +499,7 @@ class Wal:
         assert index >= self.first_index
         self.flush()
         if self._size == 0:  # The header is missing or unreadable.
-            self.reset(*self._beginning)
+            self.replace_with_checkpoint(*self._beginning)
         keep = index - self.first_index
         if keep >= len(self._offsets) and self.damage is None:
             return
@@ -507,25 +515,25 @@ class Wal:
         del self._offsets[keep:]
         self._size = size
 
-    def reset(self, first_index: int, checkpoint: bytes, records: list[bytes]) -> None:
+    def replace_with_checkpoint(self, first_index: int, checkpoint: bytes, records: list[bytes]) -> None:
         """Atomically replace the log with ``checkpoint`` and ``records``.
 
         The checkpoint covers all records before ``first_index``, and the new records start at ``first_index``.
         """
-        self.link()
+        self.create_hard_link()
         self._gathered = []
         self._back_up_damaged_file()
         salt, file, self.checkpoint_as = _salt(self._log, first_index), self.checkpoint_as, ""
         if file:
-            Wal(self._disk, file, self._cipher).reset(first_index, checkpoint, [])
+            Wal(self._disk, file, self._cipher).replace_with_checkpoint(first_index, checkpoint, [])
             checkpoint = file.encode("utf-8", "surrogatepass")
-        kept = self._encrypt(checkpoint, _CHECKPOINT) if checkpoint else b""
+        kept = self._encrypt_record(checkpoint, _CHECKPOINT) if checkpoint else b""
         head = _HEADER.pack(_MAGIC_APART if file else _MAGIC, VERSION, first_index, len(kept), crc32(kept, salt))
         parts = [head, _CHECK.pack(crc32(head)), compute_parity(kept) if kept else b"", kept]
         size = begin = sum(map(len, parts))
         offsets: list[int] = []
         for number, data in enumerate(records):
-            frame = encode_record(first_index + number, self._encrypt(data, RECORD), salt_at_offset(salt, size))
+            frame = encode_record(first_index + number, self._encrypt_record(data, RECORD), salt_at_offset(salt, size))
             parts.append(frame)
             offsets.append(size)
             size += len(frame)
@@ -536,7 +544,7 @@ class Wal:
         self._beginning = (1, b"", [])
         self._tail_unsure = False
 
-    def link(self) -> None:
+    def create_hard_link(self) -> None:
         """Create the hard link ``keep_as`` to the log file, if that name is set. The link is durable after an fsync."""
         if self.keep_as and not self._is_linked:
             self._disk.link(self.name, self.keep_as)

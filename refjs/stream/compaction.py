@@ -54,7 +54,7 @@ def empty_segment(store: MessageStore, segment: int, start: Seq = 0, most: int =
 
 def merge_small_segments(store: MessageStore, usage: SegmentUsage) -> None:
     """Empty the small segments, if there are enough of them."""
-    for segment in usage.small():
+    for segment in usage.segments_to_merge():
         empty_segment(store, segment)
 
 
@@ -77,7 +77,9 @@ def replace_body(store: MessageStore, seq: Seq, body: bytes | None) -> None:
     """Store ``body`` in place of the unreadable body of a message on disk. None marks the body as missing."""
     body_store, message = store.body_store, store.must_get(seq)
     assert body_store is not None
-    _relocate_message(store, message, 0 if body is None else body_store.put(body, 0, body_label(message, body_store)))
+    _relocate_message(
+        store, message, 0 if body is None else body_store.store_body(body, 0, body_label(message, body_store))
+    )
 
 
 def _relocate_message(store: MessageStore, message: StoredMessage, location: int) -> None:
@@ -86,4 +88,4 @@ def _relocate_message(store: MessageStore, message: StoredMessage, location: int
     if message.location:
         store.body_store.release(message.location, message.size)
         store.add_stray(message.location)
-    store.pages.move(message.seq, location)
+    store.pages.set_body_location(message.seq, location)

@@ -66,9 +66,9 @@ def check_create(config: StreamConfig) -> ApiError | None:
     The options of a new stream are checked as the client sent them, before defaults are filled in.
     """
     if config.sealed:
-        return _invalid("stream configuration for create can not be sealed")
+        return _invalid_config_error("stream configuration for create can not be sealed")
     if config.mirror_direct and config.mirror is None:
-        return _invalid("stream has no mirror but does have mirror direct")
+        return _invalid_config_error("stream has no mirror but does have mirror direct")
     return None
 
 
@@ -100,7 +100,7 @@ def with_defaults(
 
 
 def _check_first_seq(config: StreamConfig) -> ApiError | None:
-    return _invalid(START_TOO_FAR) if config.first_seq > LAST_START else None
+    return _invalid_config_error(START_TOO_FAR) if config.first_seq > LAST_START else None
 
 
 def _check_transform_and_republish(config: StreamConfig, *, pedantic: bool) -> ApiError | None:
@@ -117,54 +117,54 @@ def with_update(old: StreamConfig, new: StreamConfig, profile: Profile = DEFAULT
     The defaults of ``new`` must already be filled in (STR-UPD-003).
     """
     if new.max_consumers != old.max_consumers and not profile.updates_max_consumers:
-        return _invalid("stream configuration update can not change MaxConsumers")
+        return _invalid_config_error("stream configuration update can not change MaxConsumers")
     # Validate the counter options again. Enabling delete markers also enables per-message TTLs, which a counter stream
     # must not use (STR-CFG-031).
     refused = check_counter(new)
     if refused is not None:
         return refused
     if old.storage is not new.storage:
-        return _invalid("stream configuration update can not change storage type")
+        return _invalid_config_error("stream configuration update can not change storage type")
     if old.retention is not new.retention and Retention.WORK_QUEUE in (old.retention, new.retention):
-        return _invalid("stream configuration update can not change retention policy to/from workqueue")
+        return _invalid_config_error("stream configuration update can not change retention policy to/from workqueue")
     if old.sealed and not new.sealed:
-        return _invalid("stream configuration update can not unseal a sealed stream")
+        return _invalid_config_error("stream configuration update can not unseal a sealed stream")
     if old.deny_delete and not new.deny_delete:
-        return _invalid("stream configuration update can not cancel deny message deletes")
+        return _invalid_config_error("stream configuration update can not cancel deny message deletes")
     if old.deny_purge and not new.deny_purge:
-        return _invalid("stream configuration update can not cancel deny purge")
+        return _invalid_config_error("stream configuration update can not cancel deny purge")
     if new.mirror != old.mirror and (new.mirror is not None or not profile.promotes_mirrors):
         return STREAM_MIRROR_NOT_UPDATABLE
     if old.allow_msg_ttl != new.allow_msg_ttl and not profile.switches_ttl_on:
-        return _invalid("message TTL status can not be changed after stream creation")
+        return _invalid_config_error("message TTL status can not be changed after stream creation")
     if old.allow_msg_ttl and not new.allow_msg_ttl:
-        return _invalid("message TTL status can not be disabled")
+        return _invalid_config_error("message TTL status can not be disabled")
     refused = check_update(old, new)
     if refused is not None:
         return refused
     return _with_sealed_settings(new) if new.sealed else new
 
 
-def _invalid(reason: str) -> ApiError:
+def _invalid_config_error(reason: str) -> ApiError:
     return STREAM_INVALID_CONFIG.filled(reason)
 
 
 def _check_text_fields(config: StreamConfig) -> ApiError | None:
     """Check the stream's name, description and metadata (STR-CFG-001, STR-CFG-002, STR-CFG-036)."""
     if not config.name or any(char in config.name for char in NOT_IN_NAME):
-        return _invalid(r"stream name is required and can not contain '.', '*', '>', '\', '/'")
+        return _invalid_config_error(r"stream name is required and can not contain '.', '*', '>', '\', '/'")
     if len(config.name.encode()) > NAME_SIZE_MAX:
-        return _invalid(f"stream name is too long, maximum allowed is {NAME_SIZE_MAX}")
+        return _invalid_config_error(f"stream name is too long, maximum allowed is {NAME_SIZE_MAX}")
     if len(config.description.encode()) > DESCRIPTION_SIZE_MAX:
-        return _invalid(f"stream description is too long, maximum allowed is {DESCRIPTION_SIZE_MAX}")
+        return _invalid_config_error(f"stream description is too long, maximum allowed is {DESCRIPTION_SIZE_MAX}")
     if sum(len(key.encode()) + len(value.encode()) for key, value in config.metadata.items()) > METADATA_SIZE_MAX:
-        return _invalid(f"stream metadata exceeds maximum size of {METADATA_SIZE_MAX} bytes")
+        return _invalid_config_error(f"stream metadata exceeds maximum size of {METADATA_SIZE_MAX} bytes")
     return None
 
 
 def _check_replicas(config: StreamConfig) -> ApiError | None:
     if config.num_replicas > REPLICAS_MAX:
-        return _invalid(f"maximum replicas is {REPLICAS_MAX}")
+        return _invalid_config_error(f"maximum replicas is {REPLICAS_MAX}")
     return REPLICAS_COUNT_CANNOT_BE_NEGATIVE if config.num_replicas < 0 else None
 
 
@@ -213,9 +213,9 @@ def _normalize_limit(value: int) -> int:
 
 def _check_max_age(config: StreamConfig) -> ApiError | None:
     if config.max_age < 0:
-        return _invalid("max age can not be negative")
+        return _invalid_config_error("max age can not be negative")
     if 0 < config.max_age < SHORTEST_AGE_NS:
-        return _invalid("max age needs to be >= 100ms")
+        return _invalid_config_error("max age needs to be >= 100ms")
     return None
 
 
@@ -236,18 +236,18 @@ def _fill_duplicate_window(config: StreamConfig, profile: Profile, *, pedantic: 
                 return PEDANTIC.filled("duplicate window cannot be bigger than max age")
             config.duplicate_window = config.max_age
     if config.duplicate_window < 0:
-        return _invalid("duplicates window can not be negative")
+        return _invalid_config_error("duplicates window can not be negative")
     if config.max_age and config.duplicate_window > config.max_age:
-        return _invalid("duplicates window can not be larger then max age")
+        return _invalid_config_error("duplicates window can not be larger then max age")
     if config.duplicate_window < SHORTEST_AGE_NS:
-        return _invalid("duplicates window needs to be >= 100ms")
+        return _invalid_config_error("duplicates window needs to be >= 100ms")
     return None
 
 
 def _check_rollup(config: StreamConfig) -> ApiError | None:
     """Reject a configuration that allows rollups but denies purges (STR-CFG-027)."""
     if config.deny_purge and config.allow_rollup_hdrs:
-        return _invalid("roll-ups require the purge permission")
+        return _invalid_config_error("roll-ups require the purge permission")
     return None
 
 
@@ -256,9 +256,9 @@ def _check_discard(config: StreamConfig) -> ApiError | None:
     if not config.discard_new_per_subject:
         return None
     if config.discard is not Discard.NEW:
-        return _invalid("discard new per subject requires discard new policy to be set")
+        return _invalid_config_error("discard new per subject requires discard new policy to be set")
     if config.max_msgs_per_subject <= 0:
-        return _invalid("discard new per subject requires max msgs per subject > 0")
+        return _invalid_config_error("discard new per subject requires max msgs per subject > 0")
     return None
 
 
@@ -288,30 +288,30 @@ def _check_subjects(config: StreamConfig) -> ApiError | None:
 def _check_overlap(subject: Subject, others: list[Subject]) -> ApiError | None:
     for other in others:
         if collides(subject, other):
-            return _invalid(f'subject "{subject.decode()}" overlaps with "{other.decode()}"')
+            return _invalid_config_error(f'subject "{subject.decode()}" overlaps with "{other.decode()}"')
     return None
 
 
 def _check_subject(subject: Subject, config: StreamConfig) -> ApiError | None:
     if not is_valid_config_subject(subject):
-        return _invalid("invalid subject")
+        return _invalid_config_error("invalid subject")
     if subject == ANY_REST:
         if not config.no_ack:
-            return _invalid("capturing all subjects requires no-ack to be true")
+            return _invalid_config_error("capturing all subjects requires no-ack to be true")
         if config.num_replicas > 1:
-            return _invalid("capturing all subjects requires replicas of 1")
+            return _invalid_config_error("capturing all subjects requires replicas of 1")
     if config.no_ack:
         return None
     if any(collides(subject, space) for space in _API_SPACES) and not is_subset(subject, _EVENT_SPACE):
-        return _invalid("subjects that overlap with jetstream api require no-ack to be true")
+        return _invalid_config_error("subjects that overlap with jetstream api require no-ack to be true")
     if collides(subject, _SYSTEM_SPACE) and not is_subset(subject, _ACCOUNT_SPACE):
-        return _invalid("subjects that overlap with system api require no-ack to be true")
+        return _invalid_config_error("subjects that overlap with system api require no-ack to be true")
     return None
 
 
 def _check_placement(config: StreamConfig) -> ApiError | None:
     if config.placement is not None and config.placement.preferred:
-        return _invalid("preferred server not permitted in placement")
+        return _invalid_config_error("preferred server not permitted in placement")
     return None
 
 

@@ -100,7 +100,7 @@ class Positions:
             return entry.previous == 0
         return entry.previous == known.seq < entry.seq
 
-    def note(self, entry: Copied) -> None:
+    def record_last_copied(self, entry: Copied) -> None:
         """Record that the message in ``entry`` is the last message copied from its origin stream."""
         self._known[entry.key] = Position(entry.seq, entry.identity)
 

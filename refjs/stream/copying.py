@@ -17,7 +17,7 @@ from refjs.types.config import Discard
 from refjs.types.units import Seq
 
 
-def refusal(stream: Stream, entry: Publish, *, mirrored: bool) -> ApiError | None:
+def check_can_store_copy(stream: Stream, entry: Publish, *, mirrored: bool) -> ApiError | None:
     """Return the error that currently prevents the stream from storing a copied message, or None."""
     # A rollup message can be accepted even if a ``discard: new`` stream is full.
     full = stream.config.discard is Discard.NEW

@@ -40,7 +40,7 @@ class _Block:
             writer.i64(timestamp)
             writer.blob(msg_id)
             writer.u64(seq)
-        self.data = writer.done()
+        self.data = writer.to_bytes()
         self.count = len(msg_ids)
         self.last_id = msg_ids[-1]
         self.last_seq = known[self.last_id][1]

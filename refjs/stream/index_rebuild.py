@@ -97,16 +97,16 @@ def _rebuild_subject_chains(store: MessageStore, pages: MessageIndex) -> None:
         chain = chains[row.chain]
         assert chain is not None, "a subject chain exists as long as it has messages"
         if row.older != chain.newest_seq:
-            pages.link(seq, older=chain.newest_seq)
+            pages.link_same_subject(seq, older=chain.newest_seq)
         if chain.count and ahead[chain] != seq:
-            pages.link(chain.newest_seq, newer=seq)
+            pages.link_same_subject(chain.newest_seq, newer=seq)
         chain.oldest_seq = chain.oldest_seq or seq
         chain.newest_seq, ahead[chain] = seq, row.newer
         chain.count += 1
         store.bytes += stored_size_for_length(store.storage, chain.subject, row.header_size, row.size)
     for chain, newer in ahead.items():
         if newer:
-            pages.link(chain.newest_seq, newer=0)
+            pages.link_same_subject(chain.newest_seq, newer=0)
     for chain in chains:
         if chain is not None and chain.count == 0:
             store.remove_empty_chain(chain)

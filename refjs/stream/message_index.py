@@ -238,7 +238,7 @@ class MessageIndex:
         self._pages, self._loaded, self.missing, self.count = {}, {}, {}, 0
         self._superseded = []
 
-    def link(self, seq: Seq, *, older: Seq | None = None, newer: Seq | None = None) -> None:
+    def link_same_subject(self, seq: Seq, *, older: Seq | None = None, newer: Seq | None = None) -> None:
         """Set the sequence of the previous or next message on the same subject as ``seq``."""
         if older is not None:
             self._write_field(seq, _OLDER_AT, older)
@@ -369,7 +369,10 @@ class MessageIndex:
         return {number: self._pages[number].presence_bitmap() for number in numbers[:most]}
 
     def all(self) -> Iterator[tuple[Seq, IndexRow]]:
-        """Yield all index rows with their sequences. The caller may update rows with ``link`` while iterating."""
+        """Yield all index rows with their sequences.
+
+        The caller may update rows with ``link_same_subject`` while iterating.
+        """
         for number, page in list(self._pages.items()):
             yield from self._rows_of(number, page)
 
@@ -377,7 +380,7 @@ class MessageIndex:
         rows = enumerate(_ROW.iter_unpack(self._load_rows(number, page)), number * ROWS)
         return [(seq, IndexRow(values)) for seq, values in rows if values[0]]
 
-    def move(self, seq: Seq, location: int) -> None:
+    def set_body_location(self, seq: Seq, location: int) -> None:
         """Record that the body of ``seq`` has moved to ``location``, or that it is missing if ``location`` is 0."""
         self.has_moved = True
         self._write_field(seq, _LOCATION_AT, location)
@@ -400,7 +403,7 @@ class MessageIndex:
         lost: list[LostPage] = []
         for number, page in list(self._pages.items()):
             try:
-                self._read(page)
+                self._read_page(page)
                 self._check_twin(page)
                 if is_old:
                     self.tighten_segment_bounds(number)
@@ -436,9 +439,9 @@ class MessageIndex:
                 return False
             most -= 1
             if page.is_loaded and page.changes:  # The copies on disk are out of date.
-                self._put([page])
+                self._write_pages([page])
                 continue
-            data = self._read(page)
+            data = self._read_page(page)
             if page.location >> SEGMENT_SHIFT == segment:
                 page.location = self._rewrite_page_copy(page.location, data)
             if page.twin >> SEGMENT_SHIFT == segment:
@@ -451,13 +454,13 @@ class MessageIndex:
     def _rewrite_page_copy(self, location: int, data: bytes) -> int:
         if location:
             self._body_store.release(location, len(data))
-        return self._body_store.put(data)
+        return self._body_store.store_body(data)
 
     def freeze(self) -> MessageIndex:
         """Return a read-only copy of a saved index. The copy is valid while no segment is deleted or overwritten."""
         writer, copy = Writer(), MessageIndex(self._body_store)
         self._write_table(writer)
-        copy.read(Reader(writer.done()), version=VERSION)
+        copy.read(Reader(writer.to_bytes()), version=VERSION)
         copy._is_frozen = True
         return copy
 
@@ -465,7 +468,7 @@ class MessageIndex:
 
     def _load_rows(self, number: int, page: _Page) -> bytearray:
         if not page.is_loaded:
-            page.rows = decode_page(self._read(page), _ROW_SIZE)
+            page.rows = decode_page(self._read_page(page), _ROW_SIZE)
             page.is_loaded = True
             self._cache_page(number, page)
         return page.rows
@@ -481,13 +484,13 @@ class MessageIndex:
         """Write a page if it has changed, and free the memory of its rows."""
         if page.changes >= _FEW_CHANGES:
             oldest = islice(self._loaded.values(), _LOADED_MAX // _EVICTED_SHARE)
-            self._put([page, *[each for each in oldest if each.changes >= _FEW_CHANGES]], twice=True)
+            self._write_pages([page, *[each for each in oldest if each.changes >= _FEW_CHANGES]], twice=True)
         elif page.changes:
-            self._put([page], deflate=False, twice=True)
+            self._write_pages([page], deflate=False, twice=True)
         page.is_loaded = False
         page.rows = bytearray()
 
-    def _put(self, pages: list[_Page], *, deflate: bool = True, twice: bool = False) -> None:
+    def _write_pages(self, pages: list[_Page], *, deflate: bool = True, twice: bool = False) -> None:
         """Write index pages to disk.
 
         An evicted page is written ``twice``, so that it has a second copy until the next checkpoint. The first copies
@@ -504,17 +507,22 @@ class MessageIndex:
                 self._superseded += [(location, page.size) for location in (page.location, page.twin) if location]
             else:
                 self._release_page(page)
-            page.size, page.location, page.twin, page.changes = sizes[at], self._body_store.put(encoded[at]), 0, 0
+            page.size, page.location, page.twin, page.changes = (
+                sizes[at],
+                self._body_store.store_body(encoded[at]),
+                0,
+                0,
+            )
             page.is_saved = False
         if not twice:
             return
         if any(large) and sum(sizes) - max(sizes) < _APART:
             padding = REDUNDANT + bytes(_APART - sum(sizes) + max(sizes))
-            self._body_store.release(self._body_store.put(padding), len(padding))
+            self._body_store.release(self._body_store.store_body(padding), len(padding))
         for at, page in enumerate(pages):
-            page.twin = self._body_store.put(encoded[at])
+            page.twin = self._body_store.store_body(encoded[at])
 
-    def _read(self, page: _Page) -> bytes:
+    def _read_page(self, page: _Page) -> bytes:
         try:
             return self._read_copy(page, page.location)
         except LostBodyError:
@@ -544,7 +552,7 @@ class MessageIndex:
             self._body_store.release(location, size)
         self._superseded = []
 
-    def save(self, most: int) -> bool:
+    def write_modified_pages(self, most: int) -> bool:
         """Write ``most`` modified index pages to disk if more than ``most`` pages are modified.
 
         Return whether any index pages were written.
@@ -552,13 +560,13 @@ class MessageIndex:
         changed = [page for page in self._loaded.values() if page.changes]
         if len(changed) <= most:
             return False
-        self._put(changed[:most])
+        self._write_pages(changed[:most])
         return True
 
     def save_all(self) -> None:
         """Write the first copy of every modified index page to disk, as the first step of a checkpoint."""
         self._release_superseded()
-        self._put([page for page in self._loaded.values() if page.changes])
+        self._write_pages([page for page in self._loaded.values() if page.changes])
 
     def write(self, writer: Writer) -> None:
         """Write the modified index pages to disk, and append the location of every index page to ``writer``.
@@ -572,7 +580,7 @@ class MessageIndex:
             if not page.twin or (left > 0 and page.twin >> SEGMENT_SHIFT == page.location >> SEGMENT_SHIFT):
                 left -= page.size
                 try:
-                    page.twin = self._rewrite_page_copy(page.twin, self._read(page))
+                    page.twin = self._rewrite_page_copy(page.twin, self._read_page(page))
                 except LostBodyError as error:  # The page is rebuilt at the next start.
                     self.damage = str(error)
             page.is_saved = True

@@ -70,7 +70,7 @@ def _store_bodies(body_store: BodyStore, messages: list[StoredMessage]) -> None:
         if message.location > 0:
             body_store.mark_in_use(message.location, message.size)
         elif message.location or needs_labels:
-            message.location = body_store.put(message.body, -message.location, body_label(message, body_store))
+            message.location = body_store.store_body(message.body, -message.location, body_label(message, body_store))
         else:
             unwritten.append(message)
     locations = body_store.put_all([message.body for message in unwritten])
@@ -87,7 +87,7 @@ def save_index(store: MessageStore, most: int) -> bool:
     if store.pages is not None and len(store.cached) > _SPILLED_PER_STEP:
         spill_to_disk(store, len(store.cached) - _SPILLED_PER_STEP)
         return True
-    return store.pages is not None and store.pages.save(most)
+    return store.pages is not None and store.pages.write_modified_pages(most)
 
 
 def save_all(store: MessageStore) -> None:
@@ -159,7 +159,7 @@ def _load_chains(store: MessageStore, saved: _Chains) -> None:
         SubjectChain(store, subject, number, first, last, count)
         for subject, number, first, last, count in zip(subjects, numbers, oldest, newest, counts, strict=True)
     ]
-    store.subjects.load(subjects, chains)
+    store.subjects.bulk_load(subjects, chains)
     store.chains = [None] * (max(numbers, default=0) + 1)
     for chain in chains:
         store.chains[chain.number] = chain

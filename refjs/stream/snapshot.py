@@ -97,7 +97,7 @@ def encode_around_index(stream: Stream) -> tuple[bytes, bytes]:
     before, after = Writer(), Writer()
     _write_head(before, stream)
     stream.expiry.write(after)
-    return before.done(), after.done()
+    return before.to_bytes(), after.to_bytes()
 
 
 def read_stream_index(reader: Reader, profile: Profile, body_store: BodyStore, *, version: int) -> Stream:
@@ -115,7 +115,7 @@ def copy_stream(stream: Stream, body_store: BodyStore) -> tuple[Stream, list[str
     """
     writer = Writer()
     _write_head(writer, stream)
-    copy, lost = _read_head(Reader(writer.done()), stream.profile, body_store), list[str]()
+    copy, lost = _read_head(Reader(writer.to_bytes()), stream.profile, body_store), list[str]()
     old, new = stream.store, copy.store
     new.last_seq = 0
     for message in old.messages():
@@ -170,7 +170,7 @@ def fork(stream: Stream) -> Stream:
     """Return an independent copy of ``stream``."""
     writer = Writer()
     write_stream(writer, stream)
-    return read_stream(Reader(writer.done()), stream.profile)
+    return read_stream(Reader(writer.to_bytes()), stream.profile)
 
 
 def restore_messages(stream: Stream, messages: list[StoredMessage], last_seq: Seq, timestamp: Nanos) -> None:

@@ -189,7 +189,7 @@ class MessageStore(Home):
         message = self.cached.get(seq)
         if message is None:
             assert self.pages is not None, "a message that is not cached must be in the on-disk index"
-            self.pages.link(seq, older=older, newer=newer)
+            self.pages.link_same_subject(seq, older=older, newer=newer)
             return
         if older is not None:
             message.older_seq = older
@@ -434,7 +434,7 @@ class MessageStore(Home):
             seq = self.gaps.land(end)
         return None
 
-    def between(self, start: Seq, end: Seq, is_wanted: Callable[[Subject], bool]) -> list[StoredMessage]:
+    def messages_between(self, start: Seq, end: Seq, is_wanted: Callable[[Subject], bool]) -> list[StoredMessage]:
         """Return the messages in ``[start, end)`` whose subject satisfies ``is_wanted``."""
         found: list[StoredMessage] = []
         if self.pages is not None and start < self.pages.end:

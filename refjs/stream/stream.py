@@ -535,9 +535,9 @@ class Stream:
     def _messages_in_range(self, start: Seq, end: Seq, pattern: Subject) -> list[StoredMessage]:
         """Return the messages in ``[start, end)`` whose subject matches ``pattern``. An empty pattern matches all."""
         if pattern in _EVERY_SUBJECT:
-            return self.store.between(start, end, lambda _subject: True)
+            return self.store.messages_between(start, end, lambda _subject: True)
         beginning = literal_prefix(pattern)
-        return self.store.between(
+        return self.store.messages_between(
             start, end, lambda subject: subject.startswith(beginning) and matches(pattern, subject)
         )
 

@@ -67,7 +67,7 @@ class SubjectTree(Generic[V]):
             self.odd += b"" in parts
         self.values[subject] = value
 
-    def load(self, subjects: list[Subject], values: list[V]) -> None:
+    def bulk_load(self, subjects: list[Subject], values: list[V]) -> None:
         """Fill an empty tree with distinct subjects. The result is that of calling ``set`` for each, in order.
 
         The trie is searched only when a subject's parent differs from that of the previous subject.

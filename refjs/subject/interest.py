@@ -46,7 +46,7 @@ class _Node(Generic[T]):
             return self.any_token
         return self.any_rest if token == ANY_REST else None
 
-    def reach(self, token: bytes) -> _Node[T]:
+    def get_or_create_child(self, token: bytes) -> _Node[T]:
         """Return the child node for ``token``, creating the child if necessary."""
         found = self.literals.get(token)
         if found is not None:
@@ -127,7 +127,7 @@ class Interest(Generic[T]):
         if node is None:
             node = self._root
             for token in pattern.split(DOT):
-                node = node.reach(token)
+                node = node.get_or_create_child(token)
             node.pattern = pattern
             self._ends[pattern] = node
         before = len(node.items)

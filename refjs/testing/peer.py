@@ -164,8 +164,8 @@ class ServerProcess(ABC):
         assert self._process is None, "the server is already running"
         self._log_path.write_bytes(b"")
         environment = {**self.environment(), "TMPDIR": str(self.home)}  # The default store directory is below TMPDIR.
-        command = [*self.program(), *self._flags()]
-        self._process = supervisor.launch(command, self._log_path, cwd=self.home, env=environment)
+        command = [*self.program(), *self._command_line_flags()]
+        self._process = supervisor.launch_process(command, self._log_path, cwd=self.home, env=environment)
         weakref.finalize(self, _kill_if_running, self._process)
 
     def stop(self, number: signal.Signals = signal.SIGTERM) -> int | None:
@@ -210,7 +210,7 @@ class ServerProcess(ABC):
             time.sleep(_POLL_SECONDS)
         return True
 
-    def _flags(self) -> list[str]:
+    def _command_line_flags(self) -> list[str]:
         flags = ["-a", self.host, "-p", str(self.port)]
         if self._jetstream:
             flags += ["-js", "-sd", str(self.store_dir)]
@@ -249,7 +249,7 @@ class ServerProcess(ABC):
             process.kill()
             return process.wait()
         finally:
-            supervisor.unwatch(process)
+            supervisor.unwatch_process(process)
 
 
 def _kill_if_running(process: supervisor.Process) -> None:

@@ -75,7 +75,7 @@ class Members:
         if values:
             self.raw(name, string_map(values))
 
-    def done(self) -> str:
+    def to_json(self) -> str:
         """Return the finished object as JSON text."""
         return "{" + ",".join(self._parts) + "}"
 

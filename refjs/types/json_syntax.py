@@ -85,7 +85,7 @@ def read_value(body: bytes) -> Json:
             raise
         raise JsonSyntaxError("unexpected end of JSON input") from error
     if not reader.at_end():
-        raise reader.unexpected("after top-level value")
+        raise reader.invalid_character_error("after top-level value")
     return value
 
 
@@ -158,7 +158,7 @@ class _Reader:
         elif first in _LITERALS:
             node = self._read_literal(_LITERALS[first])
         else:
-            raise self.unexpected(_VALUE)
+            raise self.invalid_character_error(_VALUE)
         node.raw = self.body[start : self.position]
         return node
 
@@ -177,7 +177,7 @@ class _Reader:
         where = "after object key:value pair" if is_object else "after array element"
         found = self._peek(where)
         if found != ord(",") and found != (ord("}") if is_object else ord("]")):
-            raise self.unexpected(where)
+            raise self.invalid_character_error(where)
         self.position += 1
         return found == ord(",")
 
@@ -186,16 +186,18 @@ class _Reader:
         if container.kind == "array":
             return
         if self._peek(_KEY) != ord('"'):
-            raise self.unexpected(_KEY)
+            raise self.invalid_character_error(_KEY)
         container.keys.append(self._read_string())
         if self._peek("after object key") != ord(":"):
-            raise self.unexpected("after object key")
+            raise self.invalid_character_error("after object key")
         self.position += 1
 
     def _read_literal(self, word: bytes) -> Json:
         for expected in word:
             if self._current_byte() != expected:
-                raise self.unexpected(f"in literal {word.decode()} (expecting {go_quote_char(chr(expected))})")
+                raise self.invalid_character_error(
+                    f"in literal {word.decode()} (expecting {go_quote_char(chr(expected))})"
+                )
             self.position += 1
         return Json("null" if word == b"null" else "bool", word.decode())
 
@@ -219,7 +221,7 @@ class _Reader:
         digits = _DIGITS.match(self.body, self.position)
         if digits is None:
             self._current_byte()
-            raise self.unexpected("in numeric literal")
+            raise self.invalid_character_error("in numeric literal")
         self.position = digits.end()
 
     def _read_string(self) -> str:
@@ -237,7 +239,7 @@ class _Reader:
                 self.position += 1
                 return normalize_surrogates("".join(parts))
             if found != ord("\\"):
-                raise self.unexpected("in string")
+                raise self.invalid_character_error("in string")
             parts.append(self._read_escape())
 
     def _read_escape(self) -> str:
@@ -275,7 +277,7 @@ class _Reader:
             raise JsonSyntaxError(UNEXPECTED_END)
         found = self.body[self.position]
         if found >= 0x80:  # noqa: PLR2004 - all structural characters of JSON are ASCII
-            raise self.unexpected(where)
+            raise self.invalid_character_error(where)
         return found
 
     def _current_byte(self) -> int:
@@ -283,7 +285,7 @@ class _Reader:
             raise JsonSyntaxError(UNEXPECTED_END)
         return self.body[self.position]
 
-    def unexpected(self, where: str) -> JsonSyntaxError:
+    def invalid_character_error(self, where: str) -> JsonSyntaxError:
         """Return an "invalid character" error for the character at the current position."""
         for size in (1, 2, 3, 4):
             try:

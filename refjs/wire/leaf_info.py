@@ -172,14 +172,14 @@ def parse_info(text: bytes) -> LeafInfo | None:
     info.imports = _parse_subject_list(given.record("import"))
     info.exports = _parse_subject_list(given.record("export"))
     info.is_leaf_port = info.client_id != 0 and (given.flag("info_on_connect") or given.has("leafnode_urls"))
-    info.urls, info.ws_urls = given.texts("leafnode_urls"), given.texts("ws_connect_urls")
+    info.urls, info.ws_urls = given.get_strings("leafnode_urls"), given.get_strings("ws_connect_urls")
     return None if given.failed else info
 
 
 def _parse_subject_list(given: Record | None) -> SubjectList | None:
     if given is None:
         return None
-    return SubjectList(given.texts("allow") if given.has("allow") else None, given.texts("deny"))
+    return SubjectList(given.get_strings("allow") if given.has("allow") else None, given.get_strings("deny"))
 
 
 @final
@@ -278,7 +278,7 @@ def parse_leaf_connect(text: bytes) -> LeafConnect | None:
     record.is_hub = given.flag("is_hub")
     record.isolate = given.flag("isolate")
     record.jetstream = given.flag("jetstream")
-    record.deny_imports = given.texts("deny_pub")
+    record.deny_imports = given.get_strings("deny_pub")
     record.compression = given.text("compress_mode")
     record.remote_account = given.text("remote_account")
     record.protocol = given.number("protocol")

@@ -368,7 +368,7 @@ def _argumentless_operation(kind: int) -> Operation:
 
 
 def _parse_subscribe(arguments: bytes) -> Operation:
-    fields = _fields(arguments)
+    fields = _split_fields(arguments)
     if len(fields) == 2:  # noqa: PLR2004
         return Subscribe(fields[0], b"", fields[1])
     if len(fields) == 3:  # noqa: PLR2004
@@ -377,7 +377,7 @@ def _parse_subscribe(arguments: bytes) -> Operation:
 
 
 def _parse_unsubscribe(arguments: bytes) -> Operation:
-    fields = _fields(arguments)
+    fields = _split_fields(arguments)
     if len(fields) == 1:
         return Unsubscribe(fields[0], 0)
     if len(fields) == 2:  # noqa: PLR2004
@@ -385,7 +385,7 @@ def _parse_unsubscribe(arguments: bytes) -> Operation:
     return Violation(SILENT)
 
 
-def _fields(arguments: bytes) -> list[bytes]:
+def _split_fields(arguments: bytes) -> list[bytes]:
     return [field for field in arguments.translate(_SUB_SEPARATORS).split(b" ") if field]
 
 

@@ -50,7 +50,7 @@ class Record:
         self.failed = self.failed or value is not None
         return default
 
-    def texts(self, key: str) -> list[str]:
+    def get_strings(self, key: str) -> list[str]:
         """Return the array of strings at ``key``, or an empty list if the key is absent."""
         value = self._given.get(key)
         if value is None:

@@ -18,7 +18,7 @@ from typing import Any, Final, NoReturn, TextIO, TypeAlias, final
 
 from refjs.explain.phrases import text
 from refjs.types.units import MILLISECOND, SECOND, Nanos
-from sim.app.isolation import isolated
+from sim.app.isolation import isolated_environment
 from sim.app.loop import VirtualLoop, create_loop
 from sim.app.services import PROCESS, Process, Start
 from sim.app.sockets import PORT, SimulatedTransport
@@ -78,7 +78,9 @@ class AppHost:
         for crash in [each for each in plan.clients or () if isinstance(each, CrashService)]:
             self._world.at(crash.at_ms * MILLISECOND, partial(self._crash_service, crash))
         with ExitStack() as stack:
-            self._set_clock = stack.enter_context(isolated(self._loop, self._world.seed, self._reject_application))
+            self._set_clock = stack.enter_context(
+                isolated_environment(self._loop, self._world.seed, self._reject_application)
+            )
             stack.enter_context(_capture_output(self._loop, self._record_log_line, self.raised))
             stack.enter_context(warnings.catch_warnings())
             # A client may abandon a connection after a fault. A simulated connection holds no resource.

@@ -29,7 +29,9 @@ _NAMES: Final = ("monotonic", "monotonic_ns", "perf_counter", "perf_counter_ns",
 
 
 @contextmanager
-def isolated(loop: VirtualLoop, seed: int, refuse: Callable[[str], NoReturn]) -> Iterator[Callable[[], None]]:
+def isolated_environment(
+    loop: VirtualLoop, seed: int, refuse: Callable[[str], NoReturn]
+) -> Iterator[Callable[[], None]]:
     """Apply the replacements, and provide a function that sets the wall clock to the loop's time.
 
     Except for the wall clock, the replacements affect only code that ``loop`` runs. ``refuse`` receives what the

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from hashlib import blake2b
 from typing import Final, final
 
-from refjs.explain.ack_mistakes import parse
+from refjs.explain.ack_mistakes import parse_ack_subject
 from refjs.explain.phrases import text
 from refjs.types.message import Message
 from refjs.types.units import Nanos
@@ -92,7 +92,7 @@ class Traffic:
 
     def _describe_message(self, message: Message) -> str:
         subject, payload = message.subject, message.payload()
-        if subject.startswith(b"$JS.ACK.") and (ack := parse(subject)) is not None:
+        if subject.startswith(b"$JS.ACK.") and (ack := parse_ack_subject(subject)) is not None:
             shown = self._journal.delivered.get((ack.stream, ack.seq), "")
             return f"{_ACKS.get(payload[:4], 'answers')} message {ack.seq}{shown}"
         if subject.startswith(b"$JS.API."):
@@ -109,7 +109,7 @@ class Traffic:
             if not isinstance(message, MsgReceived):
                 continue
             payload = message.body[message.header_size :]
-            ack = parse(message.reply) if message.reply.startswith(b"$JS.ACK.") else None
+            ack = parse_ack_subject(message.reply) if message.reply.startswith(b"$JS.ACK.") else None
             if ack is not None:
                 self._journal.on_stream(ack.stream)
                 shown = self._journal.delivered[ack.stream, ack.seq] = _format_payload(payload)

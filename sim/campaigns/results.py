@@ -114,10 +114,10 @@ class Results:
             _import_parquet()  # Fail before the first run if Parquet support is missing.
         self._path = path
         self._journal = path if path.suffix == LINES else path.with_name(path.name + ".part")
-        self._whole, self._rows = self._read()
+        self._whole, self._rows = self._read_rows()
         self._file: BufferedWriter | None = None
 
-    def _read(self) -> tuple[int, dict[Key, Row]]:
+    def _read_rows(self) -> tuple[int, dict[Key, Row]]:
         """Return the size in bytes of the complete lines in the JSON Lines file, and all stored rows."""
         rows = _read_parquet(self._path) if self._path.suffix == PARQUET and self._path.exists() else []
         whole, lines = _read_lines(self._journal) if self._journal.exists() else (0, [])
@@ -153,7 +153,7 @@ class Results:
         except BlockingIOError:
             self._file.close()
             raise BadResultsError(f"another campaign is writing to {self._path}") from None
-        self._whole, self._rows = self._read()  # Another campaign may have added rows before the lock was taken.
+        self._whole, self._rows = self._read_rows()  # Another campaign may have added rows before the lock was taken.
         self._file.truncate(self._whole)  # Drop an incomplete last line left by a crash.
         return self
 

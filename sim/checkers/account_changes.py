@@ -6,7 +6,7 @@ from typing import Final
 
 from refjs.types.units import SECOND, Nanos
 from sim.checkers.evidence import Evidence
-from sim.checkers.verdict import Finding, Verdict, conclude, seconds, violation
+from sim.checkers.verdict import Finding, Verdict, seconds, verdict_from_findings, violation
 from sim.histories.records import AccountChanged, AccountChangeSent, LoginTried, Mark
 
 GRACE_NS: Final[Nanos] = 8 * SECOND
@@ -35,7 +35,9 @@ def check_account_changes(evidence: Evidence) -> Verdict:
             expected = f"{'success' if login.error else 'a refusal'} {cause}"
             actual = f"refused the user ({login.error})" if login.error else "admitted the user"
             findings.append(violation(login.at, request, expected=expected, actual=f"{login.server} {actual}"))
-    return conclude("accounts", "every server enforces the latest change to an account", findings, examined=len(logins))
+    return verdict_from_findings(
+        "accounts", "every server enforces the latest change to an account", findings, examined=len(logins)
+    )
 
 
 def _is_due(change: AccountChanged | None, login: LoginTried, quiet_at: Nanos | None, wiped: set[str]) -> bool:

@@ -6,9 +6,9 @@ from typing import Final
 
 from sim.checkers.evidence import Evidence
 from sim.checkers.leadership import election_deadline
-from sim.checkers.verdict import Finding, Verdict, conclude, violation
+from sim.checkers.verdict import Finding, Verdict, verdict_from_findings, violation
 from sim.histories.records import Reanswered, VectorPlayed
-from sim.wording import listed
+from sim.wording import join_with_and
 
 M5: Final = "every conformance vector and every script gets the expected responses"
 M7: Final = "each request gets only one response"
@@ -21,7 +21,7 @@ def check_conformance(evidence: Evidence) -> Verdict:
     The check is skipped if any server clock was skewed, because message expiry and lookups by time depend on the clock.
     """
     if evidence.had_wrong_clocks():
-        return conclude("M5", M5, [], examined=0)
+        return verdict_from_findings("M5", M5, [], examined=0)
     findings: list[Finding] = []
     examined = 0
     stable_at = election_deadline(evidence)
@@ -33,13 +33,13 @@ def check_conformance(evidence: Evidence) -> Verdict:
             details = [talk.request] if talk.request else []
             if talk.restarts:
                 steps = "step" if len(talk.restarts) == 1 else "steps"
-                details.append(f"the servers restarted before {steps} {listed(map(str, talk.restarts))}")
+                details.append(f"the servers restarted before {steps} {join_with_and(map(str, talk.restarts))}")
             request = f"{talk.place} of {talk.vector} by {talk.client}" + (
                 f" ({'; '.join(details)})" if details else ""
             )
             actual = f"the client got {talk.came}"
             findings.append(violation(talk.failed_at or talk.at, request, expected=talk.expected, actual=actual))
-    return conclude("M5", M5, findings, examined=examined)
+    return verdict_from_findings("M5", M5, findings, examined=examined)
 
 
 def check_single_response(evidence: Evidence) -> Verdict:
@@ -54,7 +54,7 @@ def check_single_response(evidence: Evidence) -> Verdict:
         for each in evidence.of(Reanswered)
         if not each.refusal
     ]
-    return conclude("M7", M7, findings, examined=len(evidence.requests))
+    return verdict_from_findings("M7", M7, findings, examined=len(evidence.requests))
 
 
 def check_refusals_final(evidence: Evidence) -> Verdict:
@@ -69,4 +69,4 @@ def check_refusals_final(evidence: Evidence) -> Verdict:
         for each in evidence.of(Reanswered)
         if each.refusal
     ]
-    return conclude("M8", M8, findings, examined=len(evidence.requests))
+    return verdict_from_findings("M8", M8, findings, examined=len(evidence.requests))

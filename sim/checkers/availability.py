@@ -15,10 +15,10 @@ from typing import Final, NamedTuple, final
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 from sim.checkers.evidence import Evidence
 from sim.checkers.leadership import ENDS_LEAD, had_discard_new_limit, was_move_requested
-from sim.checkers.verdict import Finding, Kind, Verdict, conclude, seconds, violation
+from sim.checkers.verdict import Finding, Kind, Verdict, seconds, verdict_from_findings, violation
 from sim.faults import Bridge, Partition
 from sim.histories.records import Action, Logged, Mark, Marked
-from sim.wording import listed
+from sim.wording import join_with_and
 
 L6: Final = "a connected majority of healthy servers elects a leader and serves while faults are active"
 
@@ -113,7 +113,7 @@ class _Cluster:
         elif mark.mark in (Mark.STRUCK, Mark.JOINED, Mark.GONE):
             self.is_unknown |= not mark.detail.startswith((*_STEP_DOWNS, "slow client"))
 
-    def connected(self) -> tuple[frozenset[str], ...]:
+    def healthy_majorities(self) -> tuple[frozenset[str], ...]:
         """Return the majorities of the cluster whose servers are healthy and can all reach each other."""
         struck = {server for (server, _), times in self._struck.items() if times > 0}
         healthy = set() if self._is_lossy else self._servers - self.down - self._paused - struck
@@ -159,7 +159,7 @@ def check_majority_available(evidence: Evidence) -> Verdict:
     findings += _find_stalled_publishes(evidence, periods, voters, limit + evidence.bounds.answer_ns)
     everybody = (frozenset(evidence.servers),)
     examined = sum(bool(period.connected) and period.connected != everybody for period in periods)
-    return conclude("L6", L6, findings, examined=examined, kind=Kind.LIVENESS)
+    return verdict_from_findings("L6", L6, findings, examined=examined, kind=Kind.LIVENESS)
 
 
 def _may_hear_stale_leader(evidence: Evidence) -> bool:
@@ -200,7 +200,7 @@ def _split_into_periods(evidence: Evidence, voters: dict[str, frozenset[str]]) -
         if cluster.is_unknown:
             return
         is_interrupted = any(mark.detail.startswith(_STEP_DOWNS) for mark in marks)
-        state = cluster.connected(), cluster.leaders_with_quorum(), frozenset(cluster.down)
+        state = cluster.healthy_majorities(), cluster.leaders_with_quorum(), frozenset(cluster.down)
         yield _Period(marks[0].at, until, len(evidence.servers), *state, is_interrupted)
 
 
@@ -222,7 +222,7 @@ def _find_leaderless_periods(periods: list[_Period], group: str, voters: frozens
                 return [
                     violation(
                         period.until,
-                        f"elections in {group} while {listed(sorted(servers))} were healthy and connected",
+                        f"elections in {group} while {join_with_and(sorted(servers))} were healthy and connected",
                         expected=f"a leader that can reach a majority by {seconds(since + limit)}",
                         actual=f"the group had had none since {seconds(since)}",
                     )
@@ -248,7 +248,8 @@ def _find_stalled_publishes(
                 violation(
                     max(since, publish.invoked) + limit,
                     publish,
-                    expected=f"a response from {listed(sorted(up))}, healthy and connected since {seconds(since)}",
+                    expected=f"a response from {join_with_and(sorted(up))}, "
+                    f"healthy and connected since {seconds(since)}",
                     actual="the client was still waiting",
                 )
                 for publish in publishes

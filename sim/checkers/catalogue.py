@@ -26,10 +26,10 @@ from sim.checkers.leadership import (
     check_stable_leadership,
 )
 from sim.checkers.lost_messages import (
-    caught_up,
     check_consumer_positions,
     check_no_lost_messages,
     check_no_phantoms,
+    check_replicas_caught_up,
     check_replicas_converge,
     check_servers_caught_up,
 )
@@ -122,7 +122,7 @@ PROPERTY_IDS: Final[Mapping[str, Checker]] = {
     "M7": check_single_response,
     "M8": check_refusals_final,
     "L1": check_leader_elected,
-    "L2": caught_up,
+    "L2": check_replicas_caught_up,
     "L3": check_answers_after_heal,
     "L4": check_stable_leadership,
     "L5": check_servers_caught_up,

@@ -15,7 +15,7 @@ from sim.checkers.delivery_order import deliveries_by_consumer
 from sim.checkers.evidence import Evidence, describe_delivery, describe_info_request, describe_reported_value
 from sim.checkers.expectations import Interest, Removals
 from sim.checkers.leadership import election_deadline
-from sim.checkers.verdict import Finding, Verdict, conclude, seconds, violation
+from sim.checkers.verdict import Finding, Verdict, seconds, verdict_from_findings, violation
 from sim.histories.records import (
     Acked,
     Action,
@@ -30,7 +30,7 @@ from sim.histories.records import (
     StreamInfoSeen,
     StreamTerms,
 )
-from sim.wording import listed
+from sim.wording import join_with_and
 from sim.world.world import NEVER
 
 C11: Final = "a message is not redelivered before its ack wait or NAK delay has elapsed"
@@ -50,7 +50,7 @@ def check_ack_wait(evidence: Evidence) -> Verdict:
     findings: list[Finding] = []
     examined = 0
     if evidence.had_wrong_clocks():
-        return conclude("C11", C11, [], examined=0, note="server clocks were skewed")
+        return verdict_from_findings("C11", C11, [], examined=0, note="server clocks were skewed")
     terms = evidence.consumer_terms()
     pulled = {(pull.client, pull.pull): pull.at for pull in evidence.of(Pulled)}
     heard = _collect_naks_and_progress(evidence)
@@ -72,7 +72,7 @@ def check_ack_wait(evidence: Evidence) -> Verdict:
                 expected = f"no redelivery before {seconds(due)} after the delivery at {seconds(before.at)}"
                 actual = "the message was delivered again"
                 findings.append(violation(delivered.at, describe_delivery(delivered), expected=expected, actual=actual))
-    return conclude("C11", C11, findings, examined=examined)
+    return verdict_from_findings("C11", C11, findings, examined=examined)
 
 
 def check_timely_delivery(evidence: Evidence) -> Verdict:
@@ -87,7 +87,7 @@ def check_timely_delivery(evidence: Evidence) -> Verdict:
         if pull is not None and end.reason.startswith(_RAN_OUT):
             in_vain.setdefault(pull.consumer, []).append((pull.at, end.at))
     if evidence.had_wrong_clocks():
-        return conclude("C13", C13, [], examined=0, note="server clocks were skewed")
+        return verdict_from_findings("C13", C13, [], examined=0, note="server clocks were skewed")
     findings: list[Finding] = []
     paused = {each.record.target for each in evidence.requests if each.record.action in {Action.PAUSE, Action.RESUME}}
     for consumer, waits in in_vain.items():
@@ -99,7 +99,7 @@ def check_timely_delivery(evidence: Evidence) -> Verdict:
             if late:
                 request, expected = f"pull request to {consumer}", f"a message because {what}"
                 findings.append(violation(late[0], request, expected=expected, actual="the request expired"))
-    return conclude("C13", C13, findings, examined=sum(map(len, in_vain.values())))
+    return verdict_from_findings("C13", C13, findings, examined=sum(map(len, in_vain.values())))
 
 
 def _find_delivery_waits(evidence: Evidence, consumer: str) -> Iterator[tuple[str, Nanos, Nanos]]:
@@ -208,7 +208,7 @@ def check_configs_converge(evidence: Evidence) -> Verdict:
             examined += 1
             allowed = _possible_consumer_terms(evidence, of_consumer)
             findings += _find_info_mismatches(of_consumer, allowed, paused.get(of_consumer.consumer, []))
-    return conclude("M4", M4, findings, examined=examined)
+    return verdict_from_findings("M4", M4, findings, examined=examined)
 
 
 def _possible_consumer_terms(evidence: Evidence, info: ConsumerInfoSeen) -> list[ConsumerTerms]:
@@ -241,7 +241,7 @@ def _config_violation(
     """Return a violation that names the settings in which a reported configuration differs from the requested one."""
     wanted, actual = asdict(asked), asdict(reported)
     names = [name for name in wanted if wanted[name] != actual[name]]
-    one, other = (listed(f"{name} {config[name]}" for name in names) for config in (wanted, actual))
+    one, other = (join_with_and(f"{name} {config[name]}" for name in names) for config in (wanted, actual))
     return violation(
         info.at,
         describe_info_request(info),

@@ -11,7 +11,7 @@ from sim.checkers.delivery_order import earliest_send_times
 from sim.checkers.evidence import Evidence, Publish, describe_reported_value
 from sim.checkers.expectations import Interest, Removals
 from sim.checkers.leadership import election_deadline
-from sim.checkers.verdict import Finding, Kind, Verdict, conclude, seconds, violation
+from sim.checkers.verdict import Finding, Kind, Verdict, seconds, verdict_from_findings, violation
 from sim.histories.records import Acked, Action, Delivered, Outcome, Pulled, Unlogged
 from sim.world.world import NEVER
 
@@ -59,7 +59,7 @@ def check_ack_floors(evidence: Evidence) -> Verdict:
                 expected = f"a lower ack floor because sequence {claimed[0]} had not been {state}"
                 findings.append(violation(floor.at, request, expected=expected, actual=actual))
                 break
-    return conclude("C3", C3, findings, examined=len(evidence.floors))
+    return verdict_from_findings("C3", C3, findings, examined=len(evidence.floors))
 
 
 def check_at_least_once(evidence: Evidence) -> Verdict:
@@ -79,7 +79,7 @@ def check_at_least_once(evidence: Evidence) -> Verdict:
             expected, actual = f"a delivery from {consumer}", "the run ended and the message was never delivered"
             findings += [violation(evidence.ended_at, each, expected=expected, actual=actual) for each in missing]
         findings += _find_missed_redeliveries(evidence, interest, due)
-    return conclude("C4", C4, findings, examined=examined, kind=Kind.LIVENESS)
+    return verdict_from_findings("C4", C4, findings, examined=examined, kind=Kind.LIVENESS)
 
 
 def check_double_acks_final(evidence: Evidence) -> Verdict:
@@ -115,7 +115,7 @@ def check_double_acks_final(evidence: Evidence) -> Verdict:
         for each in evidence.of(Unlogged)
         if not evidence.may_be_gone(each.consumer)  # a consumer that is being deleted need not persist acks
     ]
-    return conclude("C6", C6, findings, examined=len(acked))
+    return verdict_from_findings("C6", C6, findings, examined=len(acked))
 
 
 def _describe_ack(client: str, consumer: str, seq: Seq, confirmed: Nanos) -> str:

@@ -10,7 +10,7 @@ from sim.checkers.delivery_order import earliest_send_times
 from sim.checkers.evidence import Evidence, describe_delivery, describe_pull_request, describe_reported_value
 from sim.checkers.expectations import Interest, Removals
 from sim.checkers.leadership import election_deadline, had_stale_leader
-from sim.checkers.verdict import Finding, Verdict, conclude, seconds, violation
+from sim.checkers.verdict import Finding, Verdict, seconds, verdict_from_findings, violation
 from sim.histories.records import Action, ConsumerTerms, Delivered, FloorSeen, Mark, Outcome, Pulled, PullEnded
 from sim.wording import format_count
 from sim.world.world import NEVER
@@ -49,7 +49,7 @@ def check_consumer_limits(evidence: Evidence) -> Verdict:
     ]
     pulls = evidence.of(Pulled)
     findings += _find_excess_deliveries(evidence, pulls) + _check_num_waiting(evidence, pulls)
-    return conclude("C5", C5, findings, examined=len(evidence.floors) + len(pulls))
+    return verdict_from_findings("C5", C5, findings, examined=len(evidence.floors) + len(pulls))
 
 
 def check_no_paused_delivery(evidence: Evidence) -> Verdict:
@@ -67,7 +67,7 @@ def check_no_paused_delivery(evidence: Evidence) -> Verdict:
                 request = f"pause of {delivered.consumer} (confirmed at {seconds(begin)})"
                 actual = f"{delivered.client} received {_describe_delivery(delivered)}"
                 findings.append(violation(delivered.at, request, expected="no delivery", actual=actual))
-    return conclude("C9", C9, findings, examined=sum(map(len, pauses.values())))
+    return verdict_from_findings("C9", C9, findings, examined=sum(map(len, pauses.values())))
 
 
 def _check_max_ack_pending(evidence: Evidence, consumer: str, limits: ConsumerTerms) -> list[Finding]:

@@ -14,7 +14,7 @@ from sim.checkers.delivery_order import deliveries_by_consumer, earliest_send_ti
 from sim.checkers.evidence import Evidence, describe_info_request, describe_reported_value
 from sim.checkers.expectations import Removals
 from sim.checkers.leadership import had_stale_leader
-from sim.checkers.verdict import Finding, Verdict, conclude, violation
+from sim.checkers.verdict import Finding, Verdict, verdict_from_findings, violation
 from sim.histories.records import Acked, Action, ConsumerInfoSeen, ConsumerTerms, Delivered
 from sim.world.world import NEVER
 
@@ -52,9 +52,9 @@ def check_consumer_state(evidence: Evidence) -> Verdict:
                         expected=expected,
                         actual=describe_reported_value(each, actual),
                     )
-                    for expected, actual in known.problems(each)
+                    for expected, actual in known.find_contradictions(each)
                 ]
-    return conclude("C12", C12, findings, examined=examined)
+    return verdict_from_findings("C12", C12, findings, examined=examined)
 
 
 def _creation_time(evidence: Evidence, consumer: str) -> Nanos:
@@ -96,7 +96,7 @@ class _Known:
         An ack advances the ack floor only if the message is still pending.
         """
 
-    def problems(self, info: ConsumerInfoSeen) -> list[tuple[str, int]]:
+    def find_contradictions(self, info: ConsumerInfoSeen) -> list[tuple[str, int]]:
         """Return the expected and the reported value of each field that contradicts the clients' observations."""
         seen = [each for each in self._deliveries if each.consumer_seq <= info.consumer_seq]
         lost = info.consumer_seq - len(seen)

@@ -11,7 +11,7 @@ from sim.checkers.consumer_acks import first_ack_times
 from sim.checkers.evidence import Evidence
 from sim.checkers.expectations import Removals
 from sim.checkers.origins import Origin, caught_up_until, may_remove_after_copy, origins
-from sim.checkers.verdict import Finding, Verdict, conclude, violation
+from sim.checkers.verdict import Finding, Verdict, verdict_from_findings, violation
 from sim.histories.records import Action, Observed, Outcome
 from sim.wording import format_count
 from sim.world.world import NEVER
@@ -46,7 +46,7 @@ def copied(evidence: Evidence) -> Verdict:
                 request = f"final read of {origin.copy} on {node.server}, a copy of {origin.name}"
                 findings.append(violation(node.at, request, expected=expected, actual=actual))
                 break
-    return conclude("P12", P12, findings, examined=examined)
+    return verdict_from_findings("P12", P12, findings, examined=examined)
 
 
 @final

@@ -12,7 +12,7 @@ from typing import Final
 from refjs.types.units import Nanos, Seq
 from sim.checkers.evidence import Evidence, Publish, Request, describe_delivery
 from sim.checkers.expectations import Interest, Removals
-from sim.checkers.verdict import Finding, Verdict, conclude, seconds, violation
+from sim.checkers.verdict import Finding, Verdict, seconds, verdict_from_findings, violation
 from sim.histories.records import Acked, Action, Delivered, Outcome
 from sim.world.world import NEVER
 
@@ -46,7 +46,7 @@ def check_stream_order(evidence: Evidence) -> Verdict:
                         _skipped_seq_violation(delivered, seq) for seq in _seqs_between(there, highest, delivered)[:1]
                     ]
                 highest = delivered
-    return conclude("C1", C1, findings, examined=examined)
+    return verdict_from_findings("C1", C1, findings, examined=examined)
 
 
 def check_delivery_counts(evidence: Evidence) -> Verdict:
@@ -80,7 +80,7 @@ def check_delivery_counts(evidence: Evidence) -> Verdict:
                 most = f" to {least + unseen - missed}" if unseen > missed else ""
                 actual = f"the delivery count was {delivered.delivery}"
                 findings.append(_delivery_violation(delivered, f"delivery count {least}{most} {before}", actual))
-    return conclude("C2", C2, findings, examined=examined)
+    return verdict_from_findings("C2", C2, findings, examined=examined)
 
 
 def check_ordered_consumers(evidence: Evidence) -> Verdict:
@@ -103,7 +103,7 @@ def check_ordered_consumers(evidence: Evidence) -> Verdict:
                     _skipped_seq_violation(delivered, seq) for seq in _seqs_between(there, before, delivered)[:1]
                 ]
             before = delivered
-    return conclude("C7", C7, findings, examined=examined)
+    return verdict_from_findings("C7", C7, findings, examined=examined)
 
 
 def check_deliver_policy(evidence: Evidence) -> Verdict:
@@ -131,7 +131,7 @@ def check_deliver_policy(evidence: Evidence) -> Verdict:
             expected = f"at least {lowest}" if first.seq < lowest else f"at most {highest}"
             start = f"deliver policy {policy} to start at a sequence of {expected}"
             findings.append(_delivery_violation(first, start, f"the consumer started with sequence {first.seq}"))
-    return conclude("C8", C8, findings, examined=examined)
+    return verdict_from_findings("C8", C8, findings, examined=examined)
 
 
 def deliveries_by_consumer(evidence: Evidence) -> dict[str, list[Delivered]]:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from itertools import zip_longest
 from typing import Final
 
-from sim.checkers.verdict import Finding, Verdict, conclude, violation
+from sim.checkers.verdict import Finding, Verdict, verdict_from_findings, violation
 from sim.histories.history import History
 
 D1: Final = "the same seed produces the same history"
@@ -21,7 +21,7 @@ def check_same_history(first: History, second: History) -> Verdict:
             times = [getattr(record, "at", 0) for record in second.records[:number]]
             findings = [violation(max(times, default=0), request, expected=one.decode(), actual=actual)]
             break
-    return conclude("D1", D1, findings, examined=len(first.records))
+    return verdict_from_findings("D1", D1, findings, examined=len(first.records))
 
 
 PROPERTY_IDS: Final[Mapping[str, Callable[[History, History], Verdict]]] = {"D1": check_same_history}

@@ -11,7 +11,7 @@ from refjs.cluster.handover import PAUSE_TIMEOUT
 from refjs.cluster.logs import META
 from refjs.types.units import MILLISECOND, Nanos
 from sim.checkers.evidence import DELETIONS, Evidence, Publish, describe_pull_request
-from sim.checkers.verdict import Finding, Kind, Verdict, conclude, seconds, violation
+from sim.checkers.verdict import Finding, Kind, Verdict, seconds, verdict_from_findings, violation
 from sim.histories.records import CONNECTION_BROKE, Action, Elected, Mark, Marked, Outcome, Pulled, PullEnded
 from sim.plans.actions import Backup, Converse, Meddle, Play
 from sim.wording import format_count
@@ -41,7 +41,7 @@ def check_election_safety(evidence: Evidence) -> Verdict:
             request = f"election in {won.group} for term {won.term}"
             actual = f"{won.server} became leader {format_count(won.lacks, 'vote')} short of a quorum"
             findings.append(violation(won.at, request, expected="a quorum of votes for the winner", actual=actual))
-    return conclude("R1", R1, findings, examined=len(led))
+    return verdict_from_findings("R1", R1, findings, examined=len(led))
 
 
 def check_leader_elected(evidence: Evidence) -> Verdict:
@@ -52,12 +52,12 @@ def check_leader_elected(evidence: Evidence) -> Verdict:
     """
     has_led = any(mark.mark is Mark.LED for mark in evidence.marks)
     if evidence.quiet_at is None:
-        return conclude("L1", L1, [], examined=0, note="the run has no fault-free final phase")
+        return verdict_from_findings("L1", L1, [], examined=0, note="the run has no fault-free final phase")
     has_served = any(p.outcome is Outcome.OK for publishes in evidence.publishes.values() for p in publishes)
     if not has_led and (has_served or len(evidence.servers) == 1):
-        return conclude("L1", L1, [], examined=0, note="leadership changes were not recorded")
+        return verdict_from_findings("L1", L1, [], examined=0, note="leadership changes were not recorded")
     if evidence.ended_at < evidence.quiet_at + evidence.bounds.leader_ns:
-        return conclude(
+        return verdict_from_findings(
             "L1",
             L1,
             [_no_leader_violation(evidence, evidence.ended_at, "the run ended before the time limit had elapsed")],
@@ -71,7 +71,7 @@ def check_leader_elected(evidence: Evidence) -> Verdict:
         is_due = limit <= evidence.ended_at and not _may_be_client_disrupted(evidence, group, limit)
         if is_due and not _leaders_at(evidence.marks, limit).get(group):
             findings.append(_no_leader_violation(evidence, limit, f"{group} had no leader"))
-    return conclude("L1", L1, findings, examined=len(groups), kind=Kind.LIVENESS)
+    return verdict_from_findings("L1", L1, findings, examined=len(groups), kind=Kind.LIVENESS)
 
 
 def _no_leader_violation(evidence: Evidence, at: Nanos, actual: str) -> Finding:
@@ -141,7 +141,7 @@ def check_answers_after_heal(evidence: Evidence) -> Verdict:
     full.
     """
     if evidence.quiet_at is None:
-        return conclude("L3", L3, [], examined=0, note="the run has no fault-free final phase")
+        return verdict_from_findings("L3", L3, [], examined=0, note="the run has no fault-free final phase")
     since = election_deadline(evidence)
     there = [
         each
@@ -154,7 +154,7 @@ def check_answers_after_heal(evidence: Evidence) -> Verdict:
     findings = [_no_ack_violation(evidence, publish, since) for publish in late + waiting if not _is_answered(publish)]
     pulls = [] if evidence.had_wrong_clocks() else [each for each in evidence.of(Pulled) if each.at >= since]
     findings += _find_unanswered_pulls(evidence, pulls) + _find_unanswered_infos(evidence, since)
-    return conclude("L3", L3, findings, examined=len(late) + len(waiting) + len(pulls), kind=Kind.LIVENESS)
+    return verdict_from_findings("L3", L3, findings, examined=len(late) + len(waiting) + len(pulls), kind=Kind.LIVENESS)
 
 
 def _publishes_to_live_stream(evidence: Evidence, stream: str) -> list[Publish]:
@@ -312,7 +312,7 @@ def _is_answered(publish: Publish) -> bool:
 def check_stable_leadership(evidence: Evidence) -> Verdict:
     """L4: check that leadership does not change after the deadline for electing leaders, unless a client causes it."""
     if evidence.quiet_at is None:
-        return conclude("L4", L4, [], examined=0, note="the run has no fault-free final phase")
+        return verdict_from_findings("L4", L4, [], examined=0, note="the run has no fault-free final phase")
     after = [mark for mark in evidence.marks if mark.mark is Mark.LED and mark.at >= evidence.quiet_at]
     first = {mark.group: mark for mark in reversed(evidence.marks) if mark.mark is Mark.LED}
     needed = _groups_needing_leader(evidence)
@@ -334,7 +334,7 @@ def check_stable_leadership(evidence: Evidence) -> Verdict:
         for m in late
     ]
     examined = sum(mark.mark is Mark.LED for mark in evidence.marks)
-    return conclude("L4", L4, findings, examined=examined, kind=Kind.LIVENESS)
+    return verdict_from_findings("L4", L4, findings, examined=examined, kind=Kind.LIVENESS)
 
 
 def _may_be_requested_handover(evidence: Evidence, led: Marked) -> bool:

@@ -18,7 +18,7 @@ from sim.checkers.expectations import Removals, Test
 from sim.checkers.leadership import had_time_to_recover
 from sim.checkers.origins import origins
 from sim.checkers.uptimes import servers_running_at_end
-from sim.checkers.verdict import Finding, Kind, Verdict, conclude, seconds, violation
+from sim.checkers.verdict import Finding, Kind, Verdict, seconds, verdict_from_findings, violation
 from sim.histories.records import Action, Listed, Mark, Marked, Observed, Outcome, Position, VectorPlayed
 from sim.plans.actions import SCRIPT_PREFIX, Backup, Converse, Play, Send, Vary
 from sim.wording import format_count
@@ -44,7 +44,7 @@ def check_no_lost_messages(evidence: Evidence) -> Verdict:
     findings: list[Finding] = []
     examined = 0
     if not evidence.observed and not evidence.of(Listed):
-        return conclude("P3", P3, findings, examined=examined)
+        return verdict_from_findings("P3", P3, findings, examined=examined)
     for stream, publishes in evidence.publishes.items():
         removals = Removals(evidence, stream)
         if removals.terms.retention != "limits" or evidence.may_be_gone(stream):
@@ -67,7 +67,7 @@ def check_no_lost_messages(evidence: Evidence) -> Verdict:
             violation(nodes[0].at, first, expected=f"every replica of {stream} to hold the message", actual=actual)
             for first, actual in _group_losses(acked, lost_on, last_seq)
         ]
-    return conclude("P3", P3, findings, examined=examined)
+    return verdict_from_findings("P3", P3, findings, examined=examined)
 
 
 def check_no_phantoms(evidence: Evidence) -> Verdict:
@@ -94,11 +94,13 @@ def check_no_phantoms(evidence: Evidence) -> Verdict:
             recovered |= held & unacked
             if not held <= attempted:
                 findings += [
-                    _phantom(evidence, node, seq, value) for seq, value in node.messages if value not in attempted
+                    _unexpected_value_violation(evidence, node, seq, value)
+                    for seq, value in node.messages
+                    if value not in attempted
                 ]
             if len(held) < len(node.messages):
                 findings += _find_excess_copies(node, publishes, evidence.sent_one_way(stream))
-    return conclude("P4", P4, findings, examined=examined, note=_describe_unacked(recovered))
+    return verdict_from_findings("P4", P4, findings, examined=examined, note=_describe_unacked(recovered))
 
 
 def _has_own_streams(evidence: Evidence) -> bool:
@@ -107,7 +109,7 @@ def _has_own_streams(evidence: Evidence) -> bool:
     return any(isinstance(action, Backup | Converse | Play | Send | Vary) for action in actions)
 
 
-def _phantom(evidence: Evidence, node: Observed, seq: Seq, value: str) -> Finding:
+def _unexpected_value_violation(evidence: Evidence, node: Observed, seq: Seq, value: str) -> Finding:
     """Return a violation for a value that a stream should not hold, with the publish that the value came from."""
     sent = {name: each for name, all_of in evidence.publishes.items() for each in all_of if each.value == value}
     origin = next(
@@ -169,15 +171,15 @@ def check_replicas_converge(evidence: Evidence) -> Verdict:
                 findings.append(_describe_difference(other, node))
     # A stream with only one replica is not counted, because there is no second replica to compare.
     examined = sum(len(nodes) for nodes in evidence.observed.values() if len(nodes) > 1)
-    return conclude("R11", R11, findings, examined=examined)
+    return verdict_from_findings("R11", R11, findings, examined=examined)
 
 
-def caught_up(evidence: Evidence) -> Verdict:
+def check_replicas_caught_up(evidence: Evidence) -> Verdict:
     """L2: check that all live replicas of a stream have the same last sequence at the end of the run."""
     findings = [finding for _, finding in _find_lagging_servers(evidence, "the faults were healed")]
     up = len(servers_running_at_end(evidence.servers, evidence.marks))
     examined = up * len(evidence.observed) if up > 1 else 0  # a single server cannot lag
-    return conclude("L2", L2, findings, examined=examined, kind=Kind.LIVENESS)
+    return verdict_from_findings("L2", L2, findings, examined=examined, kind=Kind.LIVENESS)
 
 
 def check_servers_caught_up(evidence: Evidence) -> Verdict:
@@ -209,7 +211,7 @@ def check_servers_caught_up(evidence: Evidence) -> Verdict:
             if mark.mark is Mark.GONE
             else _find_unrecovered_replicas(evidence, mark, "joined")
         )
-    return conclude("L5", L5, findings, examined=len(wiped) + len(changes), kind=Kind.LIVENESS)
+    return verdict_from_findings("L5", L5, findings, examined=len(wiped) + len(changes), kind=Kind.LIVENESS)
 
 
 def _find_unrecovered_replicas(evidence: Evidence, emptied: Marked, event: str) -> list[Finding]:
@@ -252,7 +254,7 @@ def check_consumer_positions(evidence: Evidence) -> Verdict:
         for p in positions
         if max(p.delivered, p.floor) > max(p.last_seq, p.start - 1) and not _was_reset_to(evidence, p)
     ]
-    return conclude("R12", R12, findings, examined=len(positions))
+    return verdict_from_findings("R12", R12, findings, examined=len(positions))
 
 
 def _was_reset_to(evidence: Evidence, position: Position) -> bool:

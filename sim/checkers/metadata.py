@@ -13,7 +13,7 @@ from sim.checkers.evidence import (
     Request,
 )
 from sim.checkers.leadership import had_time_to_recover
-from sim.checkers.verdict import Finding, Verdict, conclude, violation
+from sim.checkers.verdict import Finding, Verdict, verdict_from_findings, violation
 from sim.histories.records import Action, Listed, Mark, Outcome, StreamTerms
 from sim.wording import format_count
 
@@ -47,7 +47,7 @@ def check_creations_persist(evidence: Evidence) -> Verdict:
             for name, request in expected.items()
             if name not in names and _applies_to_server(evidence, listed.server, name)
         ]
-    return conclude("M1", M1, findings, examined=len(expected) * len(lists))
+    return verdict_from_findings("M1", M1, findings, examined=len(expected) * len(lists))
 
 
 def check_deletions_persist(evidence: Evidence) -> Verdict:
@@ -67,7 +67,7 @@ def check_deletions_persist(evidence: Evidence) -> Verdict:
             for name in listed.names
             if name in gone
         ]
-    return conclude("M6", M6, findings, examined=len(gone) * len(lists))
+    return verdict_from_findings("M6", M6, findings, examined=len(gone) * len(lists))
 
 
 def check_creations_agree(evidence: Evidence) -> Verdict:
@@ -92,7 +92,7 @@ def check_creations_agree(evidence: Evidence) -> Verdict:
         if refused and winner is not request and _has_same_config(winner, request):
             expected = f"success because it is identical to {winner}"
             findings.append(violation(request.completed, request, expected=expected, actual="it was rejected"))
-    return conclude("M2", M2, findings, examined=len(requests))
+    return verdict_from_findings("M2", M2, findings, examined=len(requests))
 
 
 def check_placement(evidence: Evidence) -> Verdict:
@@ -103,7 +103,7 @@ def check_placement(evidence: Evidence) -> Verdict:
         against = [_check_placement(evidence, stream, servers, terms) for terms in possible]
         findings += against[-1] if all(against) else []
         findings += _check_peer_removed(evidence, stream, servers)
-    return conclude("M3", M3, findings, examined=len(evidence.placed))
+    return verdict_from_findings("M3", M3, findings, examined=len(evidence.placed))
 
 
 def _check_peer_removed(evidence: Evidence, stream: str, servers: Sequence[str]) -> list[Finding]:

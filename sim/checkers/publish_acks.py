@@ -14,7 +14,7 @@ from typing import Final, final
 from refjs.types.units import MILLISECOND, SECOND, Nanos, Seq
 from sim.checkers.evidence import Evidence, Publish, describe_delivery
 from sim.checkers.stale_reads import count_stale_reads
-from sim.checkers.verdict import Finding, Verdict, conclude, violation
+from sim.checkers.verdict import Finding, Verdict, verdict_from_findings, violation
 from sim.histories.records import Delivered, Observed, Outcome
 from sim.world.world import NEVER
 
@@ -49,7 +49,7 @@ def check_linearizability(evidence: Evidence) -> Verdict:
         appends = _certain_appends(publishes, evidence.observed.get(stream, []))
         examined += len(appends)
         findings += _find_reordered_appends(appends)
-    return conclude("P1", P1, findings, examined=examined)
+    return verdict_from_findings("P1", P1, findings, examined=examined)
 
 
 def check_unique_sequences(evidence: Evidence) -> Verdict:
@@ -86,7 +86,7 @@ def check_unique_sequences(evidence: Evidence) -> Verdict:
             findings += _find_sequence_conflicts(observed, holder)
     stale, reads = count_stale_reads(evidence)
     note = f"stale reads: {stale} of {reads}" if reads else ""
-    return conclude("P2", P2, findings, examined=examined, note=note)
+    return verdict_from_findings("P2", P2, findings, examined=examined, note=note)
 
 
 def _wrong_ack_violation(publish: Publish, expected: str, actual: str) -> Finding:
@@ -111,7 +111,7 @@ def check_deduplication(evidence: Evidence) -> Verdict:
         once = {publish.value for publish in publishes if publish.message_id} - late
         for observed in evidence.observed.get(stream, []):
             findings += _find_stored_duplicates(observed, once, publishes)
-    return conclude("P6", P6, findings, examined=examined)
+    return verdict_from_findings("P6", P6, findings, examined=examined)
 
 
 def _find_late_duplicates(evidence: Evidence, stream: str, groups: list[list[Publish]]) -> list[Finding]:

@@ -7,7 +7,7 @@ from typing import Final, final
 from refjs.types.units import Nanos, Seq
 from sim.checkers.evidence import Evidence, Publish
 from sim.checkers.expectations import Removals
-from sim.checkers.verdict import Finding, Verdict, conclude, violation
+from sim.checkers.verdict import Finding, Verdict, verdict_from_findings, violation
 from sim.faults.disks import CORRUPTIONS
 from sim.histories.records import Logged, Mark, Observed, Outcome
 from sim.wording import format_count
@@ -38,7 +38,7 @@ def check_connection_order(evidence: Evidence) -> Verdict:
                     findings.append(violation(publish.completed, publish, expected=expected, actual=actual))
                 else:
                     latest[publish.connection] = publish
-    return conclude("P5", P5, findings, examined=examined)
+    return verdict_from_findings("P5", P5, findings, examined=examined)
 
 
 def check_expected_last_seq(evidence: Evidence) -> Verdict:
@@ -67,7 +67,7 @@ def check_expected_last_seq(evidence: Evidence) -> Verdict:
                 at = publish.completed if publish.outcome is Outcome.OK else evidence.ended_at
                 expected = f"a rejection unless the subject's last sequence is {publish.expects}"
                 findings.append(violation(at, publish, expected=expected, actual=f"it had been stored after {follows}"))
-    return conclude("P7", P7, findings, examined=examined)
+    return verdict_from_findings("P7", P7, findings, examined=examined)
 
 
 def check_batch_atomicity(evidence: Evidence) -> Verdict:
@@ -92,7 +92,7 @@ def check_batch_atomicity(evidence: Evidence) -> Verdict:
             contents = _FinalContents(node, removals, subjects, corrupted_until)
             for name, members in batches.items():
                 findings += contents.check(name, members)
-    return conclude("P10", P10, findings, examined=examined)
+    return verdict_from_findings("P10", P10, findings, examined=examined)
 
 
 def stored(publishes: list[Publish], observed: list[Observed]) -> list[Publish]:

@@ -10,7 +10,7 @@ from typing import Final
 from refjs.types.units import SECOND, Nanos
 from sim.checkers.evidence import Evidence
 from sim.checkers.uptimes import Uptimes
-from sim.checkers.verdict import Finding, Verdict, conclude, seconds, violation
+from sim.checkers.verdict import Finding, Verdict, seconds, verdict_from_findings, violation
 from sim.histories.records import CutBack, Elected, Logged, Mark, Promised, Summed, Unequal, Voted
 from sim.wording import format_count
 
@@ -47,7 +47,7 @@ def check_leader_append_only(evidence: Evidence) -> Verdict:
         if cut.leading
     ]
     led = sum(mark.mark is Mark.LED for mark in evidence.marks)
-    return conclude("R2", R2, findings, examined=led if evidence.of(Logged) else 0)
+    return verdict_from_findings("R2", R2, findings, examined=led if evidence.of(Logged) else 0)
 
 
 def _truncation_violation(cut: CutBack, expected: str) -> Finding:
@@ -67,7 +67,7 @@ def check_log_matching(evidence: Evidence) -> Verdict:
             findings.append(
                 violation(log.at, _describe_log_event(log), expected=expected, actual="the earlier entries differed")
             )
-    return conclude("R3", R3, findings, examined=len(logs))
+    return verdict_from_findings("R3", R3, findings, examined=len(logs))
 
 
 def check_leader_completeness(evidence: Evidence) -> Verdict:
@@ -83,7 +83,7 @@ def check_leader_completeness(evidence: Evidence) -> Verdict:
         for won in elections
         if (won.index, won.digest) != (won.due, won.due_digest)
     ]
-    return conclude("R4", R4, findings, examined=len(elections))
+    return verdict_from_findings("R4", R4, findings, examined=len(elections))
 
 
 def check_commits_agree(evidence: Evidence) -> Verdict:
@@ -97,7 +97,7 @@ def check_commits_agree(evidence: Evidence) -> Verdict:
             expected = f"the entries that {other.server} committed up to this index at {seconds(other.at)}"
             actual = f"{log.server} committed different entries"
             findings.append(violation(log.at, _describe_log_event(log), expected=expected, actual=actual))
-    return conclude("R5", R5, findings, examined=len(commits))
+    return verdict_from_findings("R5", R5, findings, examined=len(commits))
 
 
 def check_one_vote_per_term(evidence: Evidence) -> Verdict:
@@ -131,7 +131,7 @@ def check_one_vote_per_term(evidence: Evidence) -> Verdict:
             expected = f"the vote for {before.vote} in term {voted.term} that it had cast at {earlier}"
             actual = f"it voted for {voted.vote or 'nobody'}"
             findings.append(violation(voted.at, request, expected=expected, actual=actual))
-    return conclude("R6", R6, findings, examined=len(votes))
+    return verdict_from_findings("R6", R6, findings, examined=len(votes))
 
 
 def check_commits_persist(evidence: Evidence) -> Verdict:
@@ -147,11 +147,11 @@ def check_commits_persist(evidence: Evidence) -> Verdict:
     for log in commits:
         before = latest.get((log.server, log.group), log)
         latest[log.server, log.group] = log
-        if log.index < before.index and lives.began(log.server, log.at) <= before.at:
+        if log.index < before.index and lives.last_start_before(log.server, log.at) <= before.at:
             expected = f"a commit index of at least {before.index} as at {seconds(before.at)}"
             actual = f"the commit index decreased to {log.index}"
             findings.append(violation(log.at, _describe_log_event(log), expected=expected, actual=actual))
-    return conclude("R7", R7, findings, examined=len(commits))
+    return verdict_from_findings("R7", R7, findings, examined=len(commits))
 
 
 def check_commit_quorum(evidence: Evidence) -> Verdict:
@@ -187,7 +187,7 @@ def check_commit_quorum(evidence: Evidence) -> Verdict:
             expected = f"a durable copy on a majority of {format_count(len(log.voters), 'voter')}"
             actual = f"the entry was durable on {', '.join(log.durable) or 'no server'}"
             findings.append(violation(log.at, _describe_log_event(log), expected=expected, actual=actual))
-    return conclude("R8", R8, findings, examined=examined)
+    return verdict_from_findings("R8", R8, findings, examined=examined)
 
 
 def check_quorum_overlap(evidence: Evidence) -> Verdict:
@@ -213,7 +213,7 @@ def check_quorum_overlap(evidence: Evidence) -> Verdict:
                 expected = f"voters whose majorities overlap those of {', '.join(known.voters)}"
                 actual = f"the voters became {', '.join(log.voters)}, which allows two disjoint majorities"
                 findings.append(violation(log.at, request, expected=expected, actual=actual))
-    return conclude("R9", R9, findings, examined=len(reports))
+    return verdict_from_findings("R9", R9, findings, examined=len(reports))
 
 
 def _with_log_starts(evidence: Evidence) -> list[tuple[Nanos, Logged]]:
@@ -244,7 +244,7 @@ def check_applied_states(evidence: Evidence) -> Verdict:
             actual = f"{ways[1]} had the digest {summed.digest[:_DIGEST_SHOWN]}"
             findings.append(violation(summed.at, request, expected=expected, actual=actual))
     findings += [_divergence_violation(each) for each in evidence.of(Unequal)]
-    return conclude("R10", R10, findings, examined=len(sums))
+    return verdict_from_findings("R10", R10, findings, examined=len(sums))
 
 
 def check_sync_before_reply(evidence: Evidence) -> Verdict:
@@ -254,7 +254,7 @@ def check_sync_before_reply(evidence: Evidence) -> Verdict:
     ``sync_interval: always`` must make each message and ack durable before it replies to a client.
     """
     findings = [_unsynced_reply_violation(each) for each in evidence.of(Promised)]
-    return conclude("R13", R13, findings, examined=len(evidence.of(Voted)))
+    return verdict_from_findings("R13", R13, findings, examined=len(evidence.of(Voted)))
 
 
 def _unsynced_reply_violation(promise: Promised) -> Finding:

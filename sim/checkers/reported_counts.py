@@ -24,7 +24,7 @@ from sim.checkers.expectations import Interest, Removals
 from sim.checkers.leadership import had_stale_leader
 from sim.checkers.origins import origins
 from sim.checkers.stream_limits import Confirmed
-from sim.checkers.verdict import Finding, Verdict, conclude, seconds, violation
+from sim.checkers.verdict import Finding, Verdict, seconds, verdict_from_findings, violation
 from sim.histories.records import (
     Acked,
     ConsumerInfoSeen,
@@ -70,7 +70,7 @@ def check_timestamp_order(evidence: Evidence) -> Verdict:
                 expected = f"a timestamp no earlier than that of {before.value} at sequence {before.seq}"
                 findings.append(_timestamp_violation(evidence, delivered, expected, before))
             before = delivered
-    return conclude("P13", P13, findings, examined=sum(map(len, stored.values())))
+    return verdict_from_findings("P13", P13, findings, examined=sum(map(len, stored.values())))
 
 
 def _timestamp_violation(evidence: Evidence, delivered: Delivered, expected: str, other: Delivered) -> Finding:
@@ -135,7 +135,7 @@ def check_stream_counts(evidence: Evidence) -> Verdict:
             expected = f"success because {stream} had at most {format_count(most, 'message')}"
             actual = f"it was rejected for exceeding max_msgs of {fewest}"
             findings.append(violation(publish.ended, publish, expected=expected, actual=actual))
-    return conclude("P14", P14, findings, examined=len(all_reports) + len(refused))
+    return verdict_from_findings("P14", P14, findings, examined=len(all_reports) + len(refused))
 
 
 def check_pending_counts(evidence: Evidence) -> Verdict:
@@ -167,7 +167,7 @@ def check_pending_counts(evidence: Evidence) -> Verdict:
                 findings.append(violation(delivered.at, describe_delivery(delivered), expected=expected, actual=actual))
         for reports in asked.get(consumer, []):
             findings += _check_consumer_info(evidence, content, reports)
-    return conclude("C10", C10, findings, examined=examined)
+    return verdict_from_findings("C10", C10, findings, examined=examined)
 
 
 def _check_consumer_info(evidence: Evidence, content: _Content, reports: ConsumerInfoSeen) -> list[Finding]:
@@ -227,7 +227,7 @@ class _Content:
             seq = publish.seq or (held.get(publish.value, 0) if sent[publish.value] == 1 else 0)
             if not seq or (publish.outcome is Outcome.FAIL) or not (interest is None or interest.matches(publish)):
                 continue
-            removal = confirmed.of(publish) if publish.outcome is Outcome.OK else None
+            removal = confirmed.find_removal_of(publish) if publish.outcome is Outcome.OK else None
             gone = min(NEVER if removal is None else removal.completed, done.get(seq, NEVER))
             stays = seq in kept or not (removals.any or (forgets and interest is None))
             stays = stays and not (forgets and seq in answered)

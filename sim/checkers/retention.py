@@ -10,7 +10,7 @@ from sim.checkers.consumer_acks import first_ack_times
 from sim.checkers.evidence import Evidence, Publish
 from sim.checkers.expectations import Interest, Removals
 from sim.checkers.origins import caught_up_until, origins, values_held_by
-from sim.checkers.verdict import Finding, Kind, Verdict, conclude, seconds, violation
+from sim.checkers.verdict import Finding, Kind, Verdict, seconds, verdict_from_findings, violation
 from sim.histories.records import Acked, Action, Outcome
 from sim.world.world import NEVER
 
@@ -37,7 +37,7 @@ def check_work_queue(evidence: Evidence) -> Verdict:
                 expected = f"only {first.consumer} to process it, as it did at {seconds(first.at)}"
                 actual = f"{acked.consumer} processed it too"
                 findings.append(violation(acked.at, request, expected=expected, actual=actual))
-    return conclude("W1", W1, findings, examined=examined)
+    return verdict_from_findings("W1", W1, findings, examined=examined)
 
 
 def check_interest_retention(evidence: Evidence) -> Verdict:
@@ -46,7 +46,7 @@ def check_interest_retention(evidence: Evidence) -> Verdict:
     An interest stream must not keep a message that matched no consumer at the time of the publish.
     """
     findings, examined = _find_early_removals(evidence, "interest")
-    return conclude("W2", W2, findings + _find_unwanted_messages(evidence), examined=examined)
+    return verdict_from_findings("W2", W2, findings + _find_unwanted_messages(evidence), examined=examined)
 
 
 def _find_unwanted_messages(evidence: Evidence) -> list[Finding]:
@@ -123,7 +123,7 @@ def check_acked_are_removed(evidence: Evidence) -> Verdict:
                     expected = f"its removal from {stream} because every consumer acknowledged it"
                     actual = f"{node.server} still held {value}"
                     findings.append(violation(node.at, publish, expected=expected, actual=actual))
-    return conclude("W3", W3, findings, examined=examined, kind=Kind.LIVENESS)
+    return verdict_from_findings("W3", W3, findings, examined=examined, kind=Kind.LIVENESS)
 
 
 def _acked_by_copies(evidence: Evidence, stream: str, known: dict[Seq, Publish]) -> tuple[set[Seq], set[Seq]]:

@@ -102,7 +102,7 @@ def unchecked_properties(result: CheckResult) -> dict[str, str]:
     return {name: reason for name, reason in reasons.items() if reason}
 
 
-def summary(result: CheckResult) -> str:
+def summarise_checks(result: CheckResult) -> str:
     """Return a clause that states how many checked properties hold and how many properties were not checked."""
     checked = [verdict for verdict in result.verdicts if is_checked(verdict)]
     broken = sum(not verdict.ok for verdict in checked)

@@ -14,7 +14,7 @@ from refjs.types.units import Nanos, Seq
 from sim.checkers.evidence import Evidence, Publish, Read
 from sim.checkers.expectations import Removals
 from sim.checkers.leadership import ENDS_LEAD, had_stale_leader
-from sim.checkers.verdict import Finding, Verdict, conclude, violation
+from sim.checkers.verdict import Finding, Verdict, verdict_from_findings, violation
 from sim.histories.records import Mark, Marked, Outcome
 from sim.world.world import NEVER
 
@@ -117,7 +117,7 @@ def check_no_stale_reads(evidence: Evidence) -> Verdict:
             if last is not None and read.seq < last.seq:
                 actual = f"it found {read.value} at sequence {read.seq}" if read.seq else "it found nothing"
                 findings.append(violation(read.completed, read, expected=f"the value of {last}", actual=actual))
-    return conclude("P15", P15, findings, examined=examined)
+    return verdict_from_findings("P15", P15, findings, examined=examined)
 
 
 def _last_acked_publish(written: list[Publish], until: Nanos) -> Publish | None:

@@ -10,7 +10,7 @@ from refjs.types.units import Nanos, Seq
 from sim.checkers.evidence import Evidence, Publish, Request, describe_info_request, describe_reported_value
 from sim.checkers.leadership import election_deadline
 from sim.checkers.uptimes import Uptimes
-from sim.checkers.verdict import Finding, Kind, Verdict, conclude, seconds, violation
+from sim.checkers.verdict import Finding, Kind, Verdict, seconds, verdict_from_findings, violation
 from sim.histories.records import Action, LeaksChecked, Observed, Outcome, Sized, StreamInfoSeen, StreamTerms
 from sim.plans.actions import AddStream, Examination, Send, Vary
 from sim.wording import format_count
@@ -59,7 +59,7 @@ def check_stream_limits(evidence: Evidence) -> Verdict:
         excess for each in info if each.terms is not None for excess in _check_reported_limits(each, each.terms)
     ]
     findings += _find_expired_messages(evidence) + _find_expired_in_info(evidence)
-    return conclude("P8", P8, findings, examined=examined + len(info))
+    return verdict_from_findings("P8", P8, findings, examined=examined + len(info))
 
 
 def _check_reported_limits(info: StreamInfoSeen, terms: StreamTerms) -> list[Finding]:
@@ -141,7 +141,7 @@ def check_replica_counts(evidence: Evidence) -> Verdict:
     for sized in counts:
         earlier = sized if sized.stream in unsure else before.get((sized.server, sized.stream), sized)
         before[sized.server, sized.stream] = sized
-        if lives.began(sized.server, sized.at) > earlier.at:
+        if lives.last_start_before(sized.server, sized.at) > earlier.at:
             earlier = sized  # A restarted server may report lower sequences until it has replayed its log.
         if sized.first_seq < earlier.first_seq or sized.last_seq < earlier.last_seq:
             expected = f"no decrease from the sequence range {earlier.first_seq} to {earlier.last_seq}"
@@ -156,7 +156,7 @@ def check_replica_counts(evidence: Evidence) -> Verdict:
             actual = f"{format_count(sized.messages, 'message')} in {format_count(sized.size, 'byte')}"
             findings.append(_count_violation(sized, "0 bytes if and only if there are no messages", actual))
     findings += _check_byte_counts_agree([sized for sized in counts if sized.stream not in unsure])
-    return conclude("P9", P9, findings, examined=len(counts))
+    return verdict_from_findings("P9", P9, findings, examined=len(counts))
 
 
 def _check_byte_counts_agree(counts: list[Sized]) -> list[Finding]:
@@ -194,7 +194,7 @@ def check_removals_persist(evidence: Evidence) -> Verdict:
         for node in evidence.observed.get(stream, []):
             for seq, value in node.messages:
                 publish = acked.get(value)
-                removal = None if publish is None or publish.seq != seq else removals.of(publish)
+                removal = None if publish is None or publish.seq != seq else removals.find_removal_of(publish)
                 if removal is not None:
                     expected, actual = f"the removal of {publish}", f"{node.server} still held {value}"
                     findings.append(violation(node.at, removal, expected=expected, actual=actual))
@@ -203,7 +203,7 @@ def check_removals_persist(evidence: Evidence) -> Verdict:
         findings += [
             problem for node in nodes for each in keeping for problem in _check_purge_keep(evidence, node, each)
         ]
-    return conclude("P11", P11, findings, examined=sum(removals.count for removals in confirmed.values()))
+    return verdict_from_findings("P11", P11, findings, examined=sum(removals.count for removals in confirmed.values()))
 
 
 def _check_purge_keep(evidence: Evidence, node: Observed, purge: Request) -> list[Finding]:
@@ -252,7 +252,7 @@ class Confirmed:
             purges.pop()
         purges.append(request)
 
-    def of(self, publish: Publish) -> Request | None:
+    def find_removal_of(self, publish: Publish) -> Request | None:
         """Return a delete or purge of the message that was sent after the publish was acknowledged, or None."""
         deleted = self._deletes.get(publish.seq)
         if deleted is not None and deleted.invoked > publish.completed:
@@ -299,4 +299,4 @@ def check_space_reclaimed(evidence: Evidence) -> Verdict:
         for stock in stocks
         for what in stock.needless
     ]
-    return conclude("P16", P16, findings, examined=len(stocks), kind=Kind.LIVENESS)
+    return verdict_from_findings("P16", P16, findings, examined=len(stocks), kind=Kind.LIVENESS)

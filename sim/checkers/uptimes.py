@@ -26,7 +26,7 @@ class Uptimes:
         self._at = 0
         self._began: dict[str, Nanos] = {}
 
-    def began(self, server: str, when: Nanos) -> Nanos:
+    def last_start_before(self, server: str, when: Nanos) -> Nanos:
         """Return when ``server`` last restarted or left a group as of time ``when``, or 0 if it never did."""
         while self._at < len(self._marks) and self._marks[self._at].at <= when:
             mark = self._marks[self._at]

@@ -97,7 +97,9 @@ def violation(at: Nanos, request: object, *, expected: str, actual: str) -> Find
     return Finding(f"{request}: expected {expected}, but at {seconds(at)}, {actual}")
 
 
-def conclude(property_id: str, title: str, findings: list[Finding], *, examined: int, **more: str) -> Verdict:
+def verdict_from_findings(
+    property_id: str, title: str, findings: list[Finding], *, examined: int, **more: str
+) -> Verdict:
     """Return an OK verdict if ``findings`` is empty, or else a violation of type ``kind`` (safety by default)."""
     kind = Kind(more.get("kind", Kind.SAFETY)) if findings else Kind.OK
     shown: list[str] = [*findings[:FINDINGS_SHOWN]]

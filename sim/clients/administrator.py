@@ -91,7 +91,7 @@ class Administrator:
 
         self._session.request(subject.encode(), body, heard, timeout_ns=API_TIMEOUT_NS)
 
-    def order(self, subject: str, body: bytes, done: Callable[[], None]) -> None:
+    def request_with_retries(self, subject: str, body: bytes, done: Callable[[], None]) -> None:
         """Send a request immediately, retry it on timeouts and transient errors, and call ``done`` on success."""
         _Order(self._app, self._session, self._record_request(subject, body), _Request(subject, body, done)).send()
 
@@ -100,7 +100,7 @@ class Administrator:
         subject = f"$JS.API.CONSUMER.INFO.{consumer.replace('/', '.')}".encode()
         self._session.request(subject, b"", partial(self._on_consumer_info, consumer), timeout_ns=API_TIMEOUT_NS)
 
-    def undone(self) -> list[str]:
+    def describe_unfinished_requests(self) -> list[str]:
         """Return a description of each queued request that has not succeeded, with the last error for the first one."""
         return [
             f"{request.subject} never succeeded" + (f": {self._last_error}" if number == 0 else "")
@@ -145,7 +145,7 @@ class Administrator:
 
     def _on_consumer_info(self, consumer: str, answer: Answer) -> None:
         if answer is NoAnswer.TIMED_OUT:
-            self._session.move_on()
+            self._session.switch_to_next_server()
         if isinstance(answer, MsgReceived) and b'"error"' not in answer.payload and not no_responders(answer):
             info = _INFO.decode(answer.payload)
             counts = info.ack_floor.stream_seq, info.num_ack_pending, info.num_waiting

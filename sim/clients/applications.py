@@ -95,13 +95,15 @@ class Publisher:
         if self._padding:
             fields.append((b"Padding", b"." * self._padding))
         block = headers.build(b"", fields) if fields else b""
-        self._session.request(self._subject, body, self._answered, timeout_ns=PUBLISH_TIMEOUT_NS, headers=block)
+        self._session.request(
+            self._subject, body, self._on_publish_response, timeout_ns=PUBLISH_TIMEOUT_NS, headers=block
+        )
 
-    def _answered(self, answer: Answer) -> None:
+    def _on_publish_response(self, answer: Answer) -> None:
         if isinstance(answer, NoAnswer):
             self._in_doubt = self._in_doubt or answer is not NoAnswer.UNSENT
             if answer is NoAnswer.TIMED_OUT:
-                self._session.move_on()
+                self._session.switch_to_next_server()
             self._retry_publish(answer.value)
         elif no_responders(answer):
             self._retry_publish("no responders")
@@ -121,7 +123,7 @@ class Publisher:
         """Retry the current message after a short delay, or give up if retrying is unsafe or has taken too long."""
         unsafe = self._in_doubt and not self._has_ids
         if not unsafe and self._app.world.now - self._invoked < GIVE_UP_NS:
-            self._session.later(RETRY_NS, self._attempt_publish)
+            self._session.call_later(RETRY_NS, self._attempt_publish)
         else:
             self._complete_publish(Outcome.UNKNOWN if self._in_doubt else Outcome.FAIL, error=reason)
 
@@ -130,7 +132,7 @@ class Publisher:
         one_in = self._action.again_one_in
         self._again = not self._again and one_in > 0 and self._count % one_in == 0 and outcome is Outcome.OK
         pause = max(self._action.every_ms, self._action.again_after_ms if self._again else 0)
-        self._session.later(pause * MILLISECOND, self._publish_next)
+        self._session.call_later(pause * MILLISECOND, self._publish_next)
 
     def _record_outcome(self, outcome: Outcome, *, seq: Seq = 0, duplicate: bool = False, error: str = "") -> None:
         now, attempts = self._app.world.now, max(1, self._attempts)
@@ -149,7 +151,7 @@ class Worker:
         self._action = action
         self._consumer = f"{action.stream}/{action.consumer}"
         self._session = app.session(action.client, self._begin, number)
-        self._puller = Puller(app, action, self._session, self._take, turn)
+        self._puller = Puller(app, action, self._session, self._handle_delivery, turn)
         self._free_at: Nanos = 0  # the time at which the worker finishes processing its received messages
 
     def start(self) -> None:
@@ -166,7 +168,7 @@ class Worker:
     def _begin(self) -> None:
         self._puller.pull()
 
-    def _take(self, message: MsgReceived) -> None:
+    def _handle_delivery(self, message: MsgReceived) -> None:
         now, client = self._app.world.now, self._action.client
         if not message.reply.startswith(ACK_PREFIX):
             self._puller.record_pull_end(message)
@@ -188,16 +190,16 @@ class Worker:
         """Acknowledge a message after its simulated processing time, and pull again once the batch is processed."""
         now = self._app.world.now
         self._free_at = max(now, self._free_at) + self._action.work_ms * MILLISECOND
-        self._session.later(self._free_at - now, partial(self._acknowledge, reply, seq))
+        self._session.call_later(self._free_at - now, partial(self._acknowledge, reply, seq))
         if full:
             self._puller.pull_after(self._free_at - now)
 
     def _acknowledge(self, reply: Subject, seq: Seq) -> None:
         if self._session.is_usable:
             self._app.history.add(Acked(self._app.world.now, self._action.client, self._consumer, seq))
-        self._session.request(reply, b"+ACK", partial(self._acked, seq), timeout_ns=API_TIMEOUT_NS)
+        self._session.request(reply, b"+ACK", partial(self._on_ack_response, seq), timeout_ns=API_TIMEOUT_NS)
 
-    def _acked(self, seq: Seq, answer: Answer) -> None:
+    def _on_ack_response(self, seq: Seq, answer: Answer) -> None:
         if isinstance(answer, MsgReceived) and not no_responders(answer):
             self._app.history.add(AckConfirmed(self._app.world.now, self._action.client, self._consumer, seq))
 

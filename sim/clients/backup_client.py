@@ -76,7 +76,7 @@ class BackupClient:
         )
 
     def _take_backup(self) -> _Response:
-        inbox = self._session.listen(self._on_chunk).decode()
+        inbox = self._session.replace_subscription(self._on_chunk).decode()
         size = {"chunk_size": _CHUNK, "window_size": 2 * _CHUNK}  # forces the server to wait for acks
         asked: Object = {"deliver_subject": inbox, "no_consumers": not self._action.consumers, **size}
         reported = self._requester.granted(f"STREAM.SNAPSHOT.{self._action.stream}", _Response, asked)
@@ -125,7 +125,7 @@ class BackupClient:
         if error_code(answer) != table.STREAM_RESTORE.code:
             raise UnexpectedResponseError(f"an error for a backup that is corrupt at byte {at}", answer.decode())
         self._requester.pause(_CLEARED_NS)
-        self._requester.refused(f"STREAM.INFO.{self._action.copy}", table.STREAM_NOT_FOUND.code)
+        self._requester.expect_error(f"STREAM.INFO.{self._action.copy}", table.STREAM_NOT_FOUND.code)
 
     def _upload_backup(self, taken: _Response, backup: bytes) -> bytes:
         """Upload a backup, and return the server's final response to the restore."""

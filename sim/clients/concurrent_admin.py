@@ -166,7 +166,7 @@ class ConcurrentAdmin:
             session.crash()
 
     def _subscribe_to_advisories(self) -> None:
-        self._sessions[0].listen(self._on_advisory, f"{ADVISORIES}>".encode())
+        self._sessions[0].replace_subscription(self._on_advisory, f"{ADVISORIES}>".encode())
 
     def _on_advisory(self, advisory: MsgReceived) -> None:
         self._hash_response(advisory)
@@ -217,7 +217,7 @@ class ConcurrentAdmin:
                 else:
                     return self._test_final_changes()
                 self._requester.pause(RETRY_NS)
-                session.move_on()
+                session.switch_to_next_server()
                 world.wait(world.now + SECOND, lambda: session.is_usable)
         return wrong
 
@@ -229,7 +229,7 @@ class ConcurrentAdmin:
         """
         try:
             with suppress(RunOverError):
-                self._probe.change()
+                self._probe.exercise_test_stream()
         except UnexpectedResponseError as error:
             return ("the final stream change", *error.args)
         return ()

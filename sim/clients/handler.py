@@ -63,7 +63,7 @@ class Handler:
 
     def _begin(self) -> None:
         if self._pushed.subject:
-            self._session.listen(self._on_message, *self._pushed)
+            self._session.replace_subscription(self._on_message, *self._pushed)
             self._probe_server()
         else:
             self._puller.pull()
@@ -75,9 +75,9 @@ class Handler:
 
     def _on_probe_response(self, answer: Answer) -> None:
         if answer is NoAnswer.TIMED_OUT:
-            self._session.move_on()
+            self._session.switch_to_next_server()
         elif isinstance(answer, MsgReceived):
-            self._session.later(PULL_EXPIRES_NS, self._probe_server)
+            self._session.call_later(PULL_EXPIRES_NS, self._probe_server)
 
     def _on_message(self, message: MsgReceived) -> None:
         now, client = self._app.world.now, self._action.client
@@ -89,7 +89,7 @@ class Handler:
         self._app.history.add(Delivered(now, client, self._consumer, metadata.seq, metadata.delivery, *details))
         self._free_at = max(now, self._free_at) + self._action.work_ms * MILLISECOND
         self._in_hand[message.reply] = metadata.seq
-        self._session.later(self._free_at - now, partial(self._settle_message, message.reply, metadata.delivery))
+        self._session.call_later(self._free_at - now, partial(self._settle_message, message.reply, metadata.delivery))
         self._schedule_progress_ack(message.reply)
         if self._puller.count_toward_batch() and not self._pushed.subject:
             self._puller.pull_after(self._free_at - now)
@@ -107,7 +107,7 @@ class Handler:
     def _schedule_progress_ack(self, reply: Subject) -> None:
         """Schedule the next in-progress acknowledgement for a message that is being processed."""
         if self._action.progress_ms:
-            self._session.later(self._action.progress_ms * MILLISECOND, partial(self._send_progress_ack, reply))
+            self._session.call_later(self._action.progress_ms * MILLISECOND, partial(self._send_progress_ack, reply))
 
     def _send_progress_ack(self, reply: Subject) -> None:
         if reply in self._in_hand:

@@ -75,7 +75,7 @@ class Inspector:
         self._request(f"STREAM.INFO.{stream}", partial(self._record_stream_info, now))
         for consumer in self._consumers:
             self._request(f"CONSUMER.INFO.{stream}.{consumer}", partial(self._record_consumer_info, now, consumer))
-        self._session.later(self._action.every_ms * MILLISECOND, self._poll_info)
+        self._session.call_later(self._action.every_ms * MILLISECOND, self._poll_info)
 
     def _request(self, subject: str, done: Callable[[Answer], None]) -> None:
         self._session.request(f"$JS.API.{subject}".encode(), b"", done, timeout_ns=API_TIMEOUT_NS)
@@ -128,7 +128,7 @@ class Inspector:
     def _response_payload(self, answer: Answer) -> bytes:
         """Return the response payload, or ``{}`` if no response arrived. Switch servers after a timeout."""
         if answer is NoAnswer.TIMED_OUT:
-            self._session.move_on()
+            self._session.switch_to_next_server()
         return answer.payload if isinstance(answer, MsgReceived) and not no_responders(answer) else b"{}"
 
 

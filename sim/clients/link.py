@@ -65,11 +65,11 @@ class SimulatedLink(Link):
     def operate(self, operation: Operation) -> None:
         operator = self._app.operator
         assert operator is not None, "restarting a server requires an operator"
-        server = self._named(operation.server)
+        server = self._resolve_server_name(operation.server)
         if not isinstance(operation, Start):
             operator.operate(server, up=False)
             self._ended.append(server)
-            self._pause(_DOWN_NS)
+            self._sleep(_DOWN_NS)
         if not isinstance(operation, Stop):
             operator.operate(server, up=True)
 
@@ -85,7 +85,7 @@ class SimulatedLink(Link):
         for up in (False, True):
             for server in self._app.servers:
                 operator.operate(server, up=up)
-        self._pause(takes)
+        self._sleep(takes)
 
     def restart_one(self, server: str, takes: Nanos) -> None:
         """Kill a server, restart it after half of ``takes`` nanoseconds, and wait for the other half."""
@@ -93,11 +93,11 @@ class SimulatedLink(Link):
         assert operator is not None, "restarting a server requires an operator"
         for up in (False, True):
             operator.operate(server, up=up)
-            self._pause(takes // 2)
+            self._sleep(takes // 2)
 
     def wait_for_whole_second(self) -> None:
         """Wait until the simulation's clock shows a whole second."""
-        self._pause(-self.now() % SECOND)
+        self._sleep(-self.now() % SECOND)
 
     def close_all(self) -> None:
         """Close all connections, and restart any servers that the conformance test stopped."""
@@ -109,10 +109,10 @@ class SimulatedLink(Link):
         if self._ended:
             self._app.world.wait(self.now() + _RECOVERY_NS, lambda: False)
 
-    def _named(self, server: str) -> str:
+    def _resolve_server_name(self, server: str) -> str:
         return self._names.get(server, server) or self._server
 
-    def _pause(self, time: Nanos) -> None:
+    def _sleep(self, time: Nanos) -> None:
         if not self._app.world.wait(self.now() + time, lambda: False):
             raise RunOverError
 
@@ -120,7 +120,9 @@ class SimulatedLink(Link):
         if self._homes is not None:
             number = self._number + self._homes.setdefault(conn, len(self._homes))
             server = self._app.servers[number % len(self._app.servers)]
-        self._lines[conn] = self._app.dialer.dial(_Call(self._client, conn, self._arrived), self._named(server))
+        self._lines[conn] = self._app.dialer.dial(
+            _Call(self._client, conn, self._arrived), self._resolve_server_name(server)
+        )
 
     def send(self, conn: str, data: bytes) -> None:
         self._lines[conn].send(data)

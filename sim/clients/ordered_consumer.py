@@ -75,7 +75,7 @@ class OrderedConsumer:
         if heard and isinstance(answer, MsgReceived) and read_response(answer.payload).error is None:
             self._pull(life)
         elif self._session.is_usable:
-            self._session.later(RETRY_NS, partial(self._recreate_consumer, life))
+            self._session.call_later(RETRY_NS, partial(self._recreate_consumer, life))
 
     def _recreate_consumer(self, life: int) -> None:
         if life == self._life and self._session.is_usable:
@@ -85,16 +85,16 @@ class OrderedConsumer:
         if life != self._life or not self._session.is_usable:
             return
         self._heard_at = self._app.world.now
-        inbox = self._session.listen(partial(self._on_message, life))
+        inbox = self._session.replace_subscription(partial(self._on_message, life))
         subject = f"$JS.API.CONSUMER.MSG.NEXT.{self._action.stream}.{self._action.client}-{life}".encode()
         self._session.publish(subject, b'{"batch":%d,"expires":%d}' % (_BATCH, _EXPIRES_NS), inbox)
-        self._session.later(_EXPIRES_NS + SECOND, partial(self._on_pull_timeout, life, self._heard_at))
+        self._session.call_later(_EXPIRES_NS + SECOND, partial(self._on_pull_timeout, life, self._heard_at))
 
     def _on_message(self, life: int, message: MsgReceived) -> None:
         if life != self._life:
             return
         if not message.reply.startswith(ACK_PREFIX):
-            self._session.later(0, partial(self._pull, life))
+            self._session.call_later(0, partial(self._pull, life))
             return
         _, seq, consumer_seq = read_ack_subject(message.reply)
         if consumer_seq != self._expected:
@@ -108,4 +108,4 @@ class OrderedConsumer:
     def _on_pull_timeout(self, life: int, asked_at: Nanos) -> None:
         """Switch to the next server if a pull request has expired without a status message."""
         if life == self._life and self._heard_at == asked_at:
-            self._session.move_on()
+            self._session.switch_to_next_server()

@@ -80,19 +80,19 @@ class Puller:
         self._received = 0
         self._heard = False
         action = self._action
-        inbox = self._session.listen(self._on_message)
+        inbox = self._session.replace_subscription(self._on_message)
         subject = f"$JS.API.CONSUMER.MSG.NEXT.{action.stream}.{action.consumer}".encode()
         asked = f'{{"batch":{action.batch},"expires":{PULL_EXPIRES_NS}{self._turn.priority_fields_json(self._pin)}}}'
         self._session.publish(subject, asked.encode(), inbox)
         self.asked = self._pulls
         consumer = f"{action.stream}/{action.consumer}"
         self._app.history.add(Pulled(self._app.world.now, action.client, consumer, self._pulls, action.batch))
-        self._session.later(LATE_NS, partial(self._on_pull_timeout, self._pulls))
+        self._session.call_later(LATE_NS, partial(self._on_pull_timeout, self._pulls))
 
     def pull_after(self, wait: Nanos) -> None:
         """Request the next batch after a delay, and cancel the timeout of the previous pull request."""
         self._pulls += 1
-        self._session.later(wait, partial(self._resume_pulling, self._pulls))
+        self._session.call_later(wait, partial(self._resume_pulling, self._pulls))
 
     def count_toward_batch(self) -> bool:
         """Count a received message, and return whether it completes the batch."""
@@ -126,4 +126,4 @@ class Puller:
         if self._heard:
             self.pull()
         else:
-            self._session.move_on()
+            self._session.switch_to_next_server()

@@ -71,7 +71,7 @@ def record(servers: Servers, *, kills: int = 1) -> History:
         live.run_until(live.now + 3 * SECOND)
         wanted = range(1, sum(1 for _ in history.of(Invoked)) + 1)  # No publish is stored twice.
         readers = [ReplicaReader(replace(app, servers=(name,)), STREAM, wanted) for name in names]
-        live.run_until(NEVER, unless=lambda: all(reader.is_over for reader in readers))
+        live.run_until(NEVER, unless=lambda: all(reader.has_finished for reader in readers))
         for observed in filter(None, [reader.finish(live.now) for reader in readers]):
             history.add(observed)
         if len(names) == AddStream(0).replicas:

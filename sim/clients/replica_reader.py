@@ -45,7 +45,7 @@ class ReplicaReader:
         self._request_next_message()
 
     @property
-    def is_over(self) -> bool:
+    def has_finished(self) -> bool:
         """Whether the server has answered every request, or has stopped answering."""
         return not self._left or self._world.now > self._heard + _PATIENCE_NS
 
@@ -73,11 +73,11 @@ class ReplicaReader:
 
     def _on_response(self, seq: Seq, answer: Answer) -> None:
         if not isinstance(answer, MsgReceived) or no_responders(answer):
-            self._session.later(RETRY_NS, partial(self._request_message, seq))
+            self._session.call_later(RETRY_NS, partial(self._request_message, seq))
             return
         if not answer.headers.startswith(_NOT_FOUND):
             if headers.get(answer.headers, b"Nats-Stream") != self.stream.encode():  # an error, or a mirror's answer
-                self._session.later(RETRY_NS, partial(self._request_message, seq))
+                self._session.call_later(RETRY_NS, partial(self._request_message, seq))
                 return
             stored = (headers.get(answer.headers, name) or b"" for name in (b"Nats-Subject", b"Nats-Time-Stamp"))
             self._messages[seq] = (*stored, answer.payload)

@@ -33,11 +33,18 @@ from sim.clients.recorded_responses import responses_to
 from sim.clients.requester import RunOverError
 from sim.clients.script_differences import expiry_shift_start, first_difference, timing_sensitive_from
 from sim.clients.script_excuses import is_excused
-from sim.clients.script_steps import WrongResponse, comparable_responses, excerpt, played_step_numbers, wrong_response
+from sim.clients.script_steps import (
+    WrongResponse,
+    comparable_responses,
+    played_step_numbers,
+    select_steps,
+    wrong_response,
+)
 from sim.clients.scripts import (
     ADDED,
     STEP_DOWN,
     Script,
+    build_step_down_requests,
     has_consumers,
     has_mirrors_or_sources,
     has_recurring_schedule,
@@ -48,7 +55,6 @@ from sim.clients.scripts import (
     quiescent_steps,
     safe_restart_points,
     select_scripts,
-    step_downs,
     with_pauses,
 )
 from sim.histories.records import VectorPlayed
@@ -148,7 +154,7 @@ class ScriptPlayer:
             script.trace
         ):  # Each fault replaces their consumers, which it counts.
             numbers = [n for n in numbers if getattr(script.trace.steps[n - 1], "subject", "") != _ACCOUNT_INFO]
-        steps = excerpt(script.trace, numbers).steps
+        steps = select_steps(script.trace, numbers).steps
         if not self._operator.serves_only_scripts:
             steps = steps[
                 : next((position for position, step in enumerate(steps) if is_server_config_step(step)), len(steps))
@@ -226,7 +232,7 @@ class ScriptPlayer:
 
         Pauses that let the cluster recover are inserted only into scripts that do not depend on timing.
         """
-        action, trace, whole = self._action, excerpt(script.trace, numbers), script.trace
+        action, trace, whole = self._action, select_steps(script.trace, numbers), script.trace
         has_pauses = script.is_recorded and trace_requirement(whole) is Need.NOTHING and not has_short_waits(whole)
         is_timed = not has_pauses if script.is_recorded else has_timers(whole)
         if not self._is_standalone:
@@ -266,7 +272,7 @@ class ScriptPlayer:
 
         def fault(position: int) -> Sequence[Step]:
             if steps_down:
-                return step_downs(trace, position)
+                return build_step_down_requests(trace, position)
             return [Restart(at=trace.steps[position].at, takes=takes, kill=True, client=ADDED)]
 
         return _Pair(with_pauses(trace, positions, takes), with_pauses(trace, positions, takes, fault), positions)
@@ -337,7 +343,7 @@ def _compare_with_full_script(script: Script, numbers: Sequence[int]) -> WrongRe
     if responses is None:
         return None
     heard = strip_cluster_details(
-        try_play_on_refjs(excerpt(script.trace, numbers)), restarts=has_restarts(script.trace)
+        try_play_on_refjs(select_steps(script.trace, numbers)), restarts=has_restarts(script.trace)
     )
     expected, actual = comparable_responses(script.trace, numbers, responses, heard)
     mismatch = compare(expected, actual, ANY_TIME)

@@ -79,7 +79,7 @@ def trace_as_dict(trace: Trace) -> dict[str, object]:
     return msgspec.json.decode(msgspec.json.encode(trace), type=dict[str, object])
 
 
-def excerpt(trace: Trace, numbers: Sequence[int]) -> Trace:
+def select_steps(trace: Trace, numbers: Sequence[int]) -> Trace:
     """Return a trace with only the given steps, each at its original time."""
     return Trace(steps=[trace.steps[number - 1] for number in numbers], end=trace.end)
 
@@ -93,11 +93,11 @@ def comparable_responses(
     state.
     """
     omitted = [step for number, step in enumerate(trace.steps, 1) if number not in numbers]
-    subjects = [step.subject.encode() for step in excerpt(trace, numbers).steps if isinstance(step, Subscribe)]
+    subjects = [step.subject.encode() for step in select_steps(trace, numbers).steps if isinstance(step, Subscribe)]
     is_audited = any(matches(subject, _AUDIT) for subject in subjects)
     changes = [step.at for step in omitted if is_audited or not _changes_nothing(step, recorded)]
     end = min(changes, default=trace.end + 1)
-    lanes = [_lane_of(step) for step in excerpt(trace, numbers).steps if step.at < end]
+    lanes = [_lane_of(step) for step in select_steps(trace, numbers).steps if step.at < end]
     return [{lane: _messages_before(end, each.get(lane, [])) for lane in lanes} for each in (recorded, heard)]
 
 

@@ -303,7 +303,7 @@ def with_pauses(
     return Trace(steps=steps, end=trace.end + takes * len(positions))
 
 
-def step_downs(trace: Trace, position: int) -> list[Step]:
+def build_step_down_requests(trace: Trace, position: int) -> list[Step]:
     """Return a step-down request for each stream that a trace has created before ``position``."""
     requests = [step for step in trace.steps[:position] if isinstance(step, Request)]
     streams = dict.fromkeys((step.account, found[1]) for step in requests if (found := _CREATE.fullmatch(step.subject)))

@@ -89,7 +89,7 @@ class Sender:
         heard = (
             f"_INBOX.{self._action.client}.fast.>" if self._action.fast else f"{self._action.stream.lower()}-again.>"
         )
-        self._session.listen(self._hash_response, heard.encode())
+        self._session.replace_subscription(self._hash_response, heard.encode())
 
     def _create_stream(self) -> None:
         name = self._action.stream
@@ -103,8 +103,8 @@ class Sender:
             self._send_next()
             return
         if answer is NoAnswer.TIMED_OUT:
-            self._session.move_on()
-        self._session.later(RETRY_NS, self._create_stream)
+            self._session.switch_to_next_server()
+        self._session.call_later(RETRY_NS, self._create_stream)
 
     def _send_next(self) -> None:
         is_over = self._stopped or self._count == self._action.count
@@ -130,7 +130,7 @@ class Sender:
             self._session.request(subject, body, self._on_response, timeout_ns=API_TIMEOUT_NS, headers=block)
 
     def _on_publish_ack(self, secret: str, answer: Answer) -> None:
-        if seq := _read(answer).seq:
+        if seq := _decode_response(answer).seq:
             self._secrets.append((seq, secret))
         self._on_response(answer)
 
@@ -141,7 +141,7 @@ class Sender:
         )
 
     def _on_erase_response(self, secret: str, answer: Answer) -> None:
-        if _read(answer).success:
+        if _decode_response(answer).success:
             self._app.history.add(Erased(self._app.world.now, self._action.client, secret))
         self._on_response(answer)
 
@@ -158,17 +158,17 @@ class Sender:
         if isinstance(answer, MsgReceived):
             self._hash_response(answer)
         elif answer is NoAnswer.TIMED_OUT:
-            self._session.move_on()
+            self._session.switch_to_next_server()
         self._schedule_next_send()
 
     def _hash_response(self, message: MsgReceived) -> None:
         self._said.update(message.headers + message.payload)
 
     def _schedule_next_send(self) -> None:
-        self._session.later(self._action.every_ms * MILLISECOND, self._send_next)
+        self._session.call_later(self._action.every_ms * MILLISECOND, self._send_next)
 
 
-def _read(answer: Answer) -> _Response:
+def _decode_response(answer: Answer) -> _Response:
     payload = answer.payload if isinstance(answer, MsgReceived) else b""
     return msgspec.json.decode(payload or b"{}", type=_Response)
 

@@ -140,7 +140,7 @@ class Session:
         connection = self._connection = self._dialer.dial(self, server)
         self._world.after(CONNECT_TIMEOUT_NS, partial(self._on_handshake_timeout, connection))
 
-    def move_on(self) -> None:
+    def switch_to_next_server(self) -> None:
         """Switch to the next server. All pending requests fail with ``NoAnswer.DISCONNECTED``."""
         if self._connection is not None:
             self._connection.hang_up()
@@ -154,7 +154,7 @@ class Session:
         self._clear_connection()
         self._requests.clear()
 
-    def later(self, delay: Nanos, action: Callable[[], None]) -> None:
+    def call_later(self, delay: Nanos, action: Callable[[], None]) -> None:
         """Run ``action`` after ``delay`` nanoseconds, unless the client crashes first."""
         life = self._life
 
@@ -169,13 +169,15 @@ class Session:
         """Whether the session is connected and subscribed to its inboxes."""
         return bool(self.connected_to)
 
-    def listen(self, on_message: Callable[[MsgReceived], None], subject: Subject = b"", queue: bytes = b"") -> Subject:
+    def replace_subscription(
+        self, on_message: Callable[[MsgReceived], None], subject: Subject = b"", queue: bytes = b""
+    ) -> Subject:
         """Replace the session's current subscription with a new one that calls ``on_message``.
 
-        The subscription lasts until the next call to ``listen`` or until the connection breaks. JetStream delivers a
-        message with its original subject, so a client needs the subscription ID to tell which consumer sent it. By
-        default, the session subscribes to a new inbox. Pass ``subject``, and optionally ``queue``, to share a subject
-        with other clients.
+        The subscription lasts until the next call to ``replace_subscription`` or until the connection breaks. JetStream
+        delivers a message with its original subject, so a client needs the subscription ID to tell which consumer sent
+        it. By default, the session subscribes to a new inbox. Pass ``subject``, and optionally ``queue``, to share a
+        subject with other clients.
         """
         if self._listening:
             self._send(wire.unsub(b"%d" % self._listening))
@@ -211,7 +213,7 @@ class Session:
     ) -> None:
         """Send a request, and call ``done`` exactly once with the first response or the reason why none arrived."""
         if not self.is_usable:
-            self.later(RECONNECT_NS, partial(done, NoAnswer.UNSENT))
+            self.call_later(RECONNECT_NS, partial(done, NoAnswer.UNSENT))
             return
         self._last_inbox += 1
         inbox = self._prefix + b"%d" % self._last_inbox
@@ -266,11 +268,11 @@ class Session:
     def _on_handshake_timeout(self, connection: Line) -> None:
         """Switch to the next server if the handshake has not completed in time."""
         if connection is self._connection and not self.is_usable:
-            self.move_on()
+            self.switch_to_next_server()
 
     def _on_connection_lost(self) -> None:
         self._clear_connection()
-        self.later(RECONNECT_NS, self.open)
+        self.call_later(RECONNECT_NS, self.open)
         for inbox in list(self._requests):
             self._complete_request(inbox, NoAnswer.DISCONNECTED)
 

@@ -186,12 +186,12 @@ class StreamProbe:
                 reserved,
                 sum(max(each.config.max_bytes, 0) * each.config.num_replicas for each in such),
             )
-        self._requester.refused("STREAM.INFO.NONE", table.STREAM_NOT_FOUND.code)
+        self._requester.expect_error("STREAM.INFO.NONE", table.STREAM_NOT_FOUND.code)
         later = self._requester.granted("INFO", _Account).api
         counted = later.total - account.api.total, later.errors - account.api.errors
         _expect_equal("the increase in the API request and error counts of the account", counted, (2, 1))
 
-    def change(self) -> None:
+    def exercise_test_stream(self) -> None:
         """Force a leader change on a test stream, remove one of the stream's peers, and delete the stream."""
         names = [name for name in self._requester.granted("STREAM.NAMES", _Names).streams or () if name in self._own]
         if not names:
@@ -202,7 +202,7 @@ class StreamProbe:
             self._test_peer_removal(name)
         self._advised.clear()
         self._requester.granted(f"STREAM.DELETE.{name}", _Stored)
-        self._requester.refused(f"STREAM.DELETE.{name}", table.STREAM_NOT_FOUND.code)
+        self._requester.expect_error(f"STREAM.DELETE.{name}", table.STREAM_NOT_FOUND.code)
         self._wait_until(f"an advisory that {name} is deleted", lambda: self._advisory_of("DELETED", name).action)
 
     def _test_step_down(self, name: str) -> None:
@@ -222,7 +222,7 @@ class StreamProbe:
         before, endpoint = self._request_stream_info(name), f"STREAM.PEER.REMOVE.{name}"
         others = [server for server in self._servers if server not in before.cluster.servers]
         for server in ("nobody", *others[:1]):
-            self._requester.refused(endpoint, table.CLUSTER_PEER_NOT_MEMBER.code, {"peer": server})
+            self._requester.expect_error(endpoint, table.CLUSTER_PEER_NOT_MEMBER.code, {"peer": server})
         if not others or before.config.placement:
             return
         leaving = min(before.cluster.servers - {before.cluster.leader})

@@ -82,7 +82,7 @@ class Tenants:
         """Repeat a change until a server confirms it, and send the next change through the next server."""
         reply = {} if isinstance(answer, NoAnswer) or no_responders(answer) else json.loads(answer.payload)
         if answer is not NoAnswer.UNSENT:
-            self._session.move_on()
+            self._session.switch_to_next_server()
         if "data" not in reply:
             self._app.world.after(RETRY_NS, partial(self._send_change, subject, token))
             return

@@ -86,7 +86,9 @@ class VariedStream:
                 subject, body = action.requests[self._requests]
                 self._requests += 1
                 self._request(f"$JS.API.{subject}", msgspec.json.encode(body) if body else b"")
-        self._session.later(action.every_ms * MILLISECOND if self._session.is_usable else RETRY_NS, self._send_next)
+        self._session.call_later(
+            action.every_ms * MILLISECOND if self._session.is_usable else RETRY_NS, self._send_next
+        )
 
     def _publish(self) -> None:
         action = self._action
@@ -109,7 +111,7 @@ class VariedStream:
             if answer.payload.startswith(b'{"stream"'):
                 self._last_seq = read_response(answer.payload).seq
         elif answer is NoAnswer.TIMED_OUT and not self._action.config.get("no_ack"):
-            self._session.move_on()
+            self._session.switch_to_next_server()
 
 
 @final
@@ -130,7 +132,7 @@ class _Reader:
     def _on_connected(self) -> None:
         self._connections += 1
         subject, queue = (str(self._config.get(name, "")).encode() for name in ("deliver_subject", "deliver_group"))
-        self._inbox = self.session.listen(self._on_message, subject, queue)
+        self._inbox = self.session.replace_subscription(self._on_message, subject, queue)
         if not self._is_created:
             self._is_created = True
             body = msgspec.json.encode({"stream_name": self._stream, "config": self._config})
@@ -141,7 +143,7 @@ class _Reader:
         """Pull once a second, so that a lost pull request does not stop the client."""
         if connection == self._connections and "deliver_subject" not in self._config:
             self._pull()
-            self.session.later(_TIMEOUT_NS, partial(self._poll, connection))
+            self.session.call_later(_TIMEOUT_NS, partial(self._poll, connection))
 
     def _pull(self, batch: int = _BATCH) -> None:
         if "deliver_subject" in self._config:
@@ -177,7 +179,7 @@ def _create_with_retries(session: Session, request: str, body: bytes, done: Call
             done()
             return
         if answer is NoAnswer.TIMED_OUT:
-            session.move_on()
-        session.later(RETRY_NS, partial(_create_with_retries, session, request, body, done))
+            session.switch_to_next_server()
+        session.call_later(RETRY_NS, partial(_create_with_retries, session, request, body, done))
 
     session.request(f"$JS.API.{request}".encode(), body, answered, timeout_ns=_TIMEOUT_NS)

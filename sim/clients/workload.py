@@ -116,7 +116,7 @@ class Workload:
 
     def undone(self) -> list[str]:
         """Describe the create and update requests that never succeeded, including the last error."""
-        return self._administrator.undone()
+        return self._administrator.describe_unfinished_requests()
 
     def request_leader_step_down(self) -> None:
         """Send one leader step-down request for the stream, and ignore the response."""
@@ -255,7 +255,7 @@ class Workload:
             case Delete():
                 kind = "CONSUMER" if action.consumer else "STREAM"
                 name = f"{action.stream}.{action.consumer}".rstrip(".")
-                self._administrator.order(f"$JS.API.{kind}.DELETE.{name}", b"", _do_nothing)
+                self._administrator.request_with_retries(f"$JS.API.{kind}.DELETE.{name}", b"", _do_nothing)
             case RemovePeer():
                 self._send_admin_request(f"STREAM.PEER.REMOVE.{action.stream}", {"peer": action.server})
             case DeleteMessages():
@@ -269,7 +269,7 @@ class Workload:
     def _send_admin_request(
         self, subject: str, request: dict[str, object], done: Callable[[], None] = _do_nothing
     ) -> None:
-        self._administrator.order(f"$JS.API.{subject}", msgspec.json.encode(request), done)
+        self._administrator.request_with_retries(f"$JS.API.{subject}", msgspec.json.encode(request), done)
 
     def _crash_client(self, crash: Crash) -> None:
         for client in self._clients.get(crash.client, []):

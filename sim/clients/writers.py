@@ -112,7 +112,9 @@ class KeyWriter(_Writer[Contend | KeyValue]):
         self._schedule_next_round()
 
     def _schedule_next_round(self) -> None:
-        self._session.later(self._action.every_ms * MILLISECOND if self._session.is_usable else SECOND, self._begin)
+        self._session.call_later(
+            self._action.every_ms * MILLISECOND if self._session.is_usable else SECOND, self._begin
+        )
 
 
 @final
@@ -138,7 +140,7 @@ class Burster(_Writer[Burst]):
             else:
                 self._send_each()
             self._session.flush()
-        self._session.later(self._action.every_ms * MILLISECOND, self._begin)
+        self._session.call_later(self._action.every_ms * MILLISECOND, self._begin)
 
     def _send_each(self) -> None:
         for number in range(1, self._action.size + 1):

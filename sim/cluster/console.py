@@ -39,11 +39,11 @@ class Console:
         """Open a connection for one of the console's sessions."""
         return self._dial(caller, ADMINISTRATOR, server)
 
-    def ask(self, request: str, body: dict[str, object], heard: Callable[[Reply], None]) -> None:
+    def request_once(self, request: str, body: dict[str, object], heard: Callable[[Reply], None]) -> None:
         """Send one request to ``$JS.API.<request>`` as soon as a connection is available, without retrying."""
         session = self._get_session(system=request.startswith(_OF_THE_SYSTEM))
         if not session.is_usable:
-            self._waiting.append(partial(self.ask, request, body, heard))
+            self._waiting.append(partial(self.request_once, request, body, heard))
             return
         subject, answered = f"$JS.API.{request}".encode(), partial(_on_response, session, heard)
         session.request(subject, msgspec.json.encode(body) if body else b"", answered, timeout_ns=_TIMEOUT_NS)
@@ -66,7 +66,7 @@ class Console:
 
 def _on_response(session: Session, heard: Callable[[Reply], None], answer: Answer) -> None:
     if answer is NoAnswer.TIMED_OUT:
-        session.move_on()
+        session.switch_to_next_server()
     if isinstance(answer, NoAnswer):
         heard(Reply(Outcome.UNKNOWN, answer.value))
     elif no_responders(answer):

@@ -151,7 +151,7 @@ class Served(ABC):
         for host in self.hosts:
             host.start()
         self._workload.start()
-        self._count()
+        self._record_counters()
 
     def finish(self) -> None:
         """Stop publishers from sending new messages. Workers keep running."""
@@ -170,7 +170,7 @@ class Served(ABC):
         backends = self._backends[address]
         server = backends[0]
         self._backends[address] = [*backends[1:], server]
-        connection = TcpConnection(self._network, caller, self._port(server), endpoint, server)
+        connection = TcpConnection(self._network, caller, self._client_port(server), endpoint, server)
         connection.capture = self.history.capture
         return connection
 
@@ -211,7 +211,7 @@ class Served(ABC):
         """Return the servers that lead a stream."""
         return [
             name
-            for name, broker in self._living().items()
+            for name, broker in self._running_brokers().items()
             if broker.jetstream is not None
             and any(host.leading for each in broker.jetstream.streams.values() for host in each.hosts.values())
         ]
@@ -221,11 +221,11 @@ class Served(ABC):
         """Compare the replicas of each stream with each other and with their disks, and record any difference."""
 
     @abstractmethod
-    def _port(self, server: str) -> Port:
+    def _client_port(self, server: str) -> Port:
         """Return the client port of ``server``."""
 
     @abstractmethod
-    def _living(self) -> Mapping[str, Broker]:
+    def _running_brokers(self) -> Mapping[str, Broker]:
         """Return the broker of each running server, keyed by server name."""
 
     def _note_copies(self) -> None:
@@ -235,7 +235,7 @@ class Served(ABC):
                 origin = added.mirror or added.sources[0]
                 self.history.add(Copies(self.history.now, added.stream, origin, bool(added.mirror)))
 
-    def _count(self) -> None:
+    def _record_counters(self) -> None:
         """Record the stream counters of every running server, and schedule the next recording."""
-        final_state.count(self.history, self._living())
-        self._world.after(_COUNT_EVERY_NS, self._count)
+        final_state.count(self.history, self._running_brokers())
+        self._world.after(_COUNT_EVERY_NS, self._record_counters)

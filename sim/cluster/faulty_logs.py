@@ -39,12 +39,12 @@ def _forget_snapshot(wal: Wal, data: bytes, peers: Peers) -> None:
     """Rewrite the log as an empty snapshot followed by the entries that are still readable."""
     entries = _decode_entries(_find_intact_records(data, 0, wal.salt_from_content(data)))
     if not entries:
-        wal.reset(1, b"", [])
+        wal.replace_with_checkpoint(1, b"", [])
         return
     first = min(entries)
     members = Members(peers)
     checkpoint = encode_snapshot(Snapshot(first - 1, entries[first].term, members, b"")) if first > 1 else b""
-    wal.reset(first, checkpoint, _fill_gaps_with_noops(entries, first))
+    wal.replace_with_checkpoint(first, checkpoint, _fill_gaps_with_noops(entries, first))
 
 
 def _skip_unreadable(wal: Wal, recovery: Recovery, data: bytes) -> None:
@@ -53,7 +53,9 @@ def _skip_unreadable(wal: Wal, recovery: Recovery, data: bytes) -> None:
     found = {recovery.first_index + at: record for at, record in enumerate(recovery.records)}
     entries = _decode_entries(found | _find_intact_records(data, recovery.damage.at, wal.salt))
     if entries:
-        wal.reset(recovery.first_index, recovery.checkpoint, _fill_gaps_with_noops(entries, recovery.first_index))
+        wal.replace_with_checkpoint(
+            recovery.first_index, recovery.checkpoint, _fill_gaps_with_noops(entries, recovery.first_index)
+        )
 
 
 def _fill_gaps_with_noops(entries: dict[int, Entry], first: int) -> list[bytes]:

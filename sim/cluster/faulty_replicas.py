@@ -64,7 +64,7 @@ class BuggyReplica(Replica):
         self.claimed = 0
         """The term in which this server has just wrongly sent a message as leader, or 0 if it sent none."""
         for known_bug in self._known_bugs:
-            known_bug.started()
+            known_bug.on_server_start()
 
     @property
     def leader_term(self) -> int:
@@ -73,7 +73,7 @@ class BuggyReplica(Replica):
     def step(self, event: Event, now: Nanos) -> list[Effect]:
         self._running, self.claimed = True, 0
         for known_bug in self._known_bugs:
-            known_bug.before(event, now)
+            known_bug.before_event(event, now)
         effects = super().step(event, now)
         for known_bug in self._known_bugs:
             effects += known_bug.after(event, effects, now)
@@ -99,13 +99,13 @@ class _BugBehaviour:
         self.replica = replica
         self.profile = profile
 
-    def started(self) -> None:
+    def on_server_start(self) -> None:
         """Run when the server starts."""
 
     def after_restore(self) -> None:
         """Run after a starting server has restored its own snapshot."""
 
-    def before(self, event: Event, now: Nanos) -> None:
+    def before_event(self, event: Event, now: Nanos) -> None:
         """Run before the replica processes an event."""
 
     def after(self, event: Event, effects: list[Effect], now: Nanos) -> list[Effect]:
@@ -151,7 +151,7 @@ class _SyncDropsWrites(_BugBehaviour):
     _stepped_at: Nanos = 0
     _unwritten = 0
 
-    def before(self, event: Event, now: Nanos) -> None:
+    def before_event(self, event: Event, now: Nanos) -> None:
         stood_still, self._stepped_at = now - self._stepped_at, now
         if self._unwritten and 0 < self.profile.disk_behaviour.sync_every_ns <= stood_still:
             del self.replica.values[-self._unwritten :]
@@ -168,7 +168,7 @@ class _AfterLeading(_BugBehaviour):
 
     _led_at: Nanos = -_JUST_NOW
 
-    def before(self, event: Event, now: Nanos) -> None:
+    def before_event(self, event: Event, now: Nanos) -> None:
         if self.replica.raft.leads():
             self._led_at = now
 
@@ -225,7 +225,7 @@ class _KeepOldCatchUp(_BugBehaviour):
     _source = NOBODY
     _term = 0
 
-    def before(self, event: Event, now: Nanos) -> None:
+    def before_event(self, event: Event, now: Nanos) -> None:
         raft, message = self.replica.raft, _received_message(event)
         self._term = 0
         if isinstance(message, AppendEntries) and message.source == self._source and message.term < raft.term:
@@ -275,7 +275,7 @@ class _AbandonCatchUp(_BugBehaviour):
     _until: Nanos = 0
     _now: Nanos = 0
 
-    def before(self, event: Event, now: Nanos) -> None:
+    def before_event(self, event: Event, now: Nanos) -> None:
         self._now = now
 
     def accept_snapshot(self) -> bool:
@@ -291,7 +291,7 @@ class _AbandonCatchUp(_BugBehaviour):
 class _KeepLastEntry(_BugBehaviour):
     """Simulates a bug that keeps a conflicting last log entry, because it compares indexes but not terms."""
 
-    def before(self, event: Event, now: Nanos) -> None:
+    def before_event(self, event: Event, now: Nanos) -> None:
         message, memory_log = _received_message(event), self.replica.raft.state.memory_log
         if not isinstance(message, AppendEntries) or not message.entries or not isinstance(event, Heard):
             return
@@ -310,7 +310,7 @@ class _QuitCatchUp(_BugBehaviour):
     _until: Nanos = 0
     _now: Nanos = 0
 
-    def before(self, event: Event, now: Nanos) -> None:
+    def before_event(self, event: Event, now: Nanos) -> None:
         self._now = now
         if 0 < self._until <= now:
             self._until = 0
@@ -332,7 +332,7 @@ class _QuitCatchUp(_BugBehaviour):
 class _RecallMembers(_BugBehaviour):
     """Simulates a bug that does not persist membership changes, so a restart restores the original members."""
 
-    def started(self) -> None:
+    def on_server_start(self) -> None:
         state = self.replica.raft.state
         state.members.restore(Members(state.config.peers))
 

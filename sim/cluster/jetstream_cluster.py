@@ -170,7 +170,7 @@ class _Machine(Machine[NodeEvent]):
         if self._cluster.tenants is not None:
             if self._resolver is None or not disk.list(""):  # A wiped disk also loses the account JWTs.
                 self._resolver = realm.ResolverDirectory()
-            options.security = realm.security()
+            options.security = realm.operator_security_config()
             crypto, outside = realm.HashSignatures(), ExternalServices(self._resolver)
         seed = self._rng.next64()
         self.node = Node(options, cluster, disk=disk, now=now, seed=seed, keys=keys, crypto=crypto, outside=outside)
@@ -180,7 +180,7 @@ class _Machine(Machine[NodeEvent]):
         assert self.node is not None
         effects = self.node.step(event, now)
         if len(effects) == 1:  # the most common case
-            self._perform(effects[0])
+            self._perform_effect(effects[0])
         elif effects:
             self._perform_all(effects)
 
@@ -208,12 +208,12 @@ class _Machine(Machine[NodeEvent]):
             messages, link.messages = link.messages, []
             self._cluster.send(link, messages)
         for effect in others:
-            self._perform(effect)
+            self._perform_effect(effect)
 
     def _peer_link(self, effect: SendPeer) -> _PeerLink:
         return (self.packets if isinstance(effect.message, GroupMessage) else self.pipes)[effect.peer]
 
-    def _perform(self, effect: NodeEffect) -> None:
+    def _perform_effect(self, effect: NodeEffect) -> None:
         if isinstance(effect, SendPeer):  # faster than a match statement in compiled code
             self._cluster.send(self._peer_link(effect), [effect.message])
         elif isinstance(effect, SyncDisk):
@@ -294,7 +294,7 @@ class _Machine(Machine[NodeEvent]):
         has_left = len(groups) < len(self._seen)
         if has_left:
             self._report_left_groups(groups)
-        self._look(node, groups)
+        self._report_to_observers(node, groups)
         if cluster.restarts_like_nats_server:
             _snapshot_metadata(node)
         self._audit_in -= 1
@@ -335,7 +335,7 @@ class _Machine(Machine[NodeEvent]):
                 self._cluster.observer.left(self._seen.pop(name))
                 del self._since[name]
 
-    def _look(self, node: Node, groups: list[Group]) -> None:
+    def _report_to_observers(self, node: Node, groups: list[Group]) -> None:
         """Pass the state of every Raft group to the Raft observer and to the replica consistency checker."""
         observer, auditor, jetstream = self._cluster.observer, self._cluster.auditor, node.broker.jetstream
         for group in groups:
@@ -343,7 +343,7 @@ class _Machine(Machine[NodeEvent]):
             if seen is None or seen.raft is not group.raft:
                 seen = self._observe_new_group(group.name, seen)
             if self._cluster.as_served and seen.applied != group.raft.state.applied:
-                self._check(node, group)
+                self._check_stream_invariants(node, group)
             if (
                 observer.record_changes(seen, group.raft)
                 and jetstream is not None
@@ -359,12 +359,12 @@ class _Machine(Machine[NodeEvent]):
                 if host is not None and group.health <= ReplicaHealth.FENCED:
                     auditor.follow(self._server.name, group.name, seen.applied, host.replica)
 
-    def _check(self, node: Node, group: Group) -> None:
+    def _check_stream_invariants(self, node: Node, group: Group) -> None:
         """Check the invariants of a stream that has changed, unless its replica or disk is corrupt."""
         jetstream = node.broker.jetstream
         host = None if jetstream is None else jetstream.host_of(group.name)
         if host is not None and group.health <= ReplicaHealth.FENCED and self._server.disk.is_healthy:
-            self._cluster.auditor.step(self._server.name, group.name, host.replica)
+            self._cluster.auditor.check_periodically(self._server.name, group.name, host.replica)
 
     def _observe_new_group(self, name: str, seen: Seen | None) -> Seen:
         """Start observing a newly opened Raft group, and detect whether the server has left and rejoined it."""
@@ -373,7 +373,7 @@ class _Machine(Machine[NodeEvent]):
             self._cluster.observer.left(seen)
             seen = None
         if seen is None:
-            seen = self._seen[name] = self._cluster.observer.join(self._server.name, name)
+            seen = self._seen[name] = self._cluster.observer.observe_new_member(self._server.name, name)
         self._since[name] = since
         return seen
 
@@ -519,7 +519,7 @@ class JetStreamCluster(Served):
         self._servers: dict[str, Server[NodeEvent]] = {}
         self._machines: dict[str, _Machine] = {}
         for name in setup.server_names:
-            self._build(world, name)
+            self._build_machine(world, name)
 
     @property
     def hosts(self) -> Sequence[Server[NodeEvent]]:
@@ -589,14 +589,14 @@ class JetStreamCluster(Served):
         new server uses the address of that server.
         """
         name = server_name(len(self._servers) + 1)
-        self._build(self._world, name)
+        self._build_machine(self._world, name)
         self._machines[name].joins = True
         self._machines[name].configuration.change(self._account)
         self.has_grown = any(mark.mark is Mark.LED for mark in self.history.of(Marked))
         shared = [backends for backends in self._backends.values() if instead_of in backends]
         backends = shared[0] if shared else min(self._backends.values(), key=len)
         if instead_of in self._gone:  # reusing the address resets the old server's connections
-            self._port(instead_of).without_power = False
+            self._client_port(instead_of).without_power = False
         backends[:] = [name, *[each for each in backends if each not in self._gone]]
         return self._servers[name]
 
@@ -609,7 +609,7 @@ class JetStreamCluster(Served):
 
     def ask(self, request: str, body: dict[str, object], heard: Callable[[Reply], None]) -> None:
         """Send an API request as the operator."""
-        self._console.ask(request, body, heard)
+        self._console.request_once(request, body, heard)
 
     def members(self) -> Members:
         """Return the committed cluster membership, according to the metadata leader."""
@@ -617,7 +617,7 @@ class JetStreamCluster(Served):
         if node is None:
             return Members(())
         raft = node.group(META).raft
-        return raft.state.members.at(raft.commit)
+        return raft.state.members.members_at_index(raft.commit)
 
     def keeps(self, server: str) -> bool:
         """Return whether any stream is assigned to the server, or True if no metadata leader is available to ask."""
@@ -653,15 +653,15 @@ class JetStreamCluster(Served):
     def observe(self) -> None:
         """Record and audit the final state of every running server."""
         self._note_copies()
-        final_state.record_final_state(self.history, self._living(), self._applied_index)
+        final_state.record_final_state(self.history, self._running_brokers(), self._applied_index)
         for machine in self._machines.values():
             machine.audit()
         self.auditor.check_confirmed_acks()
 
-    def _port(self, server: str) -> Port:
+    def _client_port(self, server: str) -> Port:
         return self._machines[server].port
 
-    def _living(self) -> dict[str, Broker]:
+    def _running_brokers(self) -> dict[str, Broker]:
         return {name: machine.node.broker for name, machine in self._machines.items() if machine.node is not None}
 
     def _applied_index(self, server: str, group: str) -> int:
@@ -726,7 +726,7 @@ class JetStreamCluster(Served):
         for link in self._machines[name].pipes.values() if self._routes_end else ():
             _send_route_event(link, event)
 
-    def _build(self, world: World, name: str) -> None:
+    def _build_machine(self, world: World, name: str) -> None:
         rng = world.stream(f"server {name}")
         clock = Clock(rng.between(-_CLOCK_ERROR_NS, _CLOCK_ERROR_NS), rng.between(-200, 200))
         clock = Clock() if self.has_exact_clocks else clock

@@ -79,7 +79,7 @@ class Member(Machine[NodeEvent]):
     def step(self, event: NodeEvent, now: Nanos) -> None:
         assert self.node is not None
         for effect in self.node.step(event, now):
-            self._perform(effect)
+            self._perform_effect(effect)
 
     def next_deadline(self) -> Nanos:
         return NEVER if self.node is None else self.node.next_deadline()
@@ -91,7 +91,7 @@ class Member(Machine[NodeEvent]):
         del power
         self.node = None
 
-    def _perform(self, effect: NodeEffect) -> None:
+    def _perform_effect(self, effect: NodeEffect) -> None:
         match effect:
             case SendPeer():
                 self._large_cluster.send(self._server.name, effect)
@@ -109,7 +109,7 @@ class Member(Machine[NodeEvent]):
         self._server.receive(ConnectionOpened(_CONN, "10.0.0.1", 4222))
         self.send(wire.connect(b'{"verbose":false}') + wire.sub(self._inbox, b"1"))
 
-    def ask(self, subject: str, payload: bytes) -> None:
+    def send_request(self, subject: str, payload: bytes) -> None:
         """Send a request from the attached client."""
         self.send(wire.pub(subject.encode(), payload, self._inbox))
 
@@ -201,7 +201,7 @@ class LargeCluster:
     def create_stream(self, number: int) -> None:
         """Create a stream with three replicas, and wait for the response."""
         config = json.dumps({"name": f"S{number}", "subjects": [f"s.{number}"], "num_replicas": 3}).encode()
-        self.machines["n1"].ask(f"$JS.API.STREAM.CREATE.S{number}", config)
+        self.machines["n1"].send_request(f"$JS.API.STREAM.CREATE.S{number}", config)
         until = self.world.now + _TIMEOUT_SECONDS * SECOND
         while self.answers <= number:
             self.run(0.01)
@@ -211,7 +211,7 @@ class LargeCluster:
         """Start publishing at a constant rate, rotating through the streams and the servers."""
         if self.loaded:
             machine = self.machines[self.names[self.published % len(self.names)]]
-            machine.ask(f"s.{self.published * 13 % streams}", b"x" * 100)
+            machine.send_request(f"s.{self.published * 13 % streams}", b"x" * 100)
             self.published += 1
             self.world.after(SECOND // RATE, partial(self.publish, streams))
 

@@ -123,14 +123,14 @@ class _Machine(Machine[Event]):
 
     def _perform_all(self, effects: Sequence[Effect]) -> None:
         for effect in effects:
-            self._perform(effect)
+            self._perform_effect(effect)
 
-    def _perform(self, effect: Effect) -> None:
+    def _perform_effect(self, effect: Effect) -> None:
         match effect:
             case SendMessage():
                 self._group.send(effect.message)
             case Sync():
-                self._look()
+                self._report_to_observer()
                 done = self._server.receiver(Synced(effect.ticket))
                 self._server.disk.sync(self._group.observer.syncing(self._server.name, done))
             case Reply():
@@ -154,7 +154,7 @@ class _Machine(Machine[Event]):
 
     def watch(self) -> None:
         """Record in the history whether the server gained or lost leadership in the last step."""
-        raft = self._look()
+        raft = self._report_to_observer()
         if self._group.history.capture is not None:
             last = raft.state.memory_log.last_index
             self._group.history.capture.reach(self._server.name, GROUP, last, raft.commit, raft.state.applied)
@@ -164,12 +164,12 @@ class _Machine(Machine[Event]):
             self._group.history.mark(mark, self._server.name, group=GROUP, term=raft.term)
             self._led = led
 
-    def _look(self) -> Raft:
+    def _report_to_observer(self) -> Raft:
         """Pass the replica's current state to the observer."""
         assert self.replica is not None
         raft, observer = self.replica.raft, self._group.observer
         if self._seen is None:
-            self._seen = observer.join(self._server.name, GROUP)
+            self._seen = observer.observe_new_member(self._server.name, GROUP)
         if observer.record_changes(self._seen, raft):
             observer.record_state_digest(self._seen, raft, sha256(encode_snapshot(self.replica.values)).hexdigest())
         return raft
@@ -210,7 +210,7 @@ class RaftGroup:
         self.machines: dict[str, _Machine] = {}
         self._network = network
         for name in setup.server_names:
-            self._build(world, name)
+            self._build_machine(world, name)
         self._world = world
         self._proposers = [
             Proposer(self, world, _require_plain_publish(action), setup.server_names) for action in actions
@@ -307,7 +307,7 @@ class RaftGroup:
             message.source, message.target, deliver, estimate_wire_size(message) if self._network.counts_bytes else 0
         )
 
-    def _build(self, world: World, name: str) -> None:
+    def _build_machine(self, world: World, name: str) -> None:
         rng = world.stream(f"server {name}")
         offset = rng.between(-_CLOCK_ERROR_NS, _CLOCK_ERROR_NS)
         disk = SimDisk(world, rng.split(), disk_behaviour=self.profiles[name].disk_behaviour)

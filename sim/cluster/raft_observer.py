@@ -56,7 +56,7 @@ class _Chain:
         """The index of the last log entry."""
         return len(self.sums) - 1
 
-    def at(self, index: int) -> tuple[int, int, int]:
+    def prefix_id_at(self, index: int) -> tuple[int, int, int]:
         """Return the index, term and checksum that identify the log prefix ending at ``index``."""
         return index, self.terms[index], self.sums[index]
 
@@ -72,7 +72,7 @@ class _Chain:
         del self.terms[index + 1 :]
         del self.sums[index + 1 :]
 
-    def pad(self, upto: int, term: int) -> None:
+    def pad_with_unknown_entries(self, upto: int, term: int) -> None:
         """Extend this chain up to index ``upto`` with entries whose contents are unknown."""
         missing = upto - self.last
         self.terms.extend([term] * missing)
@@ -208,7 +208,7 @@ class RaftObserver:
         self._of_server: dict[str, list[Seen]] = {}
         self._syncs = 0
 
-    def join(self, server: str, name: str) -> Seen:
+    def observe_new_member(self, server: str, name: str) -> Seen:
         """Start observing a server that has just joined a group."""
         group = self._groups.get(name)
         if group is None:
@@ -260,7 +260,7 @@ class RaftObserver:
         snapshots = seen.group.snapshots
         if state.snapshot is not None and state.snapshot.index == state.applied:
             snapshots.add(state.applied)
-            known, in_snapshot = state.members.at(state.applied), state.snapshot.members
+            known, in_snapshot = state.members.members_at_index(state.applied), state.snapshot.members
             if known != in_snapshot and state.memory_log.base_index == state.applied:
                 where = self._history.now, seen.server, seen.name, state.applied
                 self._history.add(Unequal(*where, "members", str(known), str(in_snapshot)))
@@ -381,7 +381,7 @@ class RaftObserver:
         if base > chain.last or (base and chain.terms[base] != memory_log.base_term):
             if seen.hard_state.fence and raft.peers == (raft.me,):
                 # A single replica that recovers from damage also skips the entries that it may have lost.
-                seen.group.committed.pad(base, memory_log.base_term)
+                seen.group.committed.pad_with_unknown_entries(base, memory_log.base_term)
             chain.truncate_after(0)
             chain.extend_from(seen.group.committed, base)
             return base
@@ -436,7 +436,7 @@ class RaftObserver:
         if changed or back or not agrees or index >= seen.noted + EVERY:
             seen.noted = index
             group.voters = voters or group.voters
-            log = seen.chain.at(index)
+            log = seen.chain.prefix_id_at(index)
             self._history.add(
                 Logged(self._history.now, seen.server, seen.name, *log, committed=True, voters=voters, durable=durable)
             )
@@ -447,15 +447,15 @@ class RaftObserver:
         index = members.last_change - 1
         if voters == group.voters or not group.voters or index <= raft.state.memory_log.base_index:
             return
-        between = members.at(index).voters
+        between = members.members_at_index(index).voters
         if between in (voters, group.voters):
             return
-        while index - 1 > raft.state.memory_log.base_index and members.at(index - 1).voters == between:
+        while index - 1 > raft.state.memory_log.base_index and members.members_at_index(index - 1).voters == between:
             index -= 1  # walk back to the committed entry that created the intermediate voter set
         copies = {each for each, other in group.seen.items() if _has_durable_entry(other, index, chain.sums[index])}
         durable = tuple([each for each in between if each in copies])
         group.voters = between
-        log = seen.server, seen.name, *chain.at(index)
+        log = seen.server, seen.name, *chain.prefix_id_at(index)
         self._history.add(Logged(self._history.now, *log, committed=True, voters=between, durable=durable))
 
 
@@ -482,7 +482,7 @@ def _find_commit_quorum(raft: Raft, before: int, copies: set[str]) -> tuple[Peer
     members = raft.state.members
     voters = raft.peers
     if members.last_change > before:
-        earlier = members.at(members.last_change - 1).voters
+        earlier = members.members_at_index(members.last_change - 1).voters
         voters = earlier if 2 * len(copies & {*earlier}) > len(earlier) else voters
     return voters, tuple([each for each in voters if each in copies])
 

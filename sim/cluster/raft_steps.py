@@ -89,7 +89,7 @@ class _Machine(Machine[StepAction]):
                 self._start_sync(done)
 
     def _start_sync(self, done: Callable[[], None]) -> None:
-        self._look()
+        self._report_to_observer()
         self._server.disk.sync(self._group.observer.syncing(self._server.name, done))
 
     def next_deadline(self) -> Nanos:
@@ -103,16 +103,16 @@ class _Machine(Machine[StepAction]):
         self.raft, self.late_sync, self._led = None, None, 0
 
     def watch(self) -> None:
-        raft = self._look()
+        raft = self._report_to_observer()
         led = raft.term if raft.role is Role.LEADER else 0
         if led != self._led:
             self._group.history.mark(Mark.LED if led else Mark.DEPOSED, self._server.name, group=GROUP, term=raft.term)
             self._led = led
 
-    def _look(self) -> Raft:
+    def _report_to_observer(self) -> Raft:
         assert self.raft is not None
         if self._seen is None:
-            self._seen = self._group.observer.join(self._server.name, GROUP)
+            self._seen = self._group.observer.observe_new_member(self._server.name, GROUP)
         self._group.observer.record_changes(self._seen, self.raft)
         return self.raft
 
@@ -164,7 +164,7 @@ class RaftSteps:
             )
         if terms is None:
             assert found is not None
-            self._check(action, [found["server"], *(found["voters"] or found["server"]).split(", ")])
+            self._check_server_names(action, [found["server"], *(found["voters"] or found["server"]).split(", ")])
             return found
         if terms["rule"]:
             if terms["rule"] not in _RULES:
@@ -175,12 +175,12 @@ class RaftSteps:
         elif terms["asks"]:
             self.config = replace(self.config, prevote=True)
         elif terms["voters"]:
-            self._check(action, terms["voters"].split(", "))
+            self._check_server_names(action, terms["voters"].split(", "))
             self.config = replace(self.config, peers=_parse_peers(terms["voters"]))
         self.has_slow_disks = self.has_slow_disks or terms["slow"] is not None
         return None
 
-    def _check(self, action: Action, names: list[str]) -> None:
+    def _check_server_names(self, action: Action, names: list[str]) -> None:
         known = self.config.peers
         for name in names:
             if name not in known:

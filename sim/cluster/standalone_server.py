@@ -105,12 +105,12 @@ class _Machine(Machine[Event]):
         self._steps += 1
         if self._sync_always and disk.is_healthy and not disk.is_lax and not disk.full:
             self._check_responses_durable(effects, settled)
-        for host in self.hosts() if self._incremental and disk.is_healthy else []:
-            self._auditor.step(self._server.name, host.assignment.group, host.replica)
+        for host in self.stream_hosts() if self._incremental and disk.is_healthy else []:
+            self._auditor.check_periodically(self._server.name, host.assignment.group, host.replica)
         if self._steps >= _FIRST_AUDIT and self._steps.bit_count() == 1:
             self.check_disk_recovery()
         for effect in effects:
-            self._perform(effect)
+            self._perform_effect(effect)
 
     def check_disk_recovery(self) -> None:
         """Compare each file-backed stream with the state that a restart would recover from disk."""
@@ -137,13 +137,13 @@ class _Machine(Machine[Event]):
                 if lags and (disk.durable_writes == settled or self._lagged.bit_count() == 1):
                     self._auditor.check_durability(self._store, host)
 
-    def hosts(self) -> list[StreamHost]:
+    def stream_hosts(self) -> list[StreamHost]:
         """Return the ``StreamHost`` object of every stream on the server."""
         jetstream = None if self.broker is None else self.broker.jetstream
         return [] if jetstream is None else [h for each in jetstream.streams.values() for h in each.hosts.values()]
 
     def _file_stream_hosts(self) -> list[StreamHost]:
-        return [host for host in self.hosts() if host.replica.stream.config.storage is StorageKind.FILE]
+        return [host for host in self.stream_hosts() if host.replica.stream.config.storage is StorageKind.FILE]
 
     def next_deadline(self) -> Nanos:
         deadline = None if self.broker is None else self.broker.next_deadline()
@@ -152,7 +152,7 @@ class _Machine(Machine[Event]):
     def deadline(self) -> Event:
         return DeadlineReached()
 
-    def _perform(self, effect: Effect) -> None:
+    def _perform_effect(self, effect: Effect) -> None:
         match effect:
             case Send():
                 self.port.send(effect.conn, effect.data)
@@ -171,7 +171,7 @@ class _Machine(Machine[Event]):
         self.port.drop_all(power=power)
         self.broker = None
 
-    def unseed(self) -> int:
+    def next_random_number(self) -> int:
         """Return the server's next random number, which is used to detect nondeterminism."""
         return self._rng.below(MILLION)
 
@@ -259,21 +259,21 @@ class StandaloneServer(Served):
     def observe(self) -> None:
         """Record the server's final state, and check its invariants."""
         self._note_copies()
-        final_state.record_final_state(self.history, self._living(), lambda _server, _group: 0)
-        for broker in self._living().values():
+        final_state.record_final_state(self.history, self._running_brokers(), lambda _server, _group: 0)
+        for broker in self._running_brokers().values():
             broker.check_invariants()
         self._machine.check_disk_recovery()
-        for host in self._machine.hosts():
+        for host in self._machine.stream_hosts():
             self._auditor.compare_replica_states(self._server.name, host.assignment.group, 0, host.replica)
-        for broker in self._living().values():
+        for broker in self._running_brokers().values():
             check_leaks(self.history, self._server.name, self._server.disk, broker, self._machine.configuration.keys)
 
-    def _port(self, server: str) -> Port:
+    def _client_port(self, server: str) -> Port:
         return self._machine.port
 
-    def _living(self) -> dict[str, Broker]:
+    def _running_brokers(self) -> dict[str, Broker]:
         return {} if self._machine.broker is None else {self._server.name: self._machine.broker}
 
     def unseed(self) -> int:
         """Return the server's next random number, which is used to detect nondeterminism."""
-        return self._machine.unseed()
+        return self._machine.next_random_number()

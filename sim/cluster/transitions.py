@@ -108,7 +108,7 @@ class Transitions:
         log = raft.state.memory_log
         for entry in log.slice(length + 1, log.last_index):
             voters = self._server_bitmask(decode_members(entry.data).voters) if entry.kind is EntryKind.PEERS else 0
-            old = self._server_bitmask(raft.state.members.at(entry.index - 1).voters)
+            old = self._server_bitmask(raft.state.members.members_at_index(entry.index - 1).voters)
             changes = voters and voters != old
             yield f"Change {me} {voters} {entry.index}" if changes else f"Append {me} 0 0"
 

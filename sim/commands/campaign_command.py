@@ -80,7 +80,7 @@ class _Tally:
         self._is_printed: bool = args.json
         self._until_failure: bool = args.until_failure
 
-    def is_over(self) -> bool:
+    def should_stop(self) -> bool:
         """Return whether ``--until-failure`` is set and a run has failed.
 
         Data loss from faults that no cluster could survive does not count as a failure.
@@ -114,7 +114,7 @@ def _seed_batches(args: Namespace, tally: _Tally) -> Iterator[range]:
         yield range(args.first, args.first + args.seeds)
         return
     first, size = args.first, SEEDS
-    while not tally.is_over():
+    while not tally.should_stop():
         yield range(first, first + size)
         # Each batch of seeds starts new worker processes, which takes about a second, so larger batches waste less
         # time.
@@ -136,7 +136,7 @@ def _run_seeds(args: Namespace, plan: Plan | None, seeds: range, results: Result
         )
         for row in known.values():
             tally.add(row, is_new=False)
-    if tally.is_over():
+    if tally.should_stop():
         return False
     missing = [seed for seed in seeds if seed not in known] if known else seeds
     runs = campaign(args.scenario, missing, profile=args.profile, jobs=args.jobs, scheduler=args.scheduler, plan=plan)
@@ -151,7 +151,7 @@ def _run_seeds(args: Namespace, plan: Plan | None, seeds: range, results: Result
                     progress.advance()
                     if tally.not_ok:
                         progress.update(description=f"{args.scenario}, {tally.not_ok:,} failing")
-                    if tally.is_over():
+                    if tally.should_stop():
                         break
         except KeyboardInterrupt:
             return True

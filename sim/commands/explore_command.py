@@ -50,13 +50,13 @@ def run_exploration(args: Namespace) -> int:
                     for run in runs:
                         journal.add(run, progress)
                         progress.update(description=journal.summary())
-                        if journal.is_over():
+                        if journal.should_stop():
                             break
             except KeyboardInterrupt:
                 interrupted = True
     if not args.json:
         print(f"{journal.summary()}; resume with: refjs sim explore --out {args.out}")
-    return INTERRUPTED if interrupted else Exit[journal.worst().name]
+    return INTERRUPTED if interrupted else Exit[journal.worst_verdict().name]
 
 
 @final
@@ -87,13 +87,13 @@ class _Journal:
             with progress.paused():
                 self._report_failure(run, None)
 
-    def is_over(self) -> bool:
+    def should_stop(self) -> bool:
         """Return whether the time or run limit is reached and every violation has been shrunk and reported."""
         runs: int | None = self._args.runs
         is_spent = runs is not None and self._kinds.total() >= runs
         return (is_spent or (self._until is not None and monotonic() > self._until)) and not self._shrinking
 
-    def worst(self) -> Kind:
+    def worst_verdict(self) -> Kind:
         """Return the worst verdict on any run."""
         return min(self._kinds, key=SEVERITY.index, default=Kind.OK)
 

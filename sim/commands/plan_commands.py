@@ -21,7 +21,7 @@ from refjs.terminal import Progress, escape_control_chars, make_console
 from refjs.types.saved_text import as_utf8
 from sim.analysis.divergence import first_divergence, plan_differences
 from sim.checkers.verdict import CheckResult, Exit
-from sim.commands.verdict_table import as_json, show
+from sim.commands.verdict_table import as_json, print_verdict
 from sim.histories.history import History, load
 from sim.histories.records import Began, Record
 from sim.pictures import story
@@ -49,7 +49,7 @@ class Kept:
     history: History | None = None
 
 
-def recheck(history: History, name: str = "") -> CheckResult:
+def check_saved_history(history: History, name: str = "") -> CheckResult:
     """Check a history that was loaded from a file.
 
     A history saved by the simulator gets the same verdict as the original run. If ``name`` is given, the history is
@@ -101,7 +101,7 @@ def replay(args: Namespace) -> int:
         print(as_json(outcome.result, outcome.history, **more))
     else:
         console, fingerprint = make_console(), outcome.history.fingerprint()[:16]
-        show(console, outcome.result, verbose=args.verbose)
+        print_verdict(console, outcome.result, verbose=args.verbose)
         if same:
             console.print(f"The history is identical: fingerprint {kept.fingerprint[:16]}")
         elif kept.fingerprint:

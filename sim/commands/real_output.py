@@ -8,7 +8,7 @@ from rich.text import Text
 
 from refjs.terminal import escape_control_chars, make_console
 from refjs.types.units import MILLISECOND, SECOND
-from sim.commands.verdict_table import show
+from sim.commands.verdict_table import print_verdict
 from sim.faults import describe
 from sim.histories.records import Invoked
 from sim.real.runner import RealRun
@@ -29,7 +29,7 @@ def real_run_as_dict(real: RealRun) -> dict[str, object]:
 def print_run(real: RealRun, *, verbose: bool) -> None:
     """Print the verdict, the steps that were not played, and where the files were kept."""
     console, run = make_console(soft_wrap=True), real.run
-    show(console, run.result, verbose=verbose)
+    print_verdict(console, run.result, verbose=verbose)
     faults = [fault for fault in run.plan.faults if fault.at_ms < run.plan.heal_ms]
     sizes = [
         f"{format_count(len(real.versions), 'real server')} ({', '.join(dict.fromkeys(real.versions.values()))})",

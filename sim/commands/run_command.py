@@ -13,8 +13,8 @@ from refjs.terminal import Progress, escape_control_chars, make_console
 from refjs.types.units import SECOND
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import CheckResult
-from sim.commands.plan_commands import plan_with_result, recheck
-from sim.commands.verdict_table import as_json, show
+from sim.commands.plan_commands import check_saved_history, plan_with_result
+from sim.commands.verdict_table import as_json, print_verdict
 from sim.faults import describe
 from sim.histories.history import BadHistoryError, History, load
 from sim.histories.records import Ended, Invoked
@@ -123,12 +123,12 @@ def check_file(args: Namespace) -> int:
     _check_outputs(args)
     with Progress(f"checking {args.history_file}"):
         history = _load_history(args.history_file, require_end=not args.partial)
-        result = recheck(history, args.scenario)
+        result = check_saved_history(history, args.scenario)
         _save_outputs(args, history, result)
     if args.json:
         print(as_json(result, history))
     else:
-        show(make_console(), result, verbose=args.verbose)
+        print_verdict(make_console(), result, verbose=args.verbose)
         _print_story(args, history, result)
     return result.exit_code
 
@@ -186,7 +186,7 @@ def _save_outputs(args: Namespace, history: History, result: CheckResult, questi
 def _print_run(scenario: Scenario, outcome: Run, *, verbose: bool) -> None:
     """Print the verdict and a short summary; ``verbose`` adds the property table and the faults."""
     console, plan = make_console(), outcome.plan
-    show(console, outcome.result, verbose=verbose)
+    print_verdict(console, outcome.result, verbose=verbose)
     heading = Text.assemble((f"{outcome.scenario}, seed {outcome.seed}: ", "bold"), scenario.question)
     console.print(heading, soft_wrap=True)
     for fault in plan.faults:

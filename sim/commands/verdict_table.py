@@ -10,7 +10,7 @@ from rich.table import Table
 from rich.text import Text
 
 from refjs.terminal import escape_control_chars
-from sim.checkers.scope import is_checked, summary, unchecked_properties, unchecked_reason
+from sim.checkers.scope import is_checked, summarise_checks, unchecked_properties, unchecked_reason
 from sim.checkers.verdict import CheckResult, Kind, Verdict
 from sim.histories.history import History
 
@@ -23,7 +23,7 @@ COLORS: Final = {
 }
 
 
-def show(console: Console, result: CheckResult, *, verbose: bool = False) -> None:
+def print_verdict(console: Console, result: CheckResult, *, verbose: bool = False) -> None:
     """Print the verdict, the violations and a count of the checked properties; ``verbose`` adds the property table."""
     console.print(Text.assemble("verdict: ", (result.kind.value, COLORS[result.kind])))
     for verdict in result.verdicts:
@@ -37,7 +37,7 @@ def show(console: Console, result: CheckResult, *, verbose: bool = False) -> Non
     if verbose:
         console.print(_build_table(result))
     hint = "" if verbose else " (--verbose lists them)"
-    counts = summary(result)
+    counts = summarise_checks(result)
     console.print(Text(f"{counts[0].upper()}{counts[1:]}{hint}."), soft_wrap=True)
 
 

@@ -17,7 +17,7 @@ from refjs.types.rng import Rng
 from sim.bad_input import BadInputError
 from sim.former_names import current_name
 from sim.plans.plan import Plan
-from sim.scenarios.field_generator import one
+from sim.scenarios.field_generator import pick_one
 
 FILE: Final = "plans.jsonl"
 _CANDIDATES: Final = 4
@@ -97,7 +97,7 @@ class Corpus:
 
     def choose(self, rng: Rng, scenario: str) -> Plan:
         """Return a random plan of a scenario, preferring plans that cover rare features."""
-        candidates = [one(rng, self.scenarios[scenario]) for _ in range(_CANDIDATES)]
+        candidates = [pick_one(rng, self.scenarios[scenario]) for _ in range(_CANDIDATES)]
         return min(candidates, key=lambda entry: min((self.hits[feature] for feature in entry.new), default=0)).plan
 
     def _add_entry(self, entry: Entry) -> None:

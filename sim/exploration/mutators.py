@@ -14,7 +14,7 @@ from sim.former_names import current_name
 from sim.plans.actions import Action, AddConsumer, AddStream, Backup, Burst, Delete, Play
 from sim.plans.plan import BadPlanError, Plan, check
 from sim.scenarios.coincidences import with_coincidence
-from sim.scenarios.field_generator import CannotGenerateError, one, random_size, regenerate_one_field
+from sim.scenarios.field_generator import CannotGenerateError, pick_one, random_size, regenerate_one_field
 from sim.scenarios.fuzz import with_scripts
 from sim.scenarios.plan_generator import (
     BEGIN_MS,
@@ -66,10 +66,10 @@ def generate_random_plan(rng: Rng, scenarios: Sequence[str]) -> Plan:
 
     If the generated plan runs several conformance scripts, only one randomly chosen script is kept.
     """
-    name = one(rng, [name for name in scenarios for _ in range(SHARES[name])])
+    name = pick_one(rng, [name for name in scenarios for _ in range(SHARES[name])])
     plan = generate_plan(scenario_named(name), rng.below(1 << 32))
     playing = _find_play_action(plan)
-    return plan if playing is None else with_scripts(plan, (one(rng, playing.scripts),))
+    return plan if playing is None else with_scripts(plan, (pick_one(rng, playing.scripts),))
 
 
 def mutate_plan(rng: Rng, plan: Plan, other: Plan) -> Plan:
@@ -78,8 +78,8 @@ def mutate_plan(rng: Rng, plan: Plan, other: Plan) -> Plan:
     if playing is not None:
         from sim.clients.scripts import similar_cases  # noqa: PLC0415 - generating all cases takes seconds
 
-        name = one(rng, playing.scripts)
-        name = name if rng.below(2) else one(rng, similar_cases(name))
+        name = pick_one(rng, playing.scripts)
+        name = name if rng.below(2) else pick_one(rng, similar_cases(name))
         return with_scripts(generate_random_plan(rng, [plan.scenario]), (name,), playing.traces)
     if plan.scenario.startswith(FUZZ):
         return apply_mutators(rng, plan, other if other.scenario.startswith(FUZZ) else plan)
@@ -107,7 +107,7 @@ def apply_mutators(rng: Rng, plan: Plan, other: Plan, mutators: Sequence[Mutator
     for _ in range(_ATTEMPTS):
         new = replace(plan, seed=rng.below(1 << 32))
         for _ in range(rng.between(0, 3)):
-            new = _drop_rejected_requests(one(rng, mutators or _MUTATORS)(rng, new, other))
+            new = _drop_rejected_requests(pick_one(rng, mutators or _MUTATORS)(rng, new, other))
         with suppress(BadPlanError):
             check(new)
             if is_feasible_and_survivable(new):
@@ -166,7 +166,7 @@ def _repeat_fault(rng: Rng, plan: Plan, other: Plan) -> Plan:
     del other
     if not plan.faults:
         return with_random_fault(rng, plan)
-    fault = one(rng, plan.faults)
+    fault = pick_one(rng, plan.faults)
     later = fault.at_ms + fault.lasting_ms + rng.below(1_500)
     return replace(plan, faults=(*plan.faults, replace(fault, at_ms=min(later, plan.heal_ms))))
 
@@ -215,7 +215,7 @@ def _regenerate_action(rng: Rng, action: Action, plan: Plan) -> Action:
 
 def _mutate_setup(rng: Rng, plan: Plan, other: Plan) -> Plan:
     del other
-    return replace(plan, setup=replace(plan.setup or Setup(), snapshot_entries=one(rng, SNAPSHOTS)))
+    return replace(plan, setup=replace(plan.setup or Setup(), snapshot_entries=pick_one(rng, SNAPSHOTS)))
 
 
 _OF_FAULTS: Final[tuple[Mutator, ...]] = (

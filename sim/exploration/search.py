@@ -26,7 +26,7 @@ from sim.exploration.features import Features
 from sim.exploration.mutators import FUZZ, SHARES, generate_random_plan, mutate_plan
 from sim.plans.actions import Play
 from sim.plans.plan import Plan, RecordedResult
-from sim.scenarios.field_generator import one
+from sim.scenarios.field_generator import pick_one
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import Run, collect_garbage, complete, run
 from sim.shrinking import shrink
@@ -132,7 +132,7 @@ def _generate_plans(rng: Rng, corpus: Corpus, scenarios: Sequence[str], known: S
         like = [each for each in known if each.scenario == plan.scenario]
         way = rng.below(_WAYS)
         if way == 0 and like:
-            plan = mutate_plan(rng, one(rng, like), one(rng, like))
+            plan = mutate_plan(rng, pick_one(rng, like), pick_one(rng, like))
         elif way == 1 and plan.scenario in corpus.scenarios:
             plan = mutate_plan(rng, corpus.choose(rng, plan.scenario), corpus.choose(rng, plan.scenario))
         yield plan

@@ -24,7 +24,7 @@ from refjs.conform.traces.run import try_play_on_refjs
 from refjs.conform.traces.trace import Trace
 from refjs.types.rng import Rng
 from sim.clients.scripts import recorded_scripts
-from sim.conformance_pass import conversations
+from sim.conformance_pass import plans_for_vectors
 from sim.exploration.corpus import Entry
 from sim.exploration.mutators import generate_random_plan
 from sim.exploration.search import Execution, play
@@ -86,7 +86,7 @@ class _Instrumentation:
         return bool(self._collect_rare_sites())
 
     def _collect_rare_sites(self) -> frozenset[str]:
-        covered = frozenset(name for name in self._probes.take() if self._hits[name] < self._enough)
+        covered = frozenset(name for name in self._probes.pop_covered_mutants() if self._hits[name] < self._enough)
         self._hits.update(covered)
         return covered
 
@@ -95,7 +95,7 @@ class _Instrumentation:
         if self._runs >= _FIRST_RENEWAL and self._runs.bit_count() == 1:
             self._stack.close()
             self._probes = self._install_probes()
-        self._probes.take()
+        self._probes.pop_covered_mutants()
 
     def _install_probes(self) -> Probes:
         probes = Probes([site for site in one_mutant_per_site() if self._hits[site.name] < self._enough])
@@ -119,7 +119,7 @@ def conformance_script_plans(rng: Rng) -> list[Plan]:
     with ProcessPoolExecutor(parts, mp_context=get_context("spawn")) as pool:
         names = [name for part in pool.map(partial(_find_rare_site_scripts, parts), range(parts)) for name in part]
     return [
-        *conversations(),
+        *plans_for_vectors(),
         *(with_scripts(generate_random_plan(rng, [kind]), (name,)) for name in names for kind in _PLAYING),
     ]
 

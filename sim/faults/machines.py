@@ -123,9 +123,9 @@ class _Removal:
         if quorum:
             self._context.history.mark(Mark.STRUCK, detail=f"rescued with a quorum of {quorum}")
             cluster.ask("META.RESCUE", {"quorum_needed": quorum}, ignore)
-        cluster.ask("SERVER.REMOVE", {"peer": self._server}, self._heard)
+        cluster.ask("SERVER.REMOVE", {"peer": self._server}, self._on_response)
 
-    def _heard(self, reply: Reply) -> None:
+    def _on_response(self, reply: Reply) -> None:
         """Retry the removal unless it has succeeded.
 
         A "not a member" error counts as success only after the removal is committed, because an uncommitted removal can

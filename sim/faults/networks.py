@@ -10,7 +10,7 @@ from refjs.types.units import MICROSECOND, MILLISECOND
 from sim.faults.targets import LEADER, FaultBase, FaultContext, Heal, Host, Targets
 from sim.histories.records import Mark
 from sim.limits import Millis
-from sim.wording import listed
+from sim.wording import join_with_and
 from sim.world.network import Pair, between, both_ways
 from sim.world.setup import Ppm
 
@@ -34,7 +34,7 @@ class Partition(FaultBase, tag="partition", frozen=True):
         direction = "" if self.hears == self.heard else " (outbound only)" if self.hears else " (inbound only)"
         whom = "all servers and clients" if self.clients else "the other servers"
         is_cut = "is" if len(self.isolated) == 1 else "are"
-        return f"{listed(self.isolated)} {is_cut} partitioned from {whom}{direction}"
+        return f"{join_with_and(self.isolated)} {is_cut} partitioned from {whom}{direction}"
 
     def inject(self, context: FaultContext) -> Heal:
         hosts = context.resolve(self.isolated)
@@ -91,7 +91,7 @@ class Clog(FaultBase, tag="clog", frozen=True):
         return self.targets
 
     def words(self) -> str:
-        return f"traffic to and from {listed(self.targets)} is stalled"
+        return f"traffic to and from {join_with_and(self.targets)} is stalled"
 
     def inject(self, context: FaultContext) -> Heal:
         return clog(context, context.resolve(self.targets))
@@ -145,7 +145,7 @@ class SlowLinks(FaultBase, tag="slow_links", frozen=True):
         return self.targets
 
     def words(self) -> str:
-        return f"traffic to and from {listed(self.targets)} is delayed by {self.delay_ms} ms"
+        return f"traffic to and from {join_with_and(self.targets)} is delayed by {self.delay_ms} ms"
 
     def inject(self, context: FaultContext) -> Heal:
         hosts = context.resolve(self.targets)

@@ -9,7 +9,7 @@ from refjs.account.config import GLOBAL
 from sim.faults.targets import LEADER, FaultBase, FaultContext, Heal, Operation, Reply, Targets, ignore, nothing
 from sim.histories.records import Action, Mark, Requested
 from sim.limits import Millis, Token
-from sim.wording import listed
+from sim.wording import join_with_and
 
 _OPERATOR: Final = "operator"
 """The client name under which histories record operator requests."""
@@ -44,15 +44,15 @@ class Reshape(FaultBase, tag="reshape", frozen=True):
         return self.members
 
     def words(self) -> str:
-        return f"the group's membership is changed to {listed(self.members)}"
+        return f"the group's membership is changed to {join_with_and(self.members)}"
 
     def inject(self, context: FaultContext) -> Heal:
         everybody = tuple(host.name for host in context.deployment.hosts)
-        context.history.mark(Mark.STRUCK, detail=f"members {listed(self.members)}")
+        context.history.mark(Mark.STRUCK, detail=f"members {join_with_and(self.members)}")
         context.deployment.reshape(self.members)
 
         def heal() -> None:
-            context.history.mark(Mark.MENDED, detail=f"members {listed(everybody)}")
+            context.history.mark(Mark.MENDED, detail=f"members {join_with_and(everybody)}")
             context.deployment.reshape(everybody)
 
         return heal

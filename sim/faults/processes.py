@@ -10,7 +10,7 @@ from refjs.types.units import MICROSECOND, Nanos
 from sim.faults.targets import LEADER, FaultBase, FaultContext, Heal, Held, Host, Targets
 from sim.histories.records import Mark
 from sim.limits import Millis, Number, PositiveMillis
-from sim.wording import format_count, listed
+from sim.wording import format_count, join_with_and
 from sim.world.disk import Fate
 from sim.world.releases import Release
 from sim.world.server import ProcessState
@@ -54,7 +54,9 @@ class PowerFailure(FaultBase, tag="power_failure", frozen=True):
     def words(self) -> str:
         when = f" during write {self.writes}" if self.writes else ""
         loses = "loses" if len(self.targets) == 1 else "lose"
-        return f"{listed(self.targets)} {loses} power{when}, and unsynced writes are {self.fate.replace('_', ' ')}"
+        return (
+            f"{join_with_and(self.targets)} {loses} power{when}, and unsynced writes are {self.fate.replace('_', ' ')}"
+        )
 
     def inject(self, context: FaultContext) -> Heal:
         hosts = context.resolve(self.targets)
@@ -157,7 +159,7 @@ class RollingRestart(FaultBase, tag="rolling_restart", frozen=True):
 
     def words(self) -> str:
         how = "power failure" if self.power else "restart"
-        return f"rolling {how} of {listed(self.targets)}, each down for {self.down_ms / 1000:.3f} s"
+        return f"rolling {how} of {join_with_and(self.targets)}, each down for {self.down_ms / 1000:.3f} s"
 
     def inject(self, context: FaultContext) -> Heal:
         hosts = [host for target in self.targets for host in context.resolve([target])]
@@ -189,7 +191,7 @@ class Upgrade(FaultBase, tag="upgrade", frozen=True):
         return self.targets
 
     def words(self) -> str:
-        return f"rolling upgrade of {listed(self.targets)} to {self.profile}"
+        return f"rolling upgrade of {join_with_and(self.targets)} to {self.profile}"
 
     def inject(self, context: FaultContext) -> Heal:
         hosts = [host for target in self.targets for host in context.resolve([target])]
@@ -228,7 +230,7 @@ class Reconfigure(FaultBase, tag="reconfigure", frozen=True):
         return self.targets
 
     def words(self) -> str:
-        return f"restart of {listed(self.targets)} with {self._describe_settings()}"
+        return f"restart of {join_with_and(self.targets)} with {self._describe_settings()}"
 
     def _describe_settings(self) -> str:
         """Describe the settings. The text is recorded in histories, so changing it would change fingerprints."""
@@ -238,7 +240,7 @@ class Reconfigure(FaultBase, tag="reconfigure", frozen=True):
             (len(self.tags), f"the tag{'s' * (len(self.tags) > 1)} {', '.join(self.tags)}"),
             (self.sync_interval_ms, f"a sync every {self.sync_interval_ms} ms"),
         )
-        return listed([words for is_set, words in said if is_set] or ["the same configuration"])
+        return join_with_and([words for is_set, words in said if is_set] or ["the same configuration"])
 
     def inject(self, context: FaultContext) -> Heal:
         hosts = context.resolve(self.targets)
@@ -275,7 +277,7 @@ class Rekey(FaultBase, tag="rekey", frozen=True):
 
     def words(self) -> str:
         cut = f", and a power failure during write {self.writes} of startup" if self.writes else ""
-        return f"restart of {listed(self.targets)} with a new encryption key{cut}"
+        return f"restart of {join_with_and(self.targets)} with a new encryption key{cut}"
 
     def inject(self, context: FaultContext) -> Heal:
         hosts = context.resolve(self.targets)
@@ -322,8 +324,8 @@ class Quota(FaultBase, tag="quota", frozen=True):
         """Describe the limits. The text is recorded in histories, so changing it would change fingerprints."""
         limits = (self.max_bytes, "byte"), (self.max_streams, "stream"), (self.max_consumers, "consumer")
         said = [format_count(most, what) for most, what in limits if most]
-        room = f"room for {listed(said)}" if said else "no limits"
-        return f"{room}, and no JetStream on {listed(self.off)}" if self.off else room
+        room = f"room for {join_with_and(said)}" if said else "no limits"
+        return f"{room}, and no JetStream on {join_with_and(self.off)}" if self.off else room
 
     def inject(self, context: FaultContext) -> Heal:
         limits = AccountSettings(self.max_bytes, self.max_streams, self.max_consumers)

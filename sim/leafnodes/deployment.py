@@ -141,7 +141,7 @@ class LeafDeployment:
         self._world.after(SECOND, partial(self._unsubscribe_all, probes))
 
     def _unsubscribe_all(self, probes: list[Published]) -> None:
-        self.checker.demand(probes, [each for client in self._clients for each in client.subscribed.values()])
+        self.checker.require_delivery(probes, [each for client in self._clients for each in client.subscribed.values()])
         for client in self._clients:
             for sid in list(client.subscribed):
                 client.unsubscribe(sid)

@@ -71,7 +71,7 @@
 - name: term moves back on an old append
   story: 'A server follows the leader of an older term (based on nats-server #5684).'
   module: refjs.raft.follower
-  function: _follow
+  function: _accept_leader
   insert: |
     from refjs.raft.durable_state import NOBODY
     if message.term < state.term:
@@ -166,7 +166,7 @@
 - name: followers commit all they have
   story: The commit index is not limited to the entries that match the leader's.
   module: refjs.raft.follower
-  function: _commit
+  function: _advance_commit
   insert: index = state.memory_log.last_index if index else 0
   killed_by: [core]
   scenario: raft_group
@@ -229,7 +229,7 @@
 - name: a leader withdraws entries
   story: Each heartbeat removes the leader's uncommitted entries.
   module: refjs.raft.leader
-  function: beat
+  function: send_heartbeats
   insert: |
     if state.memory_log.last_index > state.commit >= state.lead_began:
         state.cut_from(state.commit + 1)
@@ -325,7 +325,7 @@
 - name: no heartbeats
   story: Followers campaign against a healthy leader.
   module: refjs.raft.leader
-  function: beat
+  function: send_heartbeats
   insert: |
     state.heartbeat_at = state.now + state.config.heartbeat
     if state.memory_log.last_index:

@@ -145,4 +145,4 @@ def _negate_condition(test: ast.expr) -> ast.expr:
 def _build_edit(source: Source, old: ast.stmt | ast.expr, text: str) -> Edit:
     """Return the edit that replaces ``old`` with ``text``, padded so that all line numbers stay the same."""
     padded = text + "\n" * ((old.end_lineno or 0) - old.lineno)
-    return Edit(*source.span(old), (f"({padded})" if isinstance(old, ast.expr) else padded).encode())
+    return Edit(*source.byte_span(old), (f"({padded})" if isinstance(old, ast.expr) else padded).encode())

@@ -113,7 +113,7 @@ class Source:
         self.starts = [0, 0, *accumulate(map(len, self.data.splitlines(keepends=True)))]
         """The byte offset at which each line starts, indexed by line number."""
 
-    def span(self, node: ast.stmt | ast.expr) -> tuple[int, int]:
+    def byte_span(self, node: ast.stmt | ast.expr) -> tuple[int, int]:
         """Return the byte offsets at which a node begins and ends."""
         assert node.end_lineno is not None
         assert node.end_col_offset is not None
@@ -121,7 +121,9 @@ class Source:
 
     def without_comments(self) -> bytes:
         """Return the text with spaces in place of comments and docstrings, so that all offsets stay valid."""
-        spans = [self.span(node) for node in ast.walk(self.tree) if _is_docstring(node) and isinstance(node, ast.Expr)]
+        spans = [
+            self.byte_span(node) for node in ast.walk(self.tree) if _is_docstring(node) and isinstance(node, ast.Expr)
+        ]
         for token in tokenize.tokenize(io.BytesIO(self.data).readline):
             if token.type == tokenize.COMMENT:
                 begin = self.starts[token.start[0]] + len(token.line[: token.start[1]].encode())
@@ -210,7 +212,7 @@ def _build_edit(patch: Patch, source: Source, scope: Function | None) -> Edit:
         return _insert_statements(at, patch.append or patch.insert, first.col_offset)
     if patch.append:
         raise BadInputError("`append` needs `function`")
-    begin, end = (0, len(source.data)) if scope is None else source.span(scope)
+    begin, end = (0, len(source.data)) if scope is None else source.byte_span(scope)
     found = list(re.compile(re.escape(patch.sound.encode())).finditer(source.data, begin, end))
     faulty = patch.faulty or ""
     if len(found) != 1:  # Search again, ignoring comments, docstrings and whitespace.

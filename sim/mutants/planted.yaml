@@ -27,7 +27,7 @@
 - name: new placement tags do not move a stream
   story: Placement does not check the tags of a server that already holds the stream.
   module: refjs.cluster.placement
-  function: _fits
+  function: _satisfies_constraints
   sound: 'if not _matches(placement.tags or [], status.tags, reasons):'
   faulty: 'if not has_it and not _matches(placement.tags or [], status.tags, reasons):'
 - name: a handover does not wait for uncommitted requests

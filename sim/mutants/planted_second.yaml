@@ -24,7 +24,7 @@
 - name: a restart prefers the initial peers to the snapshot's
   story: A restarted founding member uses the group's initial membership instead of the membership in its snapshot.
   module: refjs.raft.state
-  function: _membership
+  function: _recover_membership
   sound: if recovered.snapshot is None else recovered.snapshot.members
   faulty: if config.peers or recovered.snapshot is None else recovered.snapshot.members
 # One follower lags, and the other loses its disk and receives only the first batch of entries before the leader fails.

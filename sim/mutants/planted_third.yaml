@@ -132,7 +132,7 @@
 - name: deleting a consumer removes a message that another awaits
   story: The sweep of an interest stream removes a delivered message once any remaining consumer has acknowledged it.
   module: refjs.replica.retention
-  function: unneeded
+  function: find_unneeded_messages
   sound: if not any(consumer.awaits(message.seq) for consumer in consumers)
   faulty: if not consumers or not all(consumer.awaits(message.seq) for consumer in consumers)
 

@@ -46,7 +46,8 @@ class Probes:
     def installed(self) -> Iterator[set[str]]:
         """Install the probes for the duration of the block.
 
-        After the block, the yielded set holds the names of the covered mutants that ``take`` has not already returned.
+        After the block, the yielded set holds the names of the covered mutants that ``pop_covered_mutants`` has not
+        already returned.
         """
         names: set[str] = set()
         self._covered.clear()
@@ -55,9 +56,9 @@ class Probes:
                 vars(import_module(module))[_NAME] = self
                 stack.enter_context(running(module, function, code))
             yield names
-        names.update(self.take())
+        names.update(self.pop_covered_mutants())
 
-    def take(self) -> set[str]:
+    def pop_covered_mutants(self) -> set[str]:
         """Return the names of the mutants that were covered since the last call."""
         names = {self._names[number] for number in self._covered}
         self._covered.clear()

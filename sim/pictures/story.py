@@ -18,7 +18,7 @@ from sim.analysis.kills import kill_kind
 from sim.analysis.lanes import Role, Span, groups, lanes
 from sim.analysis.outcomes import PublishOutcome, is_content_known, publish_outcomes
 from sim.checkers.evidence import Evidence, collect
-from sim.checkers.scope import summary
+from sim.checkers.scope import summarise_checks
 from sim.checkers.verdict import CheckResult, Kind
 from sim.histories.history import History
 from sim.histories.records import Began, Mark, Outcome
@@ -233,7 +233,7 @@ def _describe_deliveries(evidence: Evidence) -> str:
 
 def _describe_verdict(result: CheckResult) -> str:
     broken = [verdict for verdict in result.verdicts if not verdict.ok]
-    said = summary(result)
+    said = summarise_checks(result)
     sentences = [f"{verdict.property_id} is violated: {verdict.findings[0]}." for verdict in broken[:_VIOLATIONS_SHOWN]]
     if result.kind is Kind.ALLOWED_LOSS:
         sentences.append(

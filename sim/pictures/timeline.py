@@ -26,12 +26,12 @@ from sim.analysis.fault_intervals import fault_intervals, stretches
 from sim.analysis.lanes import Lane, Role, Span, groups, lanes
 from sim.analysis.outcomes import PublishOutcome, publish_outcomes
 from sim.checkers.evidence import Evidence, Publish, collect
-from sim.checkers.scope import summary
+from sim.checkers.scope import summarise_checks
 from sim.checkers.verdict import CheckResult
 from sim.histories.history import History
 from sim.histories.records import Began, Outcome
 from sim.pictures.figures import COLORS, FAULT, INK, QUIET, legend, literal, tidy
-from sim.wording import listed
+from sim.wording import join_with_and
 
 FOLLOWER: Final = "#dfe4ea"
 DOWN: Final = "#fbe4e2"
@@ -202,9 +202,9 @@ def _draw_title(figure: Figure, history: History, result: CheckResult | None) ->
         figure.suptitle(name, fontsize=13, color=INK, x=0.01, ha="left")
         return
     failed = [verdict for verdict in result.verdicts if not verdict.ok]
-    said = summary(result)
+    said = summarise_checks(result)
     if failed:
-        broken = listed(verdict.property_id for verdict in failed)
+        broken = join_with_and(verdict.property_id for verdict in failed)
         said = f"{broken} {'is' if len(failed) == 1 else 'are'} violated"
         in_full = f"{said}: {failed[0].findings[0]}"
         said = in_full if len(in_full) <= _TITLE_LENGTH else said  # Half a finding would only puzzle the reader.

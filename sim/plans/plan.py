@@ -139,7 +139,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def dump(self) -> str:
         """Return the plan as YAML, with one line for each fault and each action."""
-        return _HEADER + yaml_file.dump(self.as_data())
+        return _HEADER + yaml_file.dump_yaml(self.as_data())
 
     def as_data(self) -> dict[str, object]:
         """Return the plan as plain dicts and lists, with the fields in reading order."""
@@ -181,7 +181,7 @@ def with_trace_files(plan: Plan, folder: Path) -> Plan:
 def parse_plan(text: str) -> Plan:
     """Parse a plan from YAML text, or raise ``BadPlanError`` if the text is not a valid plan."""
     try:
-        plan = yaml_file.parse(text, Plan, choices=_CHOICES)
+        plan = yaml_file.parse_yaml(text, Plan, choices=_CHOICES)
     except BadYamlError as error:
         raise BadPlanError(str(error)) from error
     if plan.end_ms <= plan.heal_ms:

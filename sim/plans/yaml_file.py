@@ -41,7 +41,7 @@ class BadYamlError(Exception):
     """The YAML text is not a valid record of the expected type. The error message is one sentence."""
 
 
-def parse(text: str, kind: type[T], *, choices: Mapping[str, Sequence[str]] = MappingProxyType({})) -> T:
+def parse_yaml(text: str, kind: type[T], *, choices: Mapping[str, Sequence[str]] = MappingProxyType({})) -> T:
     """Parse YAML text into a record of type ``kind``, or raise ``BadYamlError`` if the text is invalid.
 
     ``choices`` maps a field's name to its valid values, which the error message lists.
@@ -76,7 +76,7 @@ def tags(union: object) -> tuple[str, ...]:
     return tuple(str(member.__struct_config__.tag) for member in get_args(union))
 
 
-def dump(record: dict[str, object]) -> str:
+def dump_yaml(record: dict[str, object]) -> str:
     """Format plain data as YAML, with one line for each field and each list element."""
     lines: list[str] = []
     for name, value in record.items():

@@ -89,7 +89,7 @@ class RealCluster:
         if self._is_over:
             return
         for host in self.hosts:
-            self._fleet.probe(self._live, host)
+            self._fleet.wait_for_greeting(self._live, host)
             if report := host.exit_report():
                 if host.files.is_damaged:
                     self.notes.append(f"after its files were corrupted, {report}")
@@ -127,7 +127,7 @@ class RealCluster:
         """Put a server into lame duck mode. A real server soon exits then, so an evacuation must finish first."""
         host = self._fleet.all[server]
         if (server, host.generation) not in self._evacuating or not self.keeps(server):
-            host.retire()
+            host.enter_lame_duck_mode()
 
     def configure(self, server: str, settings: Settings) -> None:
         """Change a server's settings from its next start. ``playable`` removes the faults that change accounts."""
@@ -177,7 +177,7 @@ class RealCluster:
                 self.refusals[request] = "" if reply.outcome is Outcome.OK else reply.error
             heard(reply)
 
-        self._console.ask(request, body, note)
+        self._console.request_once(request, body, note)
 
     def members(self) -> Members:
         """Return the members that the metadata leader reports, or no members if there is no leader."""

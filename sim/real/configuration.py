@@ -62,7 +62,7 @@ class Tuning:
     blocks: dict[str, dict[str, object]] = field(default_factory=dict)
     ignored: tuple[str, ...] = ()
 
-    def syncing(self, sync_interval: str) -> Tuning:
+    def with_sync_interval(self, sync_interval: str) -> Tuning:
         """Return these settings with a plan's ``sync_interval``, unless that is empty."""
         jetstream = self.blocks.get("jetstream", {}) | ({"sync_interval": sync_interval} if sync_interval else {})
         return Tuning(self.blocks | {"jetstream": jetstream}, self.ignored)

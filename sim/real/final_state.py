@@ -65,7 +65,7 @@ class FinalState:
         self._live.run_until(
             self._live.now + API_TIMEOUT_NS, unless=lambda: bool(self._session and self._session.is_usable)
         )
-        names = {*streams, *(name for page in self._pages().values() for name in page or ())}
+        names = {*streams, *(name for page in self._read_jsz_streams().values() for name in page or ())}
         for name in sorted(names):
             self._fetch_stream_info(name)
         self._session.crash()
@@ -90,7 +90,7 @@ class FinalState:
             self._live.run_until(NEVER, unless=partial(bool, answers))
             if isinstance(answers[0], MsgReceived) and answers[0].payload:
                 return msgspec.json.decode(answers[0].payload, type=_Info)
-            self._session.move_on()
+            self._session.switch_to_next_server()
             self._live.run_until(self._live.now + SECOND)
         return _Info()
 
@@ -110,7 +110,7 @@ class FinalState:
             else self._app.servers
         )
 
-    def _pages(self) -> dict[str, dict[str, StreamDetail] | None]:
+    def _read_jsz_streams(self) -> dict[str, dict[str, StreamDetail] | None]:
         """Return the streams on each server's ``/jsz`` page, or None for a server without that page."""
         return {name: page and page.streams() for name, page in self._fleet.pages(self._live).items()}
 
@@ -119,14 +119,14 @@ class FinalState:
 
         A server without a ``/jsz`` page is assumed to hold the streams that are placed on it.
         """
-        pages = self._pages()
+        pages = self._read_jsz_streams()
         held = {server: self._assume_stream_details(server) if page is None else page for server, page in pages.items()}
         readers = [
             ReplicaReader(replace(self._app, servers=(server,)), name, _sequence_range(detail.state))
             for server, streams in held.items()
             for name, detail in streams.items()
         ]
-        self._live.run_until(NEVER, unless=lambda: all(reader.is_over for reader in readers))
+        self._live.run_until(NEVER, unless=lambda: all(reader.has_finished for reader in readers))
         copies: dict[tuple[str, str], Observed | None] = {}
         for reader in readers:
             state = held[reader.server][reader.stream].state
@@ -158,7 +158,9 @@ class FinalState:
         records += [Observed(self._at, server, stream, 0, "", ()) for server, stream in unread]
         details = [detail for streams in held.values() for detail in streams.values()]
         consumers = {f"{each.name}/{consumer.name}" for each in details for consumer in each.consumer_detail}
-        for server, streams in held.items() if any(page is not None for page in self._pages().values()) else ():
+        for server, streams in (
+            held.items() if any(page is not None for page in self._read_jsz_streams().values()) else ()
+        ):
             # A server reports only its own replicas, so it is assumed to know the streams that belong elsewhere.
             known = {each.name for each in details} | self._infos.keys()
             elsewhere = {name for name in known if name not in self._infos or server not in self._placement(name)}

@@ -16,7 +16,7 @@ from sim.bad_input import BadInputError
 from sim.clients.real_time import Live
 from sim.plans.plan import Plan
 from sim.real.configuration import Tuning, render_server_config
-from sim.real.monitoring import JSZ, SAMPLE_NS, Jsz, fetch
+from sim.real.monitoring import JSZ, SAMPLE_NS, Jsz, fetch_monitoring_page
 from sim.real.processes import RealHost, Supervisor
 from sim.world.network import Network
 from sim.world.server import ProcessState
@@ -62,7 +62,7 @@ class Fleet:
         self.versions: dict[str, str] = {}
         """The version that each server last announced to a client."""
         self._supervisor = supervisor
-        self._tuning = installation.tuning.syncing(self.setup.sync_interval)
+        self._tuning = installation.tuning.with_sync_interval(self.setup.sync_interval)
         self._has_accounts = any(fault.needs_accounts() for fault in plan.faults)
         for _ in range(self.setup.servers):
             self.add()
@@ -81,7 +81,7 @@ class Fleet:
         self.relay.add(name, host.ports.route)
         return host
 
-    def boot(self, live: Live) -> None:
+    def start_servers(self, live: Live) -> None:
         """Start the servers and wait until they have a metadata leader, or raise ``BadInputError``."""
         for host in self.hosts:
             host.start()
@@ -102,7 +102,7 @@ class Fleet:
         hosts = [host for host in self.hosts if host.life is ProcessState.RUNNING]
         pages: dict[str, Jsz | None] = {}
         for host in hosts:
-            fetch(live, host, JSZ, Jsz, partial(pages.__setitem__, host.name))
+            fetch_monitoring_page(live, host, JSZ, Jsz, partial(pages.__setitem__, host.name))
         live.run_until(NEVER, unless=lambda: len(pages) == len(hosts))
         return {host.name: pages[host.name] for host in hosts}
 
@@ -110,7 +110,7 @@ class Fleet:
         """Wait until every running server greets a client or exits, and return the servers that did not greet one."""
         hosts = [host for host in self.hosts if host.life is ProcessState.RUNNING]
         for host in hosts:
-            self.probe(live, host)
+            self.wait_for_greeting(live, host)
         live.run_until(
             live.now + START_NS,
             unless=lambda: all(not self.is_starting(host) or host.exit_report() for host in hosts),
@@ -121,7 +121,7 @@ class Fleet:
         """Return whether a server's current process has not yet greeted a probe."""
         return host.life is not ProcessState.DOWN and not self._greeted.get((host.name, host.generation))
 
-    def probe(self, live: Live, host: RealHost) -> None:
+    def wait_for_greeting(self, live: Live, host: RealHost) -> None:
         """Connect to a starting server until it sends its greeting, unless a probe is already doing that."""
         process = host.name, host.generation
 

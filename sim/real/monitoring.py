@@ -93,7 +93,9 @@ class _Group(msgspec.Struct, frozen=True):
     peers: dict[str, Peer] | None = None
 
 
-def fetch(live: Live, host: RealHost, path: str, kind: type[T], done: Callable[[T | None], None]) -> None:
+def fetch_monitoring_page(
+    live: Live, host: RealHost, path: str, kind: type[T], done: Callable[[T | None], None]
+) -> None:
     """Request a monitoring page, and call ``done`` once with its content, or with None if the request fails."""
     response, generation, waiting = bytearray(), host.generation, [done]
 
@@ -143,10 +145,10 @@ class Monitor:
         self._hosts.add(host)
         if host.life is ProcessState.RUNNING:
             if number % _SAMPLES_PER_COUNT == 0 or not self.streams.get(host.name):
-                fetch(self._live, host, JSZ, Jsz, partial(self._record_stream_counters, host))
+                fetch_monitoring_page(self._live, host, JSZ, Jsz, partial(self._record_stream_counters, host))
             for path in ("/raftz", "/raftz?acc=$G") if self._is_cluster else ():
                 note = partial(self._note_leaders, host, is_meta=path == "/raftz")
-                fetch(self._live, host, path, dict[str, dict[str, _Group]], note)
+                fetch_monitoring_page(self._live, host, path, dict[str, dict[str, _Group]], note)
         self._live.after(SAMPLE_NS, partial(self.start_sampling, host, number + 1))
 
     def leader(self, stream: str = "") -> str | None:

@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple, NoReturn, final
 
-from refjs.processes.supervisor import Process, has_process_groups, kill_group, launch, signal_group
+from refjs.processes.supervisor import Process, has_process_groups, kill_group, launch_process, signal_group
 from refjs.testing.sockets import LOOPBACK
 from refjs.types.units import Nanos
 from sim.bad_input import BadInputError
@@ -56,7 +56,7 @@ class Supervisor:
         self._running: list[Process] = []
         self._reserved: list[socket.socket] = []
 
-    def reserve(self) -> Ports:
+    def reserve_ports(self) -> Ports:
         """Return three free ports.
 
         On Linux, a bound socket that does not listen keeps the kernel from giving a stopped server's port to another
@@ -74,7 +74,7 @@ class Supervisor:
 
     def start(self, command: Sequence[str], log: Path) -> Process:
         """Start a server."""
-        self._running.append(launch(command, log))
+        self._running.append(launch_process(command, log))
         return self._running[-1]
 
     def kill(self, process: Process) -> None:
@@ -145,7 +145,7 @@ class RealHost:
     ) -> None:
         self.name = name
         self.command = command
-        self.ports = supervisor.reserve()
+        self.ports = supervisor.reserve_ports()
         self.files = Store(folder / name)
         self.log = folder / f"{name}.log"
         self.life = ProcessState.DOWN
@@ -190,7 +190,7 @@ class RealHost:
         if self._send_signal(signal.SIGCONT):
             self.life = ProcessState.RUNNING
 
-    def retire(self) -> None:
+    def enter_lame_duck_mode(self) -> None:
         """Put the server into lame duck mode with SIGUSR2."""
         self.is_retiring = self.is_retiring or self._send_signal(signal.SIGUSR2)
 

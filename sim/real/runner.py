@@ -168,7 +168,7 @@ def _play_plan(supervisor: Supervisor, installation: Installation, plan: Plan, i
     topology = build(setup.shape, plan.server_names, (ADMINISTRATOR, *clients), setup.latency_ns)
     fleet = Fleet(supervisor, installation, plan, Network(world, topology, setup.weather))
     with closing(fleet.relay.poller):
-        fleet.boot(Live(World(0), fleet.relay.poller, interrupted))  # The plan's clock starts afterwards.
+        fleet.start_servers(Live(World(0), fleet.relay.poller, interrupted))  # The plan's clock starts afterwards.
         first, live = dict(fleet.versions), Live(world, fleet.relay.poller, interrupted)
         history = History(live)
         cluster = RealCluster(live, history, fleet, plan.clients or ())

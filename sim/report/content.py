@@ -16,11 +16,11 @@ from sim.analysis.kills import KillKind, kill_kind
 from sim.analysis.lanes import groups, lanes
 from sim.analysis.outcomes import PublishOutcome, publish_outcomes
 from sim.checkers.evidence import Evidence, collect
-from sim.checkers.scope import summary, unchecked_reason
+from sim.checkers.scope import summarise_checks, unchecked_reason
 from sim.checkers.verdict import CheckResult, Kind
 from sim.histories.history import History
 from sim.histories.records import Began, Mark
-from sim.wording import format_count, listed
+from sim.wording import format_count, join_with_and
 from sim.world.capture import Capture
 from sim.world.world import NEVER
 
@@ -158,7 +158,7 @@ def content(history: History, result: CheckResult, question: str = "") -> Conten
             for v in result.verdicts
         ],
         facts=_summarize_run(evidence, began, capture),
-        summary=summary(result),
+        summary=summarise_checks(result),
     )
 
 
@@ -178,7 +178,7 @@ def _summarize_run(evidence: Evidence, began: Began, capture: Capture | None) ->
     parts = [format_count(number, what) for what, number in numbers.items()]
     if capture is not None:
         parts.append(format_count(len(capture.messages), "message"))
-    return f"{listed(parts)} in {evidence.ended_at / SECOND:.0f} s"
+    return f"{join_with_and(parts)} in {evidence.ended_at / SECOND:.0f} s"
 
 
 def _build_publish_rows(evidence: Evidence, names: _Words, texts: _Words) -> list[Row]:

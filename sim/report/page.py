@@ -21,7 +21,7 @@ SCRIPTS: Final = ("model.js", "draw.js", "page.js")
 """The page's scripts, in dependency order."""
 
 
-def render(shown: Content) -> str:
+def render_html(shown: Content) -> str:
     """Return the report as a self-contained HTML page."""
     data = compress(msgspec.json.encode(shown), compresslevel=6, mtime=0)
     return Template((_HERE / "page.html").read_text("utf-8")).substitute(
@@ -34,4 +34,4 @@ def render(shown: Content) -> str:
 
 def save(history: History, path: Path, result: CheckResult, question: str = "") -> None:
     """Write the report of a run to ``path``. Raise ``OSError`` if the file cannot be written."""
-    path.write_text(render(content(history, result, question)), "utf-8")
+    path.write_text(render_html(content(history, result, question)), "utf-8")

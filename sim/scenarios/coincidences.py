@@ -27,7 +27,7 @@ from sim.faults import (
 )
 from sim.plans.actions import AddStream, Administration, Scale, Send, Vary
 from sim.plans.plan import Plan
-from sim.scenarios.field_generator import ELECTION_MS, one, random_size
+from sim.scenarios.field_generator import ELECTION_MS, pick_one, random_size
 from sim.scenarios.plan_generator import BEGIN_MS, SNAPSHOTS, is_feasible_and_survivable, with_random_action
 from sim.world.setup import Setup
 
@@ -42,7 +42,7 @@ _ATTEMPTS: Final = 8
 def with_coincidence(rng: Rng, plan: Plan) -> Plan:
     """Add one of the patterns of this module to a plan, or leave the plan unchanged if the result is not survivable."""
     patterns = _OF_ONE if (plan.setup or Setup()).servers == 1 else _OF_MANY
-    more = one(rng, patterns)(rng, plan)
+    more = pick_one(rng, patterns)(rng, plan)
     more = replace(more, faults=tuple(fault for fault in more.faults if fault.at_ms < plan.heal_ms))
     return more if is_feasible_and_survivable(more) else plan
 
@@ -60,14 +60,14 @@ def _generate_failure(rng: Rng, at: int, server: str, plan: Plan) -> Fault:
     lasting = rng.between(*ELECTION_MS)
     crashes: tuple[Fault, ...] = (
         Kill(at, random_size(rng, lasting), server),
-        PowerFailure(at, lasting, (server,), one(rng, tuple(Fate))),
+        PowerFailure(at, lasting, (server,), pick_one(rng, tuple(Fate))),
     )
     stalls: tuple[Fault, ...] = (
         Partition(at, lasting, (server,)),
         Partition(at, 2 * lasting, (server,)),
         Pause(at, lasting, server),
     )
-    return one(rng, crashes if len(_server_names(plan)) == 1 else (*crashes, *stalls))
+    return pick_one(rng, crashes if len(_server_names(plan)) == 1 else (*crashes, *stalls))
 
 
 def _handover_faults(plan: Plan, at: int, server: str) -> list[Fault]:
@@ -92,10 +92,12 @@ def _fail_during_request(rng: Rng, plan: Plan) -> Plan:
         if _request_times(plan) or not any(isinstance(each, AddStream) for each in plan.clients or ()):
             break
         plan = with_random_action(rng, plan)
-    at = one(rng, _request_times(plan) or [_READY_MS]) + rng.below(_COMMIT_MS)
+    at = pick_one(rng, _request_times(plan) or [_READY_MS]) + rng.below(_COMMIT_MS)
     if rng.below(3) == 0:
-        return _with_faults(plan, PowerFailure(at, random_size(rng, 300), _server_names(plan), one(rng, tuple(Fate))))
-    return _with_faults(plan, _generate_failure(rng, at, one(rng, (LEADER, *_server_names(plan))), plan))
+        return _with_faults(
+            plan, PowerFailure(at, random_size(rng, 300), _server_names(plan), pick_one(rng, tuple(Fate)))
+        )
+    return _with_faults(plan, _generate_failure(rng, at, pick_one(rng, (LEADER, *_server_names(plan))), plan))
 
 
 def _add_late_restart(rng: Rng, plan: Plan) -> Plan:
@@ -107,15 +109,15 @@ def _add_late_restart(rng: Rng, plan: Plan) -> Plan:
 
 def _promote_recovered_server(rng: Rng, plan: Plan) -> Plan:
     """Make a server the leader directly after it has restarted or caught up from a snapshot."""
-    server, away = one(rng, _server_names(plan)), rng.between(200, 1_200)
+    server, away = pick_one(rng, _server_names(plan)), rng.between(200, 1_200)
     at = rng.between(_READY_MS, max(_READY_MS, plan.heal_ms - away - _CATCH_UP_MS))
     absences: tuple[Fault, ...] = (
         Kill(at, away, server),
         Partition(at, away, (server,)),
         LostDisk(at + away - 50, 50, server),
     )
-    gone = one(rng, absences)
-    setup = replace(plan.setup or Setup(), snapshot_entries=one(rng, SNAPSHOTS[:3]))
+    gone = pick_one(rng, absences)
+    setup = replace(plan.setup or Setup(), snapshot_entries=pick_one(rng, SNAPSHOTS[:3]))
     back = at + away + rng.between(_CATCH_UP_MS // 2, _CATCH_UP_MS)
     return replace(_with_faults(plan, gone, *_handover_faults(plan, back, server)), setup=setup)
 
@@ -137,7 +139,7 @@ def with_isolated_leader(rng: Rng, plan: Plan, server: str) -> Plan:
 
 def _fail_common_leader(rng: Rng, plan: Plan) -> Plan:
     """Make one server the leader of every stream, and then fail it, sometimes while its disk is slow."""
-    server = one(rng, _server_names(plan))
+    server = pick_one(rng, _server_names(plan))
     at = rng.between(_READY_MS, max(_READY_MS, plan.heal_ms - 2 * ELECTION_MS[0]))
     fails = at + rng.between(100, 500)
     slow = [SlowDisk(at, fails - at, server, random_size(rng, 1_000))] if rng.below(3) == 0 else []

@@ -20,7 +20,7 @@ from sim.plans.actions import Action, AddConsumer, AddStream, DeleteMessages, Id
 from sim.plans.plan import Plan
 from sim.scenarios import options
 from sim.scenarios.coincidences import with_coincidence, with_entries_in_flight, with_isolated_leader
-from sim.scenarios.field_generator import one, random_size, shuffled
+from sim.scenarios.field_generator import pick_one, random_size, shuffled
 from sim.scenarios.options import Config, accepted_consumer_config, accepted_stream_config, merge_random_options
 from sim.scenarios.plan_generator import (
     BEGIN_MS,
@@ -46,29 +46,29 @@ Request = tuple[str, Config]
 def generate(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
     """Generate a plan with a random workload, and with faults that coincide with the workload's events."""
     del servers
-    plan = one(
+    plan = pick_one(
         rng, (generate_random_options, generate_random_options, _generate_sourcing_plan, _generate_neutral_plan)
     )(rng)
     for _ in range(rng.between(1, 2) - bool(plan.faults)):
         plan = with_coincidence(rng, plan)
-    for _ in range(one(rng, (0, 0, 1, 2))):
+    for _ in range(pick_one(rng, (0, 0, 1, 2))):
         plan = with_random_fault(rng, plan)
     return with_ambush(rng, plan, BEGIN_MS) if rng.below(4) == 0 else plan
 
 
 def _generate_setup(rng: Rng, servers: int) -> Setup:
-    entries, part = one(rng, SNAPSHOTS[:4]), one(rng, (0, 512))
+    entries, part = pick_one(rng, SNAPSHOTS[:4]), pick_one(rng, (0, 512))
     return Setup(servers, quicker=8, snapshot_entries=entries, snapshot_part=part, routes_end=rng.below(2) == 0)
 
 
 def generate_random_options(rng: Rng) -> Plan:
     """Generate a fault-free plan whose streams, consumers and headers use any options that the API accepts."""
-    setup, heal_ms = _generate_setup(rng, one(rng, (1, 1, 3))), BEGIN_MS + 4_000
+    setup, heal_ms = _generate_setup(rng, pick_one(rng, (1, 1, 3))), BEGIN_MS + 4_000
     # A standalone server is cheap to simulate, so it gets more streams.
     names = ("V1", "V2", "V3")[: 3 if setup.servers == 1 else 1]
     actions = [_generate_varied_client(rng, name, setup.servers, {}) for name in names]
     if rng.below(3) == 0:
-        kind = one(rng, ("mirror", "sources"))
+        kind = pick_one(rng, ("mirror", "sources"))
         source = _generate_source(rng, kind, names[0], options.SOURCE_OPTIONS)
         actions.append(_generate_varied_client(rng, "W1", setup.servers, _mirror_or_sources_config(kind, [source])))
         if "consumer" in source:
@@ -95,7 +95,9 @@ def _generate_source(rng: Rng, kind: str, origin: str, choices: tuple[Config, ..
 
 def _generate_varied_client(rng: Rng, name: str, servers: int, base: Config) -> Vary:
     """Generate a client with its own stream, consumers, headers and requests."""
-    action = Vary(BEGIN_MS, name.lower(), _STEPS, one(rng, (20, 50, 70)), name, one(rng, (min(3, servers),) * 3 + (1,)))
+    action = Vary(
+        BEGIN_MS, name.lower(), _STEPS, pick_one(rng, (20, 50, 70)), name, pick_one(rng, (min(3, servers),) * 3 + (1,))
+    )
 
     def accepts(config: Config) -> bool:
         return accepted_stream_config(replace(action, config=config).whole_config()) is not None
@@ -106,7 +108,7 @@ def _generate_varied_client(rng: Rng, name: str, servers: int, base: Config) -> 
     consumers = tuple(_generate_consumer(rng, stream, f"v{number}") for number in range(rng.below(3)))
     action = replace(action, consumers=consumers, headers=options.random_header_sets(rng, stream))
     requests = tuple(_generate_request(rng, action, stream) for _ in range(rng.below(5)))
-    return replace(action, requests=requests, keys=one(rng, (1, 3, 3, 7)), padding=one(rng, (0, 10, 300)))
+    return replace(action, requests=requests, keys=pick_one(rng, (1, 3, 3, 7)), padding=pick_one(rng, (0, 10, 300)))
 
 
 def _generate_consumer(rng: Rng, stream: StreamConfig, name: str) -> Config:
@@ -121,7 +123,7 @@ def _generate_request(rng: Rng, action: Vary, stream: StreamConfig) -> Request:
     """Generate an API request that changes a stream or one of its consumers."""
     name, seq = action.stream, max(stream.first_seq, 1) + rng.below(_STEPS // 2)
     if action.consumers and rng.below(2):
-        return _generate_consumer_request(rng, one(rng, action.consumers), stream, seq)
+        return _generate_consumer_request(rng, pick_one(rng, action.consumers), stream, seq)
     if rng.below(2):
         whole = action.whole_config()
         if "mirror" in whole and rng.below(3) == 0:
@@ -134,7 +136,7 @@ def _generate_request(rng: Rng, action: Vary, stream: StreamConfig) -> Request:
     subject = f"{name.lower()}.{rng.below(2)}"
     purges: tuple[Config, ...] = {}, {"filter": subject}, {"seq": seq}, {"keep": 2}, {"filter": subject, "keep": 1}
     deletion: Config = {"seq": seq, "no_erase": rng.below(2) == 0}
-    return one(rng, ((f"STREAM.PURGE.{name}", one(rng, purges)), (f"STREAM.MSG.DELETE.{name}", deletion)))
+    return pick_one(rng, ((f"STREAM.PURGE.{name}", pick_one(rng, purges)), (f"STREAM.MSG.DELETE.{name}", deletion)))
 
 
 def _generate_consumer_request(rng: Rng, config: Config, stream: StreamConfig, seq: int) -> Request:
@@ -146,36 +148,38 @@ def _generate_consumer_request(rng: Rng, config: Config, stream: StreamConfig, s
     update: Request = f"CONSUMER.CREATE.{name}", {"stream_name": stream.name, "config": new}
     others: tuple[Request, ...] = (
         (f"CONSUMER.PAUSE.{name}", {"pause_until": f"2026-01-01T00:00:0{rng.between(2, 7)}Z"}),
-        (f"CONSUMER.RESET.{name}", one(rng, ({}, {"seq": seq}))),
+        (f"CONSUMER.RESET.{name}", pick_one(rng, ({}, {"seq": seq}))),
         (f"CONSUMER.UNPIN.{name}", {"group": "g"}),
         (f"CONSUMER.DELETE.{name}", {}),
     )
-    return update if rng.below(2) else one(rng, others)
+    return update if rng.below(2) else pick_one(rng, others)
 
 
 def _generate_sourcing_plan(rng: Rng) -> Plan:
     """Generate a plan that mirrors or sources streams of any retention policy, with time to catch up."""
-    setup, heal_ms = _generate_setup(rng, one(rng, (1, 3, 3, 3, 3))), BEGIN_MS + 5_000
+    setup, heal_ms = _generate_setup(rng, pick_one(rng, (1, 3, 3, 3, 3))), BEGIN_MS + 5_000
     replicas = (1, min(3, setup.servers), min(3, setup.servers))
-    names = ("S1", "S2")[: one(rng, (1, 1, 1, 2))]
+    names = ("S1", "S2")[: pick_one(rng, (1, 1, 1, 2))]
     actions: list[Action] = []
     for name in names:
         config: Config = (
             random_stream_config(rng)
             if rng.below(4) == 0
-            else {"retention": one(rng, ("limits", "workqueue", "interest"))}
+            else {"retention": pick_one(rng, ("limits", "workqueue", "interest"))}
         )
-        actions.append(AddStream(BEGIN_MS, name, one(rng, replicas), config=config))
+        actions.append(AddStream(BEGIN_MS, name, pick_one(rng, replicas), config=config))
     # The first copy that acknowledges a work queue's message removes it, so a work queue gets only one copy.
     has_queue = any(isinstance(each, AddStream) and each.config.get("retention") == "workqueue" for each in actions)
     for kind in shuffled(rng, ("mirror", "sources"))[: 1 if has_queue else 2]:
         sources = [_generate_source(rng, kind, name, options.CHECKED_SOURCE_OPTIONS) for name in names]
-        copy = AddStream(BEGIN_MS, kind.upper(), one(rng, replicas), config=_mirror_or_sources_config(kind, sources))
+        copy = AddStream(
+            BEGIN_MS, kind.upper(), pick_one(rng, replicas), config=_mirror_or_sources_config(kind, sources)
+        )
         actions.append(replace(copy, mirror=names[0]) if kind == "mirror" else replace(copy, sources=names))
     # The first three publishers connect to different servers, so one of them can reach a leader that is partitioned.
     # They finish early, because a copy acknowledges a few messages only after its origin has been idle for a second.
     for number, (token, at_ms) in enumerate((("a", 0), ("a", 0), ("b", 0), ("a", heal_ms - 500)), start=1):
-        name, ids = one(rng, (names[0], *names)), one(rng, (Ids.OWN, Ids.NONE))
+        name, ids = pick_one(rng, (names[0], *names)), pick_one(rng, (Ids.OWN, Ids.NONE))
         actions.append(Publish(at_ms, f"p{number}", 14, 70, ids, stream=name, subject=f"{name.lower()}.{token}"))
     at = rng.between(BEGIN_MS, heal_ms)
     consumer = (
@@ -190,7 +194,7 @@ def _generate_sourcing_plan(rng: Rng) -> Plan:
         (DeleteMessages(at, random_size(rng, 40), 3, 2, "S1"),),
     )
     end_ms = heal_ms + _ELECTED_MS + RESUME_NS // MILLISECOND
-    return _add_sourcing_fault(rng, Plan(heal_ms, end_ms, (), (*actions, *one(rng, extras)), setup))
+    return _add_sourcing_fault(rng, Plan(heal_ms, end_ms, (), (*actions, *pick_one(rng, extras)), setup))
 
 
 def _add_sourcing_fault(rng: Rng, plan: Plan) -> Plan:
@@ -202,7 +206,7 @@ def _add_sourcing_fault(rng: Rng, plan: Plan) -> Plan:
     if origin.replicas > 1:
         return with_entries_in_flight(rng, plan, _READY_MS)
     # The copy's leader still receives messages if the origin's only replica is on the same server.
-    server = one(rng, setup.server_names)
+    server = pick_one(rng, setup.server_names)
     joining = [server_name(number) for number in range(setup.servers + 1, _TAGGED + 1)]
     setup = replace(setup, tags=dict.fromkeys((server, *joining), (options.TAG,)))
     origin = replace(origin, config=origin.config | {"placement": {"tags": [options.TAG]}})

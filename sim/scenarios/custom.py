@@ -23,7 +23,7 @@ from sim.checkers.verdict import Verdict
 from sim.plans.plan import Plan
 from sim.scenarios.run_checks import CustomChecker
 from sim.scenarios.scenario import Scenario
-from sim.wording import listed
+from sim.wording import join_with_and
 
 _NAME: Final = re.compile(r"(?P<file>.+\.py)(?::(?P<name>.*))?", re.DOTALL)
 
@@ -67,8 +67,8 @@ def load_scenario(name: str) -> Scenario:
     if not there:
         raise BadScenarioError(f"{path} defines no scenario; assign a sim.Scenario to a top-level name")
     if not found["name"]:
-        raise BadScenarioError(f"specify a scenario in {path}; it defines {listed(there)}")
-    raise BadScenarioError(f"{path} has no scenario {found['name']!r}; it defines {listed(there)}")
+        raise BadScenarioError(f"specify a scenario in {path}; it defines {join_with_and(there)}")
+    raise BadScenarioError(f"{path} has no scenario {found['name']!r}; it defines {join_with_and(there)}")
 
 
 def _is_application(value: object, module: ModuleType) -> bool:

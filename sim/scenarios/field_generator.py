@@ -42,7 +42,7 @@ class Scope:
 FieldGenerator: TypeAlias = Callable[[Rng, Scope], object]
 
 
-def one(rng: Rng, choices: Sequence[T]) -> T:
+def pick_one(rng: Rng, choices: Sequence[T]) -> T:
     """Return a random element of ``choices``."""
     return choices[rng.below(len(choices))]
 
@@ -50,7 +50,7 @@ def one(rng: Rng, choices: Sequence[T]) -> T:
 def random_subset(rng: Rng, choices: Sequence[T]) -> tuple[T, ...]:
     """Return a random non-empty subset of ``choices``, in the original order."""
     chosen = tuple(each for each in choices if rng.below(2))
-    return chosen or (one(rng, choices),)
+    return chosen or (pick_one(rng, choices),)
 
 
 def shuffled(rng: Rng, choices: Sequence[T]) -> tuple[T, ...]:
@@ -68,13 +68,13 @@ def random_size(rng: Rng, most: int) -> int:
 
 def time_soon_after_fault(rng: Rng, earlier: Sequence[Fault]) -> int:
     """Return a random time just after a recent fault starts or ends, while servers are still reacting to it."""
-    before = one(rng, earlier[-3:])
-    return before.at_ms + one(rng, (0, before.lasting_ms, before.lasting_ms)) + random_size(rng, 400) - 1
+    before = pick_one(rng, earlier[-3:])
+    return before.at_ms + pick_one(rng, (0, before.lasting_ms, before.lasting_ms)) + random_size(rng, 400) - 1
 
 
 def repeat_recent_fault(rng: Rng, earlier: Sequence[Fault]) -> Fault:
     """Repeat a recent fault just after it ends, to interrupt the cluster's recovery."""
-    before = one(rng, earlier[-3:])
+    before = pick_one(rng, earlier[-3:])
     return msgspec.structs.replace(before, at_ms=before.at_ms + before.lasting_ms + random_size(rng, 400))
 
 
@@ -92,12 +92,12 @@ _THEMES: Final = {
 
 def vectors(rng: Rng, most: int) -> tuple[str, ...]:
     """Return random prefix patterns that select conformance vectors."""
-    areas = [one(rng, ("streams", "streams", "consumers", "consumers", "recovery", *_THEMES)) for _ in range(most)]
-    return tuple(dict.fromkeys(f"{area}/{one(rng, _THEMES[area])}*" for area in areas))
+    areas = [pick_one(rng, ("streams", "streams", "consumers", "consumers", "recovery", *_THEMES)) for _ in range(most)]
+    return tuple(dict.fromkeys(f"{area}/{pick_one(rng, _THEMES[area])}*" for area in areas))
 
 
 def _choice_generator(*choices: object) -> FieldGenerator:
-    return lambda rng, _scope: one(rng, choices)
+    return lambda rng, _scope: pick_one(rng, choices)
 
 
 def _size_generator(most: int, least: int = 0) -> FieldGenerator:
@@ -105,28 +105,28 @@ def _size_generator(most: int, least: int = 0) -> FieldGenerator:
 
 
 def _choose_target(rng: Rng, scope: Scope) -> str:
-    return one(rng, (LEADER, *scope.servers, *scope.joining))
+    return pick_one(rng, (LEADER, *scope.servers, *scope.joining))
 
 
 def _choose_targets(rng: Rng, scope: Scope) -> tuple[str, ...]:
     servers = scope.servers + scope.joining
-    return one(rng, ((LEADER,), servers, random_subset(rng, servers)))
+    return pick_one(rng, ((LEADER,), servers, random_subset(rng, servers)))
 
 
 _KNOWN: Final[Mapping[str, FieldGenerator]] = {
     "at_ms": lambda rng, scope: rng.between(scope.from_ms, scope.until_ms),
-    "lasting_ms": lambda rng, _scope: one(rng, (50 + random_size(rng, 4_000), rng.between(*ELECTION_MS))),
+    "lasting_ms": lambda rng, _scope: pick_one(rng, (50 + random_size(rng, 4_000), rng.between(*ELECTION_MS))),
     "target": _choose_target,
     "targets": _choose_targets,
     "isolated": _choose_targets,
-    "server": lambda rng, scope: one(rng, scope.servers + scope.joining),
-    "to": lambda rng, scope: one(rng, ("", one(rng, scope.servers + scope.joining))),
+    "server": lambda rng, scope: pick_one(rng, scope.servers + scope.joining),
+    "to": lambda rng, scope: pick_one(rng, ("", pick_one(rng, scope.servers + scope.joining))),
     "members": lambda rng, scope: random_subset(rng, scope.servers),
     "order": lambda rng, scope: shuffled(rng, scope.servers),
     "back": lambda rng, scope: shuffled(rng, scope.servers),
-    "client": lambda rng, scope: one(rng, scope.clients),
-    "stream": lambda rng, scope: one(rng, scope.streams),
-    "writes": lambda rng, _scope: random_size(rng, one(rng, (4, 60))),
+    "client": lambda rng, scope: pick_one(rng, scope.clients),
+    "stream": lambda rng, scope: pick_one(rng, scope.streams),
+    "writes": lambda rng, _scope: random_size(rng, pick_one(rng, (4, 60))),
     "fate": _choice_generator(*Fate, Fate.TORN),
     "by_ms": lambda rng, _scope: rng.between(-5_000, 5_000),
     "drift_ppm": lambda rng, _scope: rng.between(-300_000, 300_000),
@@ -146,7 +146,7 @@ _KNOWN: Final[Mapping[str, FieldGenerator]] = {
     "max_bytes": _size_generator(50_000, 500),
     "max_streams": _choice_generator(0, 0, 1, 2),
     "max_consumers": _choice_generator(0, 0, 1, 2),
-    "off": lambda rng, scope: one(rng, ((), (), random_subset(rng, scope.servers))),
+    "off": lambda rng, scope: pick_one(rng, ((), (), random_subset(rng, scope.servers))),
     "tags": _choice_generator((), (), ("!jetstream",), ("new",)),
     "sync_interval_ms": _choice_generator(0, 20, 500),
     "every_ms": _choice_generator(5, 20, 20, 50, 50, 200),
@@ -185,10 +185,10 @@ def generate_instance(rng: Rng, kind: type[S], scope: Scope, **given: object) ->
     """
     values = dict(given)
     if kind is HandOver:
-        led = one(rng, ("", one(rng, scope.streams), one(rng, scope.consumers or ("",))))
+        led = pick_one(rng, ("", pick_one(rng, scope.streams), pick_one(rng, scope.consumers or ("",))))
         values["stream"], _, values["consumer"] = led.partition("/")
     elif "consumer" in kind.__struct_fields__ and "consumer" not in given:
-        values["stream"], _, values["consumer"] = one(rng, scope.consumers or ("/",)).partition("/")
+        values["stream"], _, values["consumer"] = pick_one(rng, scope.consumers or ("/",)).partition("/")
         if not values["consumer"]:
             raise CannotGenerateError(kind.__name__)
     for field in msgspec.structs.fields(kind):
@@ -199,7 +199,7 @@ def generate_instance(rng: Rng, kind: type[S], scope: Scope, **given: object) ->
 
 def regenerate_one_field(rng: Rng, step: S, scope: Scope) -> S:
     """Return a copy of a fault or action with a new random value in one field."""
-    field = one(rng, msgspec.structs.fields(type(step)))
+    field = pick_one(rng, msgspec.structs.fields(type(step)))
     if field.name in {"client", "consumer", "consumers", "stream", "subject", "ids"}:
         return step
     return msgspec.structs.replace(step, **{field.name: _generate_field_value(rng, field, scope)})
@@ -210,7 +210,7 @@ def _generate_field_value(rng: Rng, field: msgspec.structs.FieldInfo, scope: Sco
         return _KNOWN[field.name](rng, scope)
     kind = get_args(field.type)[0] if get_origin(field.type) is Annotated else field.type
     if isinstance(kind, type) and issubclass(kind, Enum):
-        return one(rng, tuple(kind))
+        return pick_one(rng, tuple(kind))
     if kind is bool:
         return rng.below(2) == 0
     if field.required:

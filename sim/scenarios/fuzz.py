@@ -33,14 +33,14 @@ from sim.plans.actions import Action, AddConsumer, AddStream, Ask, Converse, End
 from sim.plans.plan import Plan
 from sim.scenarios import configurations, outages
 from sim.scenarios.exemptions import BEYOND_REPAIR, STANDALONE
-from sim.scenarios.field_generator import generate_instance, one, random_size, random_subset, vectors
+from sim.scenarios.field_generator import generate_instance, pick_one, random_size, random_subset, vectors
 from sim.scenarios.plan_generator import (
     BEGIN_MS,
     FAULT_FREE_MS,
     SNAPSHOTS,
     add_stream,
-    backup,
     generate,
+    generate_backup_action,
     generate_fault_free,
     random_script,
     scope_of,
@@ -209,9 +209,9 @@ def single_vector_plan(vector: str, servers: int) -> Plan:
 def _generate_admin_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
     """Generate a plan with random server tags, request rate, account limits and faults."""
     del servers
-    count, every_ms = one(rng, (1, 3, 3, 4, 4, 5)), one(rng, (3, 20, 100))
+    count, every_ms = pick_one(rng, (1, 3, 3, 4, 4, 5)), pick_one(rng, (3, 20, 100))
     tags = {server_name(number): random_subset(rng, TAGS) for number in range(1, count + 1)}
-    setup = Setup(count, quicker=8, snapshot_entries=one(rng, SNAPSHOTS), routes_end=rng.below(2) == 0, tags=tags)
+    setup = Setup(count, quicker=8, snapshot_entries=pick_one(rng, SNAPSHOTS), routes_end=rng.below(2) == 0, tags=tags)
     heal_ms = BEGIN_MS + _ROUNDS * max(every_ms, 20)
     try_ms = heal_ms + _STABLE_MS
     asking = Meddle(BEGIN_MS, "x1", _ROUNDS, try_ms, every_ms, rng.below(1 << 32))
@@ -230,8 +230,8 @@ def _generate_damage_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
     scope = dataclasses.replace(scope_of(plan), from_ms=BEGIN_MS + _PASSING_MS)
     faults: list[Fault] = []
     for _ in range(random_size(rng, 4)):
-        lasting = {"lasting_ms": rng.between(50, 500), "target": one(rng, scope.servers)}
-        faults.append(generate_instance(rng, one(rng, _DAMAGES), scope, **lasting))
+        lasting = {"lasting_ms": rng.between(50, 500), "target": pick_one(rng, scope.servers)}
+        faults.append(generate_instance(rng, pick_one(rng, _DAMAGES), scope, **lasting))
         if rng.below(2):
             faults.append(generate_instance(rng, Kill, scope, **lasting))
     # A majority of the servers fails permanently, so an operator must force the survivors to continue.
@@ -249,13 +249,13 @@ def _generate_script_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
     from sim.clients.scripts import kinds  # noqa: PLC0415 - generating all cases takes seconds
 
     del servers
-    count, entries = one(rng, (1, 1, 1, 3)), one(rng, (3, 10))
+    count, entries = pick_one(rng, (1, 1, 1, 3)), pick_one(rng, (3, 10))
     setup = _setup_for_scripts(count, entries)
-    restarts = one(rng, (0, 0, 1, 3)) if count == 1 else rng.below(3)
-    names = [one(rng, one(rng, kinds())) for _ in range(_CASES // count)]
+    restarts = pick_one(rng, (0, 0, 1, 3)) if count == 1 else rng.below(3)
+    names = [pick_one(rng, pick_one(rng, kinds())) for _ in range(_CASES // count)]
     names += [random_script(rng) for _ in range(_TRACES // count)]
-    replicas = one(rng, (1, count, count))
-    ending = one(rng, tuple(Ending) if replicas > 1 else (Ending.KILL, Ending.POWER))
+    replicas = pick_one(rng, (1, count, count))
+    ending = pick_one(rng, tuple(Ending) if replicas > 1 else (Ending.KILL, Ending.POWER))
     playing = Play(FAULT_FREE_MS, "x1", (), replicas, restarts, ending if restarts else Ending.KILL)
     return with_scripts(Plan(1, 2, (), (playing,), setup), tuple(names))
 
@@ -263,7 +263,7 @@ def _generate_script_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
 def _generate_vector_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
     """Generate a plan with a random cluster size and random vectors, some of which restart the servers."""
     del servers
-    setup = Setup(servers=one(rng, (1, 1, 3)), quicker=8, snapshot_entries=one(rng, (10, 50, 200)))
+    setup = Setup(servers=pick_one(rng, (1, 1, 3)), quicker=8, snapshot_entries=pick_one(rng, (10, 50, 200)))
     stream = add_stream(rng, "S1", setup.servers)
     stream = replace(stream, config=stream.config | {"storage": "file"})  # A killed server would lose a memory stream.
     work = (
@@ -272,7 +272,7 @@ def _generate_vector_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
         Pull(BEGIN_MS, "q1", stream="S1", consumer="c"),
     )
     passing = AddStream(BEGIN_MS, "S2", 1), Ask(BEGIN_MS + _PASSING_MS, "STREAM.DELETE.S2")
-    asked = backup(rng, FAULT_FREE_MS, consumers=True), Converse(FAULT_FREE_MS, "x2", vectors(rng, 4))
+    asked = generate_backup_action(rng, FAULT_FREE_MS, consumers=True), Converse(FAULT_FREE_MS, "x2", vectors(rng, 4))
     return Plan(1, _LAST_MS, (), (stream, *work, *passing, *asked), setup)
 
 

@@ -20,7 +20,7 @@ from sim.histories.history import History
 from sim.leafnodes.deployment import LeafDeployment
 from sim.plans.plan import Plan, check
 from sim.scenarios.scenario import Scenario, deploy
-from sim.wording import listed
+from sim.wording import join_with_and
 from sim.world.releases import Release
 from sim.world.setup import Setup
 from sim.world.world import World
@@ -79,7 +79,7 @@ def ignored_settings(scenario: Scenario, plan: Plan) -> list[str]:
                 f"{_names_with_verb(names)} no effect on a refjs cluster, which always fsyncs; try --profile nats-2.15"
             )
     if unknown := sorted(setup.tags.keys() - set(plan.server_names)):
-        notes.append(f"`setup.tags` names servers that do not exist: {listed(unknown)}")
+        notes.append(f"`setup.tags` names servers that do not exist: {join_with_and(unknown)}")
     return notes
 
 
@@ -102,4 +102,4 @@ def _find_ignored_settings(plan: Plan, unsupported: _Unsupported) -> Iterator[st
 
 
 def _names_with_verb(names: list[str]) -> str:
-    return f"{listed(names)} {'has' if len(names) == 1 else 'have'}"
+    return f"{join_with_and(names)} {'has' if len(names) == 1 else 'have'}"

@@ -42,7 +42,7 @@ from sim.plans.actions import (
     Work,
 )
 from sim.plans.plan import Plan
-from sim.scenarios.field_generator import Scope, generate_instance, one, random_size, shuffled
+from sim.scenarios.field_generator import Scope, generate_instance, pick_one, random_size, shuffled
 from sim.scenarios.scenario import Scenario
 from sim.scenarios.survivable_faults import assess_survivability
 from sim.world.setup import Setup, server_name
@@ -105,18 +105,18 @@ def _generate_replacement_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
     While servers are being replaced, the plan may also change leaders and make the first new server fail.
     """
     at, new = rng.between(12_000, 16_000), server_name(len(servers) + 1)
-    faults: list[Fault] = [Replace(at, rng.between(500, 12_000), one(rng, (LEADER, *servers)), rng.below(12_000))]
+    faults: list[Fault] = [Replace(at, rng.between(500, 12_000), pick_one(rng, (LEADER, *servers)), rng.below(12_000))]
     if rng.below(3) == 0:
         faults = [Decommission(at + 8_000 * number, 20_000, name) for number, name in enumerate(servers)]
     for _ in range(rng.below(5)):
-        when, lasting, server = at + rng.below(16_000), rng.between(500, 6_000), one(rng, (LEADER, new, *servers))
+        when, lasting, server = at + rng.below(16_000), rng.between(500, 6_000), pick_one(rng, (LEADER, new, *servers))
         kinds: tuple[Fault, ...] = (
             Kill(when, lasting, server),
             Partition(when, lasting, (server,)),
             HandOver(when, 0),
-            Move(when, rng.below(50), one(rng, ("ORDERS", "KEYS")), server, cancel=rng.below(2) == 0),
+            Move(when, rng.below(50), pick_one(rng, ("ORDERS", "KEYS")), server, cancel=rng.below(2) == 0),
         )
-        faults.append(one(rng, kinds))
+        faults.append(pick_one(rng, kinds))
     return Plan(_HEAL_MS, _END_MS, tuple(faults))
 
 
@@ -157,10 +157,10 @@ def with_operator_actions(rng: Rng, plan: Plan, scope_of: Callable[[Plan], Scope
     """Extend a fault-free plan with operator actions that change servers, stream placement and limits."""
     setup = plan.setup or Setup()
     if setup.servers == 1:
-        return _with_extra_fault(plan, generate_instance(rng, one(rng, _OF_ONE), scope_of(plan)))
+        return _with_extra_fault(plan, generate_instance(rng, pick_one(rng, _OF_ONE), scope_of(plan)))
     plan = _with_r1_consumers(rng, plan)
     for _ in range(random_size(rng, 4)):
-        more = _with_extra_fault(plan, generate_instance(rng, one(rng, _KINDS), scope_of(plan)))
+        more = _with_extra_fault(plan, generate_instance(rng, pick_one(rng, _KINDS), scope_of(plan)))
         if can_run_operator_actions(more) and assess_survivability(more, setup).survivable:
             plan = more
     return _with_placement(rng, plan, scope_of(plan)) if len(plan.server_names) > _REPLICAS else plan
@@ -187,10 +187,10 @@ def _with_r1_consumers(rng: Rng, plan: Plan) -> Plan:
 
 def _with_placement(rng: Rng, plan: Plan, scope: Scope) -> Plan:
     """Add peer removals to the plan. If the initial cluster is large enough, also place streams by tag."""
-    setup, stream = plan.setup or Setup(), one(rng, scope.streams)
+    setup, stream = plan.setup or Setup(), pick_one(rng, scope.streams)
     times = sorted(rng.between(scope.from_ms, scope.until_ms) for _ in range(2))
     added = [each for each in plan.clients or () if isinstance(each, AddStream) and each.stream == stream]
-    orders: list[Action] = [RemovePeer(at, one(rng, plan.server_names), stream) for at in times if rng.below(2)]
+    orders: list[Action] = [RemovePeer(at, pick_one(rng, plan.server_names), stream) for at in times if rng.below(2)]
     if setup.servers > _REPLICAS and all(each.replicas <= _REPLICAS for each in added) and rng.below(2):
         first, second, both, *others = shuffled(rng, setup.server_names)
         tags: dict[str, tuple[str, ...]] = {first: ("old",), second: ("old",), both: ("old", "new")}

@@ -21,7 +21,7 @@ from refjs.types.config import ConsumerConfig, StreamConfig
 from refjs.types.profile import DEFAULT
 from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND, SECOND
-from sim.scenarios.field_generator import one, shuffled
+from sim.scenarios.field_generator import pick_one, shuffled
 
 Config: TypeAlias = dict[str, object]
 Headers: TypeAlias = dict[str, str]
@@ -188,7 +188,7 @@ def merge_random_options(
     rng: Rng, base: Config, options: Sequence[Config], stream: str, accepts: Callable[[Config], bool]
 ) -> Config:
     """Merge a random number of ``options`` for a stream into ``base``, except those that ``accepts`` rejects."""
-    config, most = base, max(1, len(options) // one(rng, (3, 6, 12)))
+    config, most = base, max(1, len(options) // pick_one(rng, (3, 6, 12)))
     for option in shuffled(rng, options)[: rng.between(1, most + 1)]:
         more = config | msgspec.convert(named(option, stream), Config)
         if accepts(more):
@@ -231,5 +231,5 @@ def random_header_sets(rng: Rng, stream: StreamConfig) -> tuple[Headers, ...]:
     if stream.allow_msg_counter:  # A counter stream rejects a message without an increment.
         sets = [{"Nats-Incr": "+2"} | each for each in sets or [{}]]
     elif len(sets) > 1 and rng.below(2):
-        sets[0] = one(rng, sets) | sets[0]
+        sets[0] = pick_one(rng, sets) | sets[0]
     return msgspec.convert(named(sets, stream.name), tuple[Headers, ...])

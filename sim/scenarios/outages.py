@@ -10,7 +10,7 @@ from sim.checkers.availability import STEP_DOWN_NS
 from sim.faults import LEADER, Bridge, Clog, Fault, HandOver, Kill, Partition, Pause, PowerFailure
 from sim.plans.actions import AddConsumer, AddStream, Publish, Pull
 from sim.plans.plan import Plan
-from sim.scenarios.field_generator import one, random_size, shuffled
+from sim.scenarios.field_generator import pick_one, random_size, shuffled
 from sim.scenarios.plan_generator import BEGIN_MS, QUIET_MS, SNAPSHOTS
 from sim.world.setup import Setup
 
@@ -25,26 +25,28 @@ _ACK_WAIT_MS: Final = QUIET_MS // 4
 def generate(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
     """Generate a plan with one long outage, and sometimes a short fault that leaves another server lagging."""
     del servers
-    setup = Setup(one(rng, (3, 3, 3, 5)), quicker=8, snapshot_entries=one(rng, SNAPSHOTS), routes_end=rng.below(2) == 0)
+    setup = Setup(
+        pick_one(rng, (3, 3, 3, 5)), quicker=8, snapshot_entries=pick_one(rng, SNAPSHOTS), routes_end=rng.below(2) == 0
+    )
     at = BEGIN_MS + rng.between(1_500, 2_500)
     first, other, *rest = shuffled(rng, setup.server_names)
-    minority = (one(rng, (LEADER, LEADER, first)), *rest[2 : 2 + rng.below(2)])
+    minority = (pick_one(rng, (LEADER, LEADER, first)), *rest[2 : 2 + rng.below(2)])
     outage = _generate_outage(rng, at, minority)
     before: tuple[tuple[Fault, ...], ...] = (
         (),
         (Kill(at - 1_000, 1_000 + random_size(rng, 300) - 150, other),),
         (Partition(at - 1_200, 1_200, (other,)),),
-        (HandOver(at - rng.below(5), 0, "S1", to=one(rng, (first, other))),),
+        (HandOver(at - rng.below(5), 0, "S1", to=pick_one(rng, (first, other))),),
         (PowerFailure(at - 100, 100, setup.server_names),),
     )
     heal_ms = at + outage[0].lasting_ms
     clients = (
-        AddStream(BEGIN_MS, "S1", one(rng, (3, setup.servers))),
+        AddStream(BEGIN_MS, "S1", pick_one(rng, (3, setup.servers))),
         AddConsumer(BEGIN_MS, "S1", "c", {"ack_wait": _ACK_WAIT_MS * MILLISECOND}),
         Publish(0, "p1", 1_000, 400, stream="S1"),
         Pull(0, "q1", stream="S1", consumer="c"),
     )
-    return Plan(heal_ms, heal_ms + QUIET_MS, (*one(rng, before), *outage), clients, setup)
+    return Plan(heal_ms, heal_ms + QUIET_MS, (*pick_one(rng, before), *outage), clients, setup)
 
 
 def _generate_outage(rng: Rng, at: int, minority: tuple[str, ...]) -> tuple[Fault, ...]:
@@ -59,4 +61,4 @@ def _generate_outage(rng: Rng, at: int, minority: tuple[str, ...]) -> tuple[Faul
         tuple(Kill(at, _SERVING_MS, server) for server in minority),
         (PowerFailure(at, _SERVING_MS, minority),),
     )
-    return one(rng, outages)
+    return pick_one(rng, outages)

@@ -64,7 +64,7 @@ from sim.scenarios.field_generator import (
     CannotGenerateError,
     Scope,
     generate_instance,
-    one,
+    pick_one,
     random_size,
     repeat_recent_fault,
     shuffled,
@@ -138,13 +138,13 @@ _OF_ELECTIONS: Final = (Cue.CAMPAIGNS, Cue.VOTES, Cue.WINS, Cue.CUTS_ITS_LOG, Cu
 def generate_fault_free(rng: Rng) -> Plan:
     """Generate a plan with a random cluster and workload, but no faults."""
     setup = Setup(
-        servers=one(rng, (1, 1, 3, 3, 3, 3, 3, 5)),
+        servers=pick_one(rng, (1, 1, 3, 3, 3, 3, 3, 5)),
         quicker=8,
-        snapshot_entries=one(rng, SNAPSHOTS),
-        snapshot_part=one(rng, (0, 512, 4_096)),
+        snapshot_entries=pick_one(rng, SNAPSHOTS),
+        snapshot_part=pick_one(rng, (0, 512, 4_096)),
         routes_end=rng.below(2) == 0,
     )
-    heal_ms = BEGIN_MS + one(rng, (2_000, 4_000, 8_000))
+    heal_ms = BEGIN_MS + pick_one(rng, (2_000, 4_000, 8_000))
     return Plan(heal_ms, heal_ms + QUIET_MS, (), _generate_clients(rng, setup, heal_ms), setup)
 
 
@@ -168,11 +168,11 @@ def generate(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
     while rng.below(3) == 0:
         plan = with_ambush(rng, plan, BEGIN_MS)
     if rng.below(4) == 0:
-        about = vectors(rng, 1) if rng.below(3) == 0 else (one(rng, _FEATURES), one(rng, _FEATURES))
+        about = vectors(rng, 1) if rng.below(3) == 0 else (pick_one(rng, _FEATURES), pick_one(rng, _FEATURES))
         asked: tuple[Action, ...] = (Converse(heal_ms + FAULT_FREE_MS, "x0", about),)
         if not any(isinstance(action, Delete) and not action.consumer for action in clients):
             pushes = any(isinstance(action, AddConsumer) and action.consumer == _PUSHED for action in clients)
-            asked = backup(rng, heal_ms + FAULT_FREE_MS, consumers=not pushes), *asked
+            asked = generate_backup_action(rng, heal_ms + FAULT_FREE_MS, consumers=not pushes), *asked
         plan = replace(plan, end_ms=plan.end_ms + _TALK_MS, clients=(*clients, *asked))
     return plan
 
@@ -180,19 +180,22 @@ def generate(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
 def _generate_concurrent_plan(rng: Rng) -> Plan:
     """Generate a plan with concurrent in-flight publishes on every server and infrequent log compaction."""
     stream, heal_ms = _STREAMS[0], BEGIN_MS + 4_000
-    config: dict[str, object] = {"storage": one(rng, ("file", "memory"))}
+    config: dict[str, object] = {"storage": pick_one(rng, ("file", "memory"))}
     clients: tuple[Action, ...] = (
         AddStream(BEGIN_MS, stream, config=config),
-        *(Burst(0, f"b{number}", 25, one(rng, (100, 150)), rng.between(2, 5), stream=stream) for number in (1, 2, 3)),
+        *(
+            Burst(0, f"b{number}", 25, pick_one(rng, (100, 150)), rng.between(2, 5), stream=stream)
+            for number in (1, 2, 3)
+        ),
         *(Publish(0, f"p{n}", 60, 50, stream=stream, subject=f"{stream.lower()}.{_TOKENS[0]}") for n in (1, 2, 3)),
     )
     setup = Setup(quicker=8, snapshot_entries=SNAPSHOTS[-1], routes_end=rng.below(2) == 0)
     return Plan(heal_ms, heal_ms + QUIET_MS, (), clients, setup)
 
 
-def backup(rng: Rng, at_ms: int, *, consumers: bool) -> Backup:
+def generate_backup_action(rng: Rng, at_ms: int, *, consumers: bool) -> Backup:
     """Generate an action that backs up and restores the first stream."""
-    is_compressed, damaged = rng.below(2) == 0, one(rng, (0, 0, 2))
+    is_compressed, damaged = rng.below(2) == 0, pick_one(rng, (0, 0, 2))
     return Backup(at_ms, "x1", _STREAMS[0], consumers=consumers, compressed=is_compressed, damaged=damaged)
 
 
@@ -200,7 +203,7 @@ def random_script(rng: Rng) -> str:
     """Return the name of a new random trace, or sometimes of a stored one that has recorded responses."""
     if rng.below(3):
         return f"random/{rng.below(1 << 32)}"
-    return f"recorded/{one(rng, ('streams', 'consumers'))}/{rng.below(RECORDED_TRACES)}"
+    return f"recorded/{pick_one(rng, ('streams', 'consumers'))}/{rng.below(RECORDED_TRACES)}"
 
 
 def scope_of(plan: Plan) -> Scope:
@@ -235,7 +238,7 @@ def _generate_next_fault(rng: Rng, plan: Plan) -> Fault:
     if way == 0:
         return repeat_recent_fault(rng, plan.faults)
     timing = {"at_ms": time_soon_after_fault(rng, plan.faults)} if way in {1, 2} else {}
-    fault: Fault = generate_instance(rng, one(rng, _FAULTS), scope_of(plan), **timing)
+    fault: Fault = generate_instance(rng, pick_one(rng, _FAULTS), scope_of(plan), **timing)
     return fault
 
 
@@ -249,7 +252,7 @@ def with_changing_leaders(rng: Rng, plan: Plan) -> Plan:
         lasting = rng.between(*ELECTION_MS)
         cut_off = Partition(at, lasting), Partition(at, lasting, heard=True)
         ways: tuple[Fault, ...] = (*cut_off, Pause(at, lasting), StepDown(at, 300, 100))
-        faults.append(one(rng, ways))
+        faults.append(pick_one(rng, ways))
         at += faults[-1].lasting_ms + random_size(rng, 500)
     return replace(plan, faults=tuple(faults))
 
@@ -257,24 +260,24 @@ def with_changing_leaders(rng: Rng, plan: Plan) -> Plan:
 def with_flapping_partition(rng: Rng, plan: Plan, from_ms: int) -> Plan:
     """Add repeated partitions that interrupt one server each time it starts to catch up."""
     setup = plan.setup or Setup()
-    server, trip_ms = one(rng, setup.server_names), 2 * setup.latency_ns // MILLISECOND
+    server, trip_ms = pick_one(rng, setup.server_names), 2 * setup.latency_ns // MILLISECOND
     faults, at = list(plan.faults), from_ms + rng.between(100, 1_000)
     while at < plan.heal_ms:
         faults.append(Partition(at, rng.between(200, 1_200), (server,)))
-        at += faults[-1].lasting_ms + rng.between(1, 8 * trip_ms) + one(rng, (0, rng.below(_BEAT_MS)))
+        at += faults[-1].lasting_ms + rng.between(1, 8 * trip_ms) + pick_one(rng, (0, rng.below(_BEAT_MS)))
     return replace(plan, faults=tuple(faults))
 
 
 def _with_blackout(rng: Rng, plan: Plan) -> Plan:
     """Add a cluster-wide power failure that occurs while a disk is slow or soon after a disk is lost."""
     servers = (plan.setup or Setup()).server_names
-    at, server = rng.between(BEGIN_MS + 300, plan.heal_ms - 100), one(rng, servers)
+    at, server = rng.between(BEGIN_MS + 300, plan.heal_ms - 100), pick_one(rng, servers)
     before = (
         SlowDisk(at - 300, 1_000, server, random_size(rng, 1_000)),
         LostDisk(at - 300, rng.between(50, 300), server),
     )
-    cut = PowerFailure(at, rng.between(50, 1_000), servers, one(rng, tuple(Fate)))
-    for first in (one(rng, before), before[0]):
+    cut = PowerFailure(at, rng.between(50, 1_000), servers, pick_one(rng, tuple(Fate)))
+    for first in (pick_one(rng, before), before[0]):
         more = replace(plan, faults=(*plan.faults, first, cut))
         if is_feasible_and_survivable(more):
             return more
@@ -284,9 +287,9 @@ def _with_blackout(rng: Rng, plan: Plan) -> Plan:
 def with_ambush(rng: Rng, plan: Plan, from_ms: int) -> Plan:
     """Add an event-triggered fault (``Ambush``) to the plan, along with faults that provoke the event."""
     setup = plan.setup or Setup()
-    cue = one(rng, _OF_DISKS if setup.servers == 1 else (*Cue, *_OF_SNAPSHOTS, Cue.REFILLS_ITS_LOG, Cue.SYNCS))
+    cue = pick_one(rng, _OF_DISKS if setup.servers == 1 else (*Cue, *_OF_SNAPSHOTS, Cue.REFILLS_ITS_LOG, Cue.SYNCS))
     at = rng.between(from_ms + 100, max(from_ms + 100, plan.heal_ms - 2_000))
-    blow = Blow.POWER_FAILURE if setup.servers == 1 else one(rng, (*Blow, Blow.POWER_FAILURE))
+    blow = Blow.POWER_FAILURE if setup.servers == 1 else pick_one(rng, (*Blow, Blow.POWER_FAILURE))
     ambush = generate_instance(
         rng,
         Ambush,
@@ -295,25 +298,25 @@ def with_ambush(rng: Rng, plan: Plan, from_ms: int) -> Plan:
         lasting_ms=plan.heal_ms - at,
         cue=cue,
         blow=blow,
-        victim=one(rng, (Victim.ITSELF, Victim.ITSELF, Victim.LEADER, *Victim)),
-        down_ms=one(rng, (random_size(rng, 100), rng.between(100, ELECTION_MS[1]))),
-        writes=one(rng, (0, random_size(rng, 8))) if blow is Blow.POWER_FAILURE else 0,
+        victim=pick_one(rng, (Victim.ITSELF, Victim.ITSELF, Victim.LEADER, *Victim)),
+        down_ms=pick_one(rng, (random_size(rng, 100), rng.between(100, ELECTION_MS[1]))),
+        writes=pick_one(rng, (0, random_size(rng, 8))) if blow is Blow.POWER_FAILURE else 0,
     )
     slow = [SlowDisk(at, ambush.lasting_ms, name, random_size(rng, 100)) for name in setup.server_names]
     faults = (*_provoke_cue(rng, cue, at, setup.server_names), ambush, *(slow if rng.below(4) == 0 else ()))
     if cue in (*_OF_SNAPSHOTS, Cue.COMPACTS_ITS_LOG):
-        setup = replace(setup, snapshot_entries=one(rng, SNAPSHOTS[:3]), snapshot_part=one(rng, (128, 512)))
+        setup = replace(setup, snapshot_entries=pick_one(rng, SNAPSHOTS[:3]), snapshot_part=pick_one(rng, (128, 512)))
     more = replace(plan, faults=(*plan.faults, *faults), setup=setup)
     return more if is_feasible_and_survivable(more) else plan
 
 
 def _provoke_cue(rng: Rng, cue: Cue, at: int, servers: tuple[str, ...]) -> tuple[Fault, ...]:
     """Generate faults that provoke the event ``cue``, unless the event occurs in normal operation."""
-    server, away = one(rng, servers), rng.between(*ELECTION_MS)
+    server, away = pick_one(rng, servers), rng.between(*ELECTION_MS)
     lags: tuple[Fault, ...] = Partition(at, away, (server,)), Kill(at, away, server), LostDisk(at, 100, server)
     falls: tuple[Fault, ...] = Partition(at, away), Partition(at, away), Kill(at, away)
     if cue in _OF_SNAPSHOTS + _OF_ELECTIONS:
-        return (one(rng, lags if cue in _OF_SNAPSHOTS else falls),)
+        return (pick_one(rng, lags if cue in _OF_SNAPSHOTS else falls),)
     baits: dict[Cue, Fault] = {
         Cue.STARTS: Kill(at + 1, random_size(rng, 100), server),
         Cue.TRUNCATES_A_FILE: PowerFailure(at, 100, servers, Fate.TORN, random_size(rng, 8)),
@@ -346,20 +349,20 @@ def with_random_action(rng: Rng, plan: Plan) -> Plan:
 def _generate_action(rng: Rng, plan: Plan, name: str) -> Action:
     """Generate an action of a random type, using ``name`` if the action needs a client."""
     scope = scope_of(plan)
-    kind = one(rng, (*_OTHERS, Publish, Publish, Pull))
-    stream = one(rng, scope.streams)
+    kind = pick_one(rng, (*_OTHERS, Publish, Publish, Pull))
+    stream = pick_one(rng, scope.streams)
     config = _stream_config_of(plan, stream)
     if kind is Publish:
         return _schedule_duplicates(rng, publish(rng, scope, name, stream), config)
     given: dict[str, object] = {}
     if "client" in kind.__struct_fields__:
-        given |= {"client": name, "at_ms": one(rng, (0, 0, rng.between(0, scope.until_ms)))}
+        given |= {"client": name, "at_ms": pick_one(rng, (0, 0, rng.between(0, scope.until_ms)))}
     if "consumer" not in kind.__struct_fields__:
         given["stream"] = stream
     if kind is Inspect:
-        given["every_ms"] = one(rng, (200, 1_000))
+        given["every_ms"] = pick_one(rng, (200, 1_000))
     if kind is Purge:
-        given["subject"] = one(rng, ("", f"{stream.lower()}.{one(rng, _TOKENS)}"))
+        given["subject"] = pick_one(rng, ("", f"{stream.lower()}.{pick_one(rng, _TOKENS)}"))
         if rng.below(2):
             given |= {"keep": 0, "seq": random_size(rng, 200)}
     if kind is Burst:
@@ -387,14 +390,14 @@ def _schedule_duplicates(rng: Rng, publisher: Publish, config: dict[str, object]
     if not isinstance(window, int) or not publisher.again_one_in:
         return publisher
     whole = window // MILLISECOND
-    late = one(rng, (0, whole * rng.between(60, 95) // 100, whole + rng.between(50, 1_500)))
+    late = pick_one(rng, (0, whole * rng.between(60, 95) // 100, whole + rng.between(50, 1_500)))
     return replace(publisher, again_after_ms=late)
 
 
 def publish(rng: Rng, scope: Scope, name: str, stream: str, **given: object) -> Publish:
     """Generate a publisher. Publishers that share message IDs all use the same subject."""
-    ids = one(rng, (Ids.OWN, Ids.OWN, Ids.SHARED, Ids.NONE))
-    token = _TOKENS[0] if ids is Ids.SHARED else one(rng, _TOKENS)
+    ids = pick_one(rng, (Ids.OWN, Ids.OWN, Ids.SHARED, Ids.NONE))
+    token = _TOKENS[0] if ids is Ids.SHARED else pick_one(rng, _TOKENS)
     subject = f"{stream.lower()}.{token}"
     return generate_instance(rng, Publish, scope, client=name, stream=stream, subject=subject, ids=ids, **given)
 
@@ -415,12 +418,12 @@ def _generate_fast_and_slow(rng: Rng, servers: int) -> tuple[Action, ...]:
     config: dict[str, object] = {"ack_wait": 200 * MILLISECOND, "max_deliver": rng.between(2, 4)}
     quick, slow = _CONSUMERS
     return (
-        AddStream(BEGIN_MS, stream, one(rng, (1, min(3, servers))), config={"retention": "interest"}),
+        AddStream(BEGIN_MS, stream, pick_one(rng, (1, min(3, servers))), config={"retention": "interest"}),
         AddConsumer(BEGIN_MS, stream, quick, config),
         AddConsumer(BEGIN_MS, stream, slow, config),
-        Publish(0, "p1", 100, one(rng, (5, 20)), stream=stream, subject=f"{stream.lower()}.{_TOKENS[0]}"),
-        Work(0, "q1", ignore_one_in=one(rng, (0, 5)), stream=stream, consumer=quick),
-        Work(0, "q2", 3, work_ms=50, ignore_one_in=one(rng, (0, 7)), stream=stream, consumer=slow),
+        Publish(0, "p1", 100, pick_one(rng, (5, 20)), stream=stream, subject=f"{stream.lower()}.{_TOKENS[0]}"),
+        Work(0, "q1", ignore_one_in=pick_one(rng, (0, 5)), stream=stream, consumer=quick),
+        Work(0, "q2", 3, work_ms=50, ignore_one_in=pick_one(rng, (0, 7)), stream=stream, consumer=slow),
         Inspect(0, "i1", 200, stream),
         *([Delete(BEGIN_MS + 3_000, stream, slow)] if rng.below(2) else []),
     )
@@ -428,21 +431,21 @@ def _generate_fast_and_slow(rng: Rng, servers: int) -> tuple[Action, ...]:
 
 def _generate_late_acker(rng: Rng, servers: int) -> tuple[Action, ...]:
     """Generate a client that acknowledges each message only after the ack wait has expired."""
-    stream, consumer, wait = _STREAMS[0], _CONSUMERS[0], one(rng, (50, 200))
-    config: dict[str, object] = {"ack_wait": wait * MILLISECOND, "max_deliver": one(rng, (-1, -1, 3))}
-    late = {"work_ms": wait + random_size(rng, wait), "nak_delay_ms": one(rng, (0, 500, 1_000)), "nak_one_in": 2}
+    stream, consumer, wait = _STREAMS[0], _CONSUMERS[0], pick_one(rng, (50, 200))
+    config: dict[str, object] = {"ack_wait": wait * MILLISECOND, "max_deliver": pick_one(rng, (-1, -1, 3))}
+    late = {"work_ms": wait + random_size(rng, wait), "nak_delay_ms": pick_one(rng, (0, 500, 1_000)), "nak_one_in": 2}
     return (
-        AddStream(BEGIN_MS, stream, one(rng, (1, min(3, servers))), config=random_stream_config(rng)),
+        AddStream(BEGIN_MS, stream, pick_one(rng, (1, min(3, servers))), config=random_stream_config(rng)),
         AddConsumer(BEGIN_MS, stream, consumer, config),
         Publish(0, "p1", 12, 100, stream=stream, subject=f"{stream.lower()}.{_TOKENS[0]}"),
-        replace(Work(0, "q1", one(rng, (1, 1, 3)), term_one_in=5, stream=stream, consumer=consumer), **late),
+        replace(Work(0, "q1", pick_one(rng, (1, 1, 3)), term_one_in=5, stream=stream, consumer=consumer), **late),
         Inspect(0, "i1", 200, stream),
     )
 
 
 def _generate_full_stream(rng: Rng, servers: int) -> tuple[Action, ...]:
     """Generate a stream that repeatedly fills up and is drained by acknowledgements or by ``max_age``."""
-    stream, consumer, age = _STREAMS[0], _CONSUMERS[0], one(rng, (100, 300)) * MILLISECOND
+    stream, consumer, age = _STREAMS[0], _CONSUMERS[0], pick_one(rng, (100, 300)) * MILLISECOND
     most = rng.between(4, 20)
     limits: tuple[dict[str, object], ...] = (
         {"max_msgs": most},
@@ -450,13 +453,17 @@ def _generate_full_stream(rng: Rng, servers: int) -> tuple[Action, ...]:
         {"max_msgs": 2 * most, "max_msgs_per_subject": most},
     )
     drains: tuple[dict[str, object], ...] = {"max_age": age, "duplicate_window": age}, {"retention": "workqueue"}
-    config = one(rng, limits) | one(rng, drains) | {"discard": one(rng, ("new", "new", "old")), "allow_atomic": True}
+    config = (
+        pick_one(rng, limits)
+        | pick_one(rng, drains)
+        | {"discard": pick_one(rng, ("new", "new", "old")), "allow_atomic": True}
+    )
     return (
-        AddStream(BEGIN_MS, stream, one(rng, (1, min(3, servers))), config=config),
+        AddStream(BEGIN_MS, stream, pick_one(rng, (1, min(3, servers))), config=config),
         AddConsumer(BEGIN_MS, stream, consumer, {"ack_wait": 500 * MILLISECOND}),
         Publish(0, "p1", 60, 30, again_one_in=5, stream=stream, subject=f"{stream.lower()}.{_TOKENS[0]}"),
         Burst(0, "b1", 30, 50, rng.between(2, 5), atomic=True, stream=stream, together=rng.below(2) == 0),
-        Work(0, "q1", 2, work_ms=one(rng, (20, 50)), stream=stream, consumer=consumer),
+        Work(0, "q1", 2, work_ms=pick_one(rng, (20, 50)), stream=stream, consumer=consumer),
         Inspect(0, "i1", 50, stream),
     )
 
@@ -479,18 +486,18 @@ def _generate_mixed_workload(rng: Rng, setup: Setup, heal_ms: int) -> tuple[Acti
     scope = scope_of(plan)
     names = iter(f"{letter}{number}" for number in range(1, 12) for letter in "pq")
     for stream in streams:
-        publisher = publish(rng, scope, next(names), stream.stream, at_ms=0, count=one(rng, (50, 200, 400)))
+        publisher = publish(rng, scope, next(names), stream.stream, at_ms=0, count=pick_one(rng, (50, 200, 400)))
         actions = (*actions, _schedule_duplicates(rng, publisher, stream.config))
         if "allow_atomic" in stream.config and rng.below(2):
             burst = generate_instance(rng, Burst, scope, client=next(names), stream=stream.stream, atomic=True, at_ms=0)
             actions = (*actions, burst)
         elif rng.below(3) == 0:
-            given = {"client": next(names), "stream": stream.stream, "count": one(rng, (5, 30)), "at_ms": 0}
+            given = {"client": next(names), "stream": stream.stream, "count": pick_one(rng, (5, 30)), "at_ms": 0}
             actions = (*actions, generate_instance(rng, Burst, scope, **given, atomic=False, together=True))
     for consumer in consumers:
         where = {"stream": consumer.stream, "consumer": consumer.consumer, "client": next(names)}
         if consumer.consumer == _PUSHED or rng.below(2):
-            ignored = one(rng, (0, 3, 7)) if "max_deliver" in consumer.config else 0
+            ignored = pick_one(rng, (0, 3, 7)) if "max_deliver" in consumer.config else 0
             actions = (
                 *actions,
                 _speed_up_push_client(generate_instance(rng, Work, scope, **where, at_ms=0, ignore_one_in=ignored)),
@@ -505,7 +512,11 @@ def _generate_mixed_workload(rng: Rng, setup: Setup, heal_ms: int) -> tuple[Acti
     if rng.below(2):
         actions = (*actions, Inspect(0, "i1", 200, streams[0].stream))
     own = (
-        (one(rng, (_generate_feature_client, _generate_feature_client, _generate_erasing_client))(rng, setup.servers),)
+        (
+            pick_one(rng, (_generate_feature_client, _generate_feature_client, _generate_erasing_client))(
+                rng, setup.servers
+            ),
+        )
         if rng.below(3)
         else ()
     )
@@ -518,9 +529,9 @@ def _generate_feature_client(rng: Rng, servers: int) -> Send:
     """Generate a client that uses a less common feature, such as message TTLs, counters or fast batches."""
     second = rng.between(2, 9)
     wishes: tuple[tuple[dict[str, object], dict[str, str]], ...] = (
-        ({"allow_msg_ttl": True}, {"Nats-TTL": one(rng, ("1s", "2s"))}),
+        ({"allow_msg_ttl": True}, {"Nats-TTL": pick_one(rng, ("1s", "2s"))}),
         ({"allow_msg_ttl": True, "max_age": 1_000_000_000, "subject_delete_marker_ttl": 1_000_000_000}, {}),
-        ({"allow_msg_counter": True}, {"Nats-Incr": one(rng, ("+1", "-3"))}),
+        ({"allow_msg_counter": True}, {"Nats-Incr": pick_one(rng, ("+1", "-3"))}),
         ({"allow_batched": True}, {}),
         ({"allow_msg_schedules": True}, {"Nats-Schedule": "@every 1s"}),
         (
@@ -532,17 +543,17 @@ def _generate_feature_client(rng: Rng, servers: int) -> Send:
         ({"republish": {"src": "own.>", "dest": "own-again.>"}}, {}),
         ({"max_msgs_per_subject": 3, "discard": "new", "discard_new_per_subject": True, "max_msgs": 100}, {}),
     )
-    config, headers = one(rng, wishes)
+    config, headers = pick_one(rng, wishes)
     if "Nats-Schedule" in headers:
         headers |= {"Nats-Schedule-Target": "own.done.in_time"}
-    config |= {"storage": one(rng, ("file", "file", "memory"))}
+    config |= {"storage": pick_one(rng, ("file", "file", "memory"))}
     return Send(
         BEGIN_MS,
         "o1",
-        one(rng, (20, 100)),
-        one(rng, (10, 50)),
-        replicas=one(rng, (1, min(3, servers))),
-        keys=one(rng, (1, 3, 10)),
+        pick_one(rng, (20, 100)),
+        pick_one(rng, (10, 50)),
+        replicas=pick_one(rng, (1, min(3, servers))),
+        keys=pick_one(rng, (1, 3, 10)),
         text="" if "allow_msg_counter" in config else "own",
         headers=headers,
         config=config,
@@ -552,9 +563,9 @@ def _generate_feature_client(rng: Rng, servers: int) -> Send:
 
 def _generate_erasing_client(rng: Rng, servers: int) -> Send:
     """Generate a client that securely erases some messages, while stream limits may remove other messages."""
-    config: dict[str, object] = one(rng, ({}, {"max_msgs_per_subject": 4}, {"max_msgs": 40}))
-    replicas, text = one(rng, (1, min(3, servers))), "own " * one(rng, (1, 60))
-    count, every_ms, often = one(rng, (30, 100)), one(rng, (10, 50)), one(rng, (2, 5))
+    config: dict[str, object] = pick_one(rng, ({}, {"max_msgs_per_subject": 4}, {"max_msgs": 40}))
+    replicas, text = pick_one(rng, (1, min(3, servers))), "own " * pick_one(rng, (1, 60))
+    count, every_ms, often = pick_one(rng, (30, 100)), pick_one(rng, (10, 50)), pick_one(rng, (2, 5))
     return Send(
         BEGIN_MS, "o1", count, every_ms, replicas=replicas, keys=5, text=text, config=config, erase_one_in=often
     )
@@ -579,7 +590,7 @@ def _generate_large_stream(rng: Rng) -> tuple[Action, ...]:
     )
     stream = AddStream(BEGIN_MS, "MANY", 1, config={"retention": kind})
     filling = Burst(BEGIN_MS, "m1", 1, 50, size=2_300, stream="MANY", together=True)
-    return (stream, *keeping, filling, one(rng, removals))
+    return (stream, *keeping, filling, pick_one(rng, removals))
 
 
 def _generate_mirror_or_source(rng: Rng, streams: list[AddStream], servers: int) -> tuple[AddStream, ...]:
@@ -587,7 +598,7 @@ def _generate_mirror_or_source(rng: Rng, streams: list[AddStream], servers: int)
     origins = tuple(stream.stream for stream in streams if "retention" not in stream.config)
     if not origins or rng.below(2):
         return ()
-    replicas = one(rng, (1, min(3, servers)))
+    replicas = pick_one(rng, (1, min(3, servers)))
     if rng.below(2):
         return (AddStream(BEGIN_MS, "TWIN", replicas, mirror=origins[0]),)
     return (AddStream(BEGIN_MS, "COPIES", replicas, sources=origins),)
@@ -596,13 +607,13 @@ def _generate_mirror_or_source(rng: Rng, streams: list[AddStream], servers: int)
 def _choose_consumer_names(rng: Rng, stream: AddStream) -> tuple[str, ...]:
     """Choose the names of a stream's consumers. A work queue gets exactly one consumer."""
     if stream.config.get("retention") == "workqueue":
-        return (one(rng, (*_CONSUMERS, _PUSHED)),)
+        return (pick_one(rng, (*_CONSUMERS, _PUSHED)),)
     return tuple(name for name in (*_CONSUMERS, _PUSHED) if rng.below(2))
 
 
 def add_stream(rng: Rng, name: str, servers: int) -> AddStream:
     """Generate a stream whose limits can be reached within seconds."""
-    replicas = one(rng, tuple(number for number in (1, 3, 3, 3, 5) if number <= servers))
+    replicas = pick_one(rng, tuple(number for number in (1, 3, 3, 3, 5) if number <= servers))
     return AddStream(BEGIN_MS, name, replicas, config=random_stream_config(rng))
 
 
@@ -619,7 +630,7 @@ def _enable_random_features(rng: Rng, stream: AddStream) -> AddStream:
 def random_stream_config(rng: Rng) -> dict[str, object]:
     """Generate a stream configuration with random retention, limits and duplicate window."""
     config: dict[str, object] = {}
-    retention = one(rng, ("limits", "limits", "workqueue", "interest"))
+    retention = pick_one(rng, ("limits", "limits", "workqueue", "interest"))
     if retention != "limits":
         config["retention"] = retention
     if rng.below(4) == 0:
@@ -632,9 +643,9 @@ def random_stream_config(rng: Rng) -> dict[str, object]:
         config["max_msgs_per_subject"] = random_size(rng, 30)
     if rng.below(4) == 0 and ("max_msgs" in config or "max_bytes" in config):
         config["discard"] = "new"
-    window = one(rng, (100, 300, 1_000, 3_000)) * MILLISECOND if rng.below(2) else 0
+    window = pick_one(rng, (100, 300, 1_000, 3_000)) * MILLISECOND if rng.below(2) else 0
     if rng.below(3) == 0:
-        config["max_age"] = max(window, one(rng, (200, 1_000, 3_000)) * MILLISECOND)
+        config["max_age"] = max(window, pick_one(rng, (200, 1_000, 3_000)) * MILLISECOND)
     if window:
         config["duplicate_window"] = window
     if rng.below(6) == 0:
@@ -644,7 +655,7 @@ def random_stream_config(rng: Rng) -> dict[str, object]:
 
 def random_consumer_config(rng: Rng, stream: AddStream, name: str) -> dict[str, object]:
     """Generate a consumer configuration with a random ack wait, delivery limits and filter."""
-    config: dict[str, object] = {"ack_wait": one(rng, (50, 200, 500, 1_000, 3_000)) * MILLISECOND}
+    config: dict[str, object] = {"ack_wait": pick_one(rng, (50, 200, 500, 1_000, 3_000)) * MILLISECOND}
     if name == _PUSHED:
         config |= {"deliver_subject": f"out.{stream.stream.lower()}", "deliver_group": "clerks"}
     if rng.below(3) == 0:
@@ -656,10 +667,10 @@ def random_consumer_config(rng: Rng, stream: AddStream, name: str) -> dict[str, 
     if rng.below(5) == 0:
         config["ack_policy"] = "all"
     if rng.below(4) == 0:
-        config["filter_subject"] = f"{stream.stream.lower()}.{one(rng, _TOKENS)}"
+        config["filter_subject"] = f"{stream.stream.lower()}.{pick_one(rng, _TOKENS)}"
     if rng.below(4) == 0:
         policies = ("new", "last", *(["last_per_subject"] if "filter_subject" in config else []))
-        config["deliver_policy"] = one(rng, policies)
+        config["deliver_policy"] = pick_one(rng, policies)
     return config
 
 
@@ -682,21 +693,21 @@ def _with_priorities(rng: Rng, config: dict[str, object]) -> dict[str, object]:
     """Sometimes add a priority group to a pull consumer's configuration."""
     if "deliver_subject" in config or rng.below(4):
         return config
-    policy = one(rng, ("overflow", "pinned_client", "prioritized"))
-    more = {"priority_timeout": one(rng, (200, 1_000)) * MILLISECOND} if policy == "pinned_client" else {}
+    policy = pick_one(rng, ("overflow", "pinned_client", "prioritized"))
+    more = {"priority_timeout": pick_one(rng, (200, 1_000)) * MILLISECOND} if policy == "pinned_client" else {}
     return config | {"priority_policy": policy, "priority_groups": ["g"]} | more
 
 
 def _generate_rare_action(rng: Rng, plan: Plan) -> tuple[Action, ...]:
     """Generate a client crash, a deletion, or a change to a stream's replica count or limits."""
     scope = scope_of(plan)
-    at, stream = rng.between(scope.from_ms, scope.until_ms), one(rng, scope.streams)
+    at, stream = rng.between(scope.from_ms, scope.until_ms), pick_one(rng, scope.streams)
     late = rng.between(scope.until_ms // 2, scope.until_ms + _LATE_MS)
-    kind = one(rng, (Crash, Scale, Update, _generate_limit_decrease, Delete))
+    kind = pick_one(rng, (Crash, Scale, Update, _generate_limit_decrease, Delete))
     if kind is Crash:
-        return (Crash(at, one(rng, scope.clients), random_size(rng, 3_000)),)
+        return (Crash(at, pick_one(rng, scope.clients), random_size(rng, 3_000)),)
     if kind is Scale:
-        replicas = one(rng, tuple(number for number in (1, 3, 5) if number <= len(scope.servers)))
+        replicas = pick_one(rng, tuple(number for number in (1, 3, 5) if number <= len(scope.servers)))
         return (Scale(at, replicas, stream),)
     if kind is Update:
         config = {"max_msgs": random_size(rng, 100)} | random_stream_config(rng)
@@ -710,22 +721,22 @@ def _generate_rare_action(rng: Rng, plan: Plan) -> tuple[Action, ...]:
 
 def _generate_limit_decrease(rng: Rng, at: int, stream: str) -> Update:
     """Generate an update that lowers a stream limit late in the run, when no later publish will trigger the limit."""
-    age = one(rng, (200, 1_000)) * MILLISECOND
+    age = pick_one(rng, (200, 1_000)) * MILLISECOND
     limits: tuple[dict[str, object], ...] = (
         {"max_msgs": random_size(rng, 50)},
         {"max_msgs_per_subject": random_size(rng, 20)},
         {"max_age": age, "duplicate_window": age},
     )
-    return Update(at, one(rng, limits), stream)
+    return Update(at, pick_one(rng, limits), stream)
 
 
 def _generate_deletion(rng: Rng, plan: Plan, at: int) -> tuple[Action, ...]:
     """Generate the deletion of a consumer or a stream. A deleted stream is sometimes recreated soon afterwards."""
     scope = scope_of(plan)
     if scope.consumers and rng.below(3):
-        stream, _, consumer = one(rng, scope.consumers).partition("/")
+        stream, _, consumer = pick_one(rng, scope.consumers).partition("/")
         return (Delete(at, stream, consumer),)
-    stream = one(rng, scope.streams)
+    stream = pick_one(rng, scope.streams)
     created = [action for action in plan.clients or () if isinstance(action, AddStream) and action.stream == stream]
     again = [replace(action, at_ms=at + random_size(rng, 2_000)) for action in created[:1] if rng.below(2)]
     return Delete(at, stream), *again

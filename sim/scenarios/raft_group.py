@@ -45,7 +45,7 @@ from sim.scenarios.exemptions import SHORT_RUN, properties_except
 from sim.scenarios.field_generator import (
     Scope,
     generate_instance,
-    one,
+    pick_one,
     random_size,
     repeat_recent_fault,
     time_soon_after_fault,
@@ -127,19 +127,19 @@ def _deploy_with_random_config(
         NOBODY,
         (),
         election_min=election,
-        election_max=election + election // one(rng, (1, 1, 8)),
+        election_max=election + election // pick_one(rng, (1, 1, 8)),
         heartbeat=election // 4,
-        quorum_check=election * one(rng, (3, 10)),
+        quorum_check=election * pick_one(rng, (3, 10)),
         transfer_timeout=election // 2,
         prevote=careful,
         sticky=careful,
         prompt_commit=rng.below(2) == 0,
-        batch_entries=one(rng, (1, 3, 256)),
-        window=one(rng, (1, 2, 8)),
-        snapshot_part=one(rng, (50, 200, 64 * 1024)),
-        snapshot_window=one(rng, (1, 4)),
-        snapshot_beats=one(rng, (2, 10)),
-        retain_entries=one(rng, (0, 3, 256)),
+        batch_entries=pick_one(rng, (1, 3, 256)),
+        window=pick_one(rng, (1, 2, 8)),
+        snapshot_part=pick_one(rng, (50, 200, 64 * 1024)),
+        snapshot_window=pick_one(rng, (1, 4)),
+        snapshot_beats=pick_one(rng, (2, 10)),
+        retain_entries=pick_one(rng, (0, 3, 256)),
     )
     return RaftGroup(world, network, history, setup, actions, tuning=tuning)
 
@@ -147,17 +147,17 @@ def _deploy_with_random_config(
 def _generate_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
     """Generate faults of a few kinds, most of which start just after an earlier fault starts or ends."""
     del servers
-    latency = one(rng, (1, 5, 15)) * MILLISECOND
-    setup = Setup(one(rng, (3, 3, 5)), latency, snapshot_entries=one(rng, (5, 20, 1_000)))
-    clients = appending(publishers=one(rng, (2, 4)), every_ms=one(rng, (20, 50)), count=100)
+    latency = pick_one(rng, (1, 5, 15)) * MILLISECOND
+    setup = Setup(pick_one(rng, (3, 3, 5)), latency, snapshot_entries=pick_one(rng, (5, 20, 1_000)))
+    clients = appending(publishers=pick_one(rng, (2, 4)), every_ms=pick_one(rng, (20, 50)), count=100)
     plan = Plan(_HEAL_MS, _END_MS, (), clients, setup)
     scope = Scope(setup.server_names, (), (), (), _BEGIN_MS, _HEAL_MS - 1)
-    kinds = [one(rng, _KINDS) for _ in range(rng.between(2, 6))]
-    ambushes = one(rng, (0, 1, 2, 3))
+    kinds = [pick_one(rng, _KINDS) for _ in range(rng.between(2, 6))]
+    ambushes = pick_one(rng, (0, 1, 2, 3))
     for _ in range(ambushes):
         plan = with_ambush(rng, plan, _BEGIN_MS)
     for _ in range(random_size(rng, _FAULTS_MAX) if ambushes else rng.between(4, _FAULTS_MAX)):
-        kind = one(rng, kinds)
+        kind = pick_one(rng, kinds)
         fault: Fault = generate_instance(
             rng, kind, scope, **_generate_fault_timing(rng, plan.faults), **_generate_delays(rng, kind)
         )
@@ -186,7 +186,9 @@ def _generate_delays(rng: Rng, kind: type[Fault]) -> dict[str, int]:
 
 def _generate_fault_timing(rng: Rng, earlier: tuple[Fault, ...]) -> dict[str, int]:
     """Generate a fault's start time and duration. A fault is either very short or lasts several election timeouts."""
-    timing = {"lasting_ms": one(rng, (random_size(rng, _ELECTION_MS), rng.between(_ELECTION_MS, 8 * _ELECTION_MS)))}
+    timing = {
+        "lasting_ms": pick_one(rng, (random_size(rng, _ELECTION_MS), rng.between(_ELECTION_MS, 8 * _ELECTION_MS)))
+    }
     if earlier and rng.below(4):
         timing["at_ms"] = time_soon_after_fault(rng, earlier)
     return timing

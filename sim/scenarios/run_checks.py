@@ -10,7 +10,7 @@ from sim.checkers.availability import L6
 from sim.checkers.catalogue import PROPERTY_IDS, check_history
 from sim.checkers.evidence import Bounds, Evidence, collect
 from sim.checkers.stale_reads import P15
-from sim.checkers.verdict import CheckResult, Finding, Kind, Verdict, conclude, violation
+from sim.checkers.verdict import CheckResult, Finding, Kind, Verdict, verdict_from_findings, violation
 from sim.clients.administrator import FLOOR_EVERY_NS
 from sim.clients.puller import LATE_NS
 from sim.histories.history import History
@@ -72,14 +72,18 @@ def check_run(
         return CheckResult(failed)
     own = [_run_custom_checker(history, checker) for checker in checkers]
     own += [
-        conclude(outcome, title, [Finding(ran.detail)] if ran.outcome == outcome else [], examined=1, kind=kind)
+        verdict_from_findings(
+            outcome, title, [Finding(ran.detail)] if ran.outcome == outcome else [], examined=1, kind=kind
+        )
         for ran in history.of(AppRan)
         for outcome, (title, kind) in _APPLICATION.items()
     ]
     began = next(history.of(Began), None)
     names = tuple(properties)
     unchecked = [name for name in names if name in _NEEDS_EXACT_LEADERSHIP and began is not None and began.real]
-    own += [conclude(name, _NEEDS_EXACT_LEADERSHIP[name], [], examined=0, note=_SAMPLED) for name in unchecked]
+    own += [
+        verdict_from_findings(name, _NEEDS_EXACT_LEADERSHIP[name], [], examined=0, note=_SAMPLED) for name in unchecked
+    ]
     checked = _check_with_plan(history, [name for name in names if name not in unchecked])
     return CheckResult((*checked.verdicts, *own, *failed))
 
@@ -91,14 +95,14 @@ def _run_custom_checker(history: History, checker: CustomChecker) -> Verdict:
         return found
     name = getattr(checker, "__name__", type(checker).__name__)
     title = (checker.__doc__ or name.replace("_", " ")).strip().partition("\n")[0].rstrip(".")
-    return conclude(name, title, [Finding(str(finding)) for finding in found], examined=1)
+    return verdict_from_findings(name, title, [Finding(str(finding)) for finding in found], examined=1)
 
 
 def _failure_verdict(failure: Failed) -> Verdict:
     title, kind, step, expected = _RUNS[failure.what]
     request = failure.request or step
     findings = [violation(failure.at, request, expected=expected, actual=each) for each in failure.findings]
-    return conclude(failure.what, title, findings, examined=1, kind=kind)
+    return verdict_from_findings(failure.what, title, findings, examined=1, kind=kind)
 
 
 def _check_with_plan(history: History, properties: Iterable[str]) -> CheckResult:

@@ -37,7 +37,7 @@ from sim.faults import (
 )
 from sim.plans.actions import AddStream, Meddle, Scale, Send, Vary
 from sim.plans.plan import Plan
-from sim.wording import listed
+from sim.wording import join_with_and
 from sim.world.setup import Setup
 
 _SILENT: Final = "{who} loses the fsynced end of a file, which looks like a write interrupted by a crash"
@@ -67,7 +67,7 @@ def assess_survivability(plan: Plan, setup: Setup) -> Cover:
         damaged, quorum = _damaged_servers(faults, replace(plan, setup=setup).server_names), members // 2 + 1
         if len(damaged) > members - quorum:
             verb = "loses" if len(damaged) == 1 else "lose"
-            reasons.append(f"{listed(damaged)} {verb} fsynced data, and the quorum is {quorum} of {members}")
+            reasons.append(f"{join_with_and(damaged)} {verb} fsynced data, and the quorum is {quorum} of {members}")
             break
     return Cover(not reasons, tuple(dict.fromkeys(reasons)))
 

@@ -17,7 +17,7 @@ from refjs.types.units import MILLISECOND
 from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.plans.actions import Action, AddConsumer, AddStream, Burst, Contend, KeyValue, Publish, Pull, Work
 from sim.plans.plan import Plan
-from sim.scenarios.field_generator import one
+from sim.scenarios.field_generator import pick_one
 from sim.scenarios.plan_generator import BEGIN_MS, QUIET_MS, SNAPSHOTS, with_changing_leaders, with_random_fault
 from sim.scenarios.scenario import Scenario
 from sim.world.setup import Setup
@@ -51,13 +51,13 @@ def workloads(scenarios: Iterable[Scenario]) -> Scenario:
 def _generate_plan(choices: Sequence[tuple[Action, ...]], rng: Rng, servers: tuple[str, ...]) -> Plan:
     del servers
     # A workload with more kinds of action is drawn more often, because it has more ways to fail.
-    chosen = one(rng, [each for each in choices for _ in {type(action) for action in each}])
+    chosen = pick_one(rng, [each for each in choices for _ in {type(action) for action in each}])
     clients = (
         *(_accelerate_action(rng, each) for each in chosen),
         *(_generate_large_batches(rng) if rng.below(3) == 0 else ()),
     )
     count = max(3, *(action.replicas for action in clients if isinstance(action, AddStream)))
-    setup = Setup(count, quicker=_QUICKER, snapshot_entries=one(rng, SNAPSHOTS), routes_end=rng.below(2) == 0)
+    setup = Setup(count, quicker=_QUICKER, snapshot_entries=pick_one(rng, SNAPSHOTS), routes_end=rng.below(2) == 0)
     plan = Plan(BEGIN_MS + _ACTIVE_MS, BEGIN_MS + _ACTIVE_MS + QUIET_MS, (), clients, setup)
     for _ in range(rng.below(4)):
         plan = with_random_fault(rng, plan)
@@ -83,7 +83,7 @@ def _accelerate_action(rng: Rng, action: Action) -> Action:
 
 def _generate_large_batches(rng: Rng) -> tuple[Action, ...]:
     """Generate a stream and three large atomic batches. If the stream has a limit, a batch crosses that limit."""
-    size = one(rng, _BATCH_SIZES)
+    size = pick_one(rng, _BATCH_SIZES)
     room = rng.between(size // 2, 5 * size // 2)
     limits: tuple[dict[str, object], ...] = (
         {},
@@ -93,7 +93,7 @@ def _generate_large_batches(rng: Rng) -> tuple[Action, ...]:
         {"max_bytes": room * _MESSAGE_BYTES, "discard": "new"},
     )
     return (
-        AddStream(BEGIN_MS, "BATCHES", config={"allow_atomic": True} | one(rng, limits)),
+        AddStream(BEGIN_MS, "BATCHES", config={"allow_atomic": True} | pick_one(rng, limits)),
         Burst(BEGIN_MS, "large", 3, _ACTIVE_MS // 4, size, atomic=True, stream="BATCHES", together=rng.below(2) == 0),
     )
 

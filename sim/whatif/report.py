@@ -13,7 +13,7 @@ from sim.plans.plan import Plan
 from sim.whatif.failures import Failure
 from sim.whatif.remedies import changes_to_try, rules
 from sim.whatif.settings import Load, Provenance, Settings, Used
-from sim.whatif.trials import Case, Prediction, Trial, run_trials, summarise, worst_trial
+from sim.whatif.trials import Case, Prediction, Trial, run_trials, summarise_impacts, worst_trial
 from sim.world.releases import Release
 
 COMPARED_RELEASE: Final = Release.NATS_2_15
@@ -77,17 +77,17 @@ class Study:
         failures = [failure for failure in self.failures if failure.applies_to(settings)]
         theirs = {failure.name: Case(failure.name, settings, self.load, self.release) for failure in failures}
         ours = {failure.name: Case(failure.name, settings, self.load, Release.SAFE) for failure in failures}
-        trials = self._run([*theirs.values(), *ours.values()])
+        trials = self._run_trials([*theirs.values(), *ours.values()])
 
         def predicted(case: Case) -> Prediction:
-            return summarise([trial.impact for trial in trials[case]])
+            return summarise_impacts([trial.impact for trial in trials[case]])
 
         changed = {
             (failure.name, change): Case(failure.name, other, self.load, self.release)
             for failure in failures
             for change, other in changes_to_try(failure, settings, self.load, predicted(theirs[failure.name])).items()
         }
-        trials |= self._run(list(changed.values()))
+        trials |= self._run_trials(list(changed.values()))
         answers: list[Answer] = []
         for failure in failures:
             both = predicted(theirs[failure.name]), predicted(ours[failure.name])
@@ -106,6 +106,6 @@ class Study:
         )
         return report, {name: worst_trial(trials[case]).plan for name, case in theirs.items()}
 
-    def _run(self, cases: list[Case]) -> dict[Case, list[Trial]]:
+    def _run_trials(self, cases: list[Case]) -> dict[Case, list[Trial]]:
         self.planned(len(cases) * len(self.seeds))
         return run_trials(cases, self.seeds, self.pool, self.advance)

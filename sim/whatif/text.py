@@ -14,7 +14,7 @@ from refjs.terminal import escape_control_chars
 from sim.whatif.report import COMPARED_RELEASE, COMPARED_VERSION, Answer, Report
 from sim.whatif.settings import Load
 from sim.whatif.trials import Prediction, Spread
-from sim.wording import format_count, listed
+from sim.wording import format_count, join_with_and
 from sim.world.releases import Release
 
 _WIDTH_MIN: Final = 40
@@ -58,7 +58,7 @@ def print_report(console: Console, report: Report) -> None:
     _print_heading(console, f"Stream {report.stream}")
     console.print(_build_table(report))
     if report.not_applicable:
-        skipped = f"Not possible with so few servers or replicas: {listed(report.not_applicable)}."
+        skipped = f"Not possible with so few servers or replicas: {join_with_and(report.not_applicable)}."
         _print_paragraph(
             console, f"{skipped} If your cluster is larger, pass `--servers` or the stream's configuration."
         )
@@ -68,7 +68,7 @@ def print_report(console: Console, report: Report) -> None:
     rules = list(dict.fromkeys(rule for answer in report.failures for rule in answer.rules))
     for answer in report.failures:
         numbers = [str(number) for number, rule in enumerate(rules, 1) if rule in answer.rules]
-        see = f" (rule{'s' * (len(numbers) > 1)} {listed(numbers)})" if numbers else ""
+        see = f" (rule{'s' * (len(numbers) > 1)} {join_with_and(numbers)})" if numbers else ""
         _print_paragraph(console, f"{answer.failure}: {answer.description}{see}")
         for line in _describe_details(answer, report.average_rate):
             _print_paragraph(console, line, 6)

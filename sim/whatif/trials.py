@@ -100,7 +100,7 @@ def run_trials(
     return {case: sorted(found, key=lambda trial: trial.seed) for case, found in trials.items()}
 
 
-def summarise(impacts: Sequence[Impact]) -> Prediction:
+def summarise_impacts(impacts: Sequence[Impact]) -> Prediction:
     """Return the median and the worst case of each figure."""
     return Prediction(
         _median_and_worst([impact.lost for impact in impacts]),

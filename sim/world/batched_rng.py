@@ -44,9 +44,9 @@ class BatchedRng:
 
     def _generate_batch(self) -> None:
         """Generate the next batch, which equals the results of repeated calls to ``Rng.next64``."""
-        from sim.world.splitmix import ROLLED, roll  # noqa: PLC0415 - NumPy is slow to import
+        from sim.world.splitmix import ROLLED, generate_batch  # noqa: PLC0415 - NumPy is slow to import
 
-        self._mixed, self._state = roll(self._state)
+        self._mixed, self._state = generate_batch(self._state)
         self._at, self._bound, self._end = 0, 0, ROLLED
         self._known = {}
 

@@ -150,7 +150,7 @@ class _File:
 _Files: TypeAlias = dict[str, _File]
 
 
-def _perform(files: _Files, write: _Write) -> None:
+def _apply_write(files: _Files, write: _Write) -> None:
     """Apply one write to the files of one storage tier."""
     if not isinstance(write, _Append):  # faster than a match statement in compiled code
         _apply_rare_write(files, write)
@@ -381,7 +381,7 @@ class SimDisk:
         self._unsynced[kept:] = [_Done()] * (len(self._unsynced) - kept)
         self._visible = _copy_files(self._durable)
         for write in self._unsynced:
-            _perform(self._visible, write)
+            _apply_write(self._visible, write)
 
     def fail_power(self, fate: Fate) -> int:
         """Discard unsynced writes, except those that ``fate`` keeps, and return the number of lost writes."""
@@ -390,7 +390,7 @@ class SimDisk:
         pending = self._unsynced
         kept = 0 if fate is Fate.LOST else self._batched_rng.below(len(pending) + 1)
         for write in pending[:kept]:
-            _perform(self._durable, write)
+            _apply_write(self._durable, write)
         if fate is Fate.TORN and kept < len(pending):
             self._tear_write(pending[kept])
         self._unsynced = []
@@ -430,7 +430,7 @@ class SimDisk:
         if self.capacity >= 0 and isinstance(write, _Append | _Replace) and self.used + len(write.data) > self.capacity:
             raise DiskFull("no space left on device")
         self.written += 1
-        _perform(self._visible, write)
+        _apply_write(self._visible, write)
         if self._strays and isinstance(write, _Append) and self._durable:
             self._strays -= 1
             write = self._misdirect_write(write)
@@ -474,7 +474,7 @@ class SimDisk:
         """Persist only the pending writes of Raft terms and votes."""
         for at, write in enumerate(self._unsynced):
             if isinstance(write, _Replace) and write.name.endswith(VOTES):
-                _perform(self._durable, write)
+                _apply_write(self._durable, write)
                 self._unsynced[at] = _Done()
 
     def _schedule_sync(self) -> None:
@@ -495,7 +495,7 @@ class SimDisk:
         """Move the first ``upto`` writes to the durable tier."""
         settled = max(0, upto - self.durable_writes)
         for write in self._unsynced[:settled]:
-            _perform(self._durable, write)
+            _apply_write(self._durable, write)
         del self._unsynced[:settled]
 
     def _tear_write(self, write: _Write) -> None:
@@ -510,7 +510,7 @@ class SimDisk:
             some = self._batched_rng.below(size)
             ways = (some, 0), (few, 0), (size - 1 - few, 0), (0, size), (some, size), (size - 1 - few, size)
             kept, length = ways[self._batched_rng.below(len(ways))]
-            _perform(self._durable, _Append(write.name, write.data[:kept].ljust(length, b"\0")))
+            _apply_write(self._durable, _Append(write.name, write.data[:kept].ljust(length, b"\0")))
 
 
 @final

@@ -62,7 +62,7 @@ def user_jwt(account: str) -> str:
     )
 
 
-def security() -> SecurityConfig:
+def operator_security_config() -> SecurityConfig:
     """Return the security configuration of a server that trusts the operator."""
     trust = TrustConfig(trusted_keys=(_OPERATOR,), default_sentinel=user_jwt(_APPLICATION))
     return SecurityConfig(trust=trust, system_account=_derive_public_key(Role.ACCOUNT, SYSTEM))

@@ -23,7 +23,7 @@ _HALF: Final = np.uint64(32)
 _LOWER: Final = np.uint64((1 << 32) - 1)
 
 
-def roll(state: int) -> tuple[Numbers, int]:
+def generate_batch(state: int) -> tuple[Numbers, int]:
     """Return the next batch of numbers that ``Rng.next64`` would produce, and the generator's new state."""
     mixed = _STEPS + np.uint64(state)
     last = int(mixed[-1])

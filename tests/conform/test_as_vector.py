@@ -50,7 +50,7 @@ def _cases() -> Iterator[Case]:
     script.publish("%.a", "z")
     yield script.case("restart", "A stream on a disk outlives its server.", "STR-PUB-001")
     script = TraceBuilder()
-    script.listen()
+    script.subscribe_to_advisories()
     script.ask("STREAM.CREATE.%S", _STREAM)
     config = {"durable_name": "C", "ack_policy": "explicit"}
     script.ask("CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": config})
@@ -59,7 +59,7 @@ def _cases() -> Iterator[Case]:
     script.ask("STREAM.CREATE.%S", _STREAM)
     script.publish("%.a", "x")
     script.ask("STREAM.CREATE.%C", {"name": "%C", "storage": "memory", "sources": [{"name": "%S"}]})
-    script.rest("%C")
+    script.request_info_when_idle("%C")
     script.ask("STREAM.MSG.GET.%C", {"seq": 1})
     yield script.case(
         "source", "A copied message names its source by an identity that is new each time.", "STR-SRC-003"

@@ -57,7 +57,7 @@ def repository(tmp_path: Path) -> Path:
 
 def test_rule_is_parsed_into_id_text_source_and_releases() -> None:
     """A parsed rule has its text, its source, the releases that it or its heading names, and the observed release."""
-    first, second, third = catalogue.parse(SPEC_TEXT, "streams.md")
+    first, second, third = catalogue.parse_rules(SPEC_TEXT, "streams.md")
     assert (first.id, first.group, first.file) == ("STR-DUP-001", "STR-DUP", "streams.md")
     assert first.text == "A second publish with the same ID is refused."
     assert (first.source, first.observed, first.releases) == ("stream.go, ADR-1", "2.15.1", ())
@@ -68,7 +68,7 @@ def test_rule_is_parsed_into_id_text_source_and_releases() -> None:
 def test_nested_list_items_are_joined_into_the_rule_text() -> None:
     """The list items below a rule are joined to its text, and an HTML anchor is left out."""
     long = '- <a id="A-B-001"></a>**AB-001** One.\n  - Two.\n  - Three. [observed 2.15.1] — source: x\n'
-    [rule] = catalogue.parse(long, "a.md")
+    [rule] = catalogue.parse_rules(long, "a.md")
     assert (rule.id, rule.text, rule.source, rule.observed) == ("AB-001", "One. Two. Three.", "x", "2.15.1")
 
 
@@ -84,7 +84,7 @@ def test_every_rule_of_the_catalogue_is_read(file: str) -> None:
     """Each line that looks like a rule is parsed. Otherwise, a rule with a malformed ID would be silently lost."""
     text = (SPEC / file).read_text()
     looking_so = re.findall(r"^(?:- (?:<a [^>]*></a>)?\*\*|\| (?:<a [^>]*></a>)?ERR-)", text, re.MULTILINE)
-    assert len(catalogue.parse(text, file)) == len(looking_so)
+    assert len(catalogue.parse_rules(text, file)) == len(looking_so)
 
 
 def test_catalogue_is_found_from_a_subdirectory(tmp_path: Path) -> None:

@@ -19,7 +19,7 @@ from refjs.conform.clusters.actions import ABSENTEE, LEADER, Action, ClusterTrac
 from refjs.conform.clusters.comparison import Comparison, Difference
 from refjs.conform.clusters.operator import Operator
 from refjs.conform.clusters.servers import Cores, Processes
-from refjs.conform.clusters.views import field
+from refjs.conform.clusters.views import get_nested_field
 from refjs.conform.deviation import Deviation, Severity
 from refjs.conform.generator.faulty_requests import REQUESTS, faulty_requests
 from refjs.conform.generator.operators import ActionGenerator
@@ -65,7 +65,7 @@ def test_simulated_clusters_agree_despite_different_leaders(number: int) -> None
     comparison = Comparison(Cores(generator.layout, DEFAULT, seed=7), DEFAULT)
     assert comparison.begin() == []
     for _ in range(12):
-        assert comparison.play(generator.draw(comparison.overview)) == []
+        assert comparison.play(generator.draw_action(comparison.overview)) == []
     assert actions.cluster_trace_from_json(actions.cluster_trace_to_json(comparison.trace)) == comparison.trace
 
 
@@ -79,12 +79,16 @@ def test_generator_draws_every_action_and_connection_type() -> None:
         request("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"name": "C", "durable_name": "C"}}),
     ):
         comparison.play(step)
-    drawn = [each.draw(comparison.overview) for number in range(60) for each in [ActionGenerator(1, number)] * 40]
+    drawn = [
+        each.draw_action(comparison.overview) for number in range(60) for each in [ActionGenerator(1, number)] * 40
+    ]
     drawn += [
         each for number in range(9) for each in ActionGenerator(1, number).draw_faulty_requests(comparison.overview)
     ]
     comparison.play(Action(do=Verb.STOP, server=LEADER + "S"))
-    drawn += [each.draw(comparison.overview) for number in range(60) for each in [ActionGenerator(1, number)] * 40]
+    drawn += [
+        each.draw_action(comparison.overview) for number in range(60) for each in [ActionGenerator(1, number)] * 40
+    ]
     assert {each.do for each in drawn} == set(Verb)
     assert {each.via for each in drawn} == set(Via)
 
@@ -112,7 +116,7 @@ def test_faulty_requests_change_nothing() -> None:
     assert comparison.play_at_once([*faulty_requests("S", "C")]) == []
     comparison.overview.refresh()
     assert (comparison.overview.streams, comparison.overview.meta_leader) == before
-    assert field(target.page(comparison.overview.streams["S"].leader, "/jsz")[1], "messages") == 3
+    assert get_nested_field(target.page(comparison.overview.streams["S"].leader, "/jsz")[1], "messages") == 3
     assert len(comparison.trace.actions) == 3
 
 
@@ -191,7 +195,7 @@ def test_consumers_are_listed_without_a_meta_leader() -> None:
     operator.wait(30 * SECOND)
     requests = [(f"$JS.API.{each}", b"") for each in ("CONSUMER.NAMES.S", "CONSUMER.LIST.S", "STREAM.NAMES")]
     replies = operator.request(operator.connect("n3"), requests, 5 * SECOND)
-    assert [field(each, "error", "err_code") for each in replies] == [None, None, 10008]
+    assert [get_nested_field(each, "error", "err_code") for each in replies] == [None, None, 10008]
 
 
 def test_a_leader_that_only_the_cluster_under_test_elects_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -96,6 +96,6 @@ def test_a_trace_stops_waiting_for_a_server_that_answers_nothing() -> None:
         builder.request_stream_info()
     player, now = Player(builder.trace(), "x", checks=True), 0
     while not player.finished:
-        now = player.due()
+        now = player.next_step_time()
         player.start_next_step(now)
     assert 10 * SECOND < now < 30 * SECOND

@@ -14,7 +14,7 @@ from refjs.conform.families import hunted
 from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import Target
 from refjs.conform.hunting.scripts import Need, generated, trace_requirement
-from refjs.conform.hunting.trace_command import describe
+from refjs.conform.hunting.trace_command import describe_finding
 from refjs.conform.levels import needs_global_subjects
 from refjs.conform.traces.compare import json_body_of
 from refjs.conform.traces.run import play_on_refjs
@@ -63,4 +63,4 @@ def test_nats_server_agrees_with_refjs_on_hunt_cases(need: Need, nats_server_bin
     }
     with OwnedServer(f"{nats_server_binary} -c {{config}} {{earlier:{nats_server_binary}}}") as server:
         differences = check(Target(server.url).with_owned_server(server), traces)
-    assert not differences, "\n".join(f"{name}\n{describe(finding)}" for name, finding in differences.items())
+    assert not differences, "\n".join(f"{name}\n{describe_finding(finding)}" for name, finding in differences.items())

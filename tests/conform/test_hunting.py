@@ -63,7 +63,7 @@ def _hunt(other: Profile, traces: int) -> list[Cause]:
     timeless = (Case("", "", (), random_trace(3, number, {**STREAMS, Option.TIME: False})) for number in count())
     scheduler = Scheduler(BetweenReleases(other))
     triage = Triage(scheduler, causes, lambda cause, _: reported.append(cause))
-    scheduler.run(map(triage.investigate, islice(timeless, traces)))
+    scheduler.run(map(triage.confirm_and_shrink, islice(timeless, traces)))
     triage.finish()
     assert reported == list(causes)
     return reported
@@ -79,10 +79,10 @@ def test_a_difference_that_awaits_confirmation_is_counted() -> None:
     scheduler = Scheduler(BetweenReleases(profile("2.10.25")))
     triage = Triage(scheduler, Causes(), lambda *_: None)
     cases = [Case("", "", (), Scenario(allow_msg_ttl=True).trace())]
-    scheduler.run(map(triage.investigate, cases), lambda: scheduler.played == 1)
-    assert triage.unconfirmed == 1
+    scheduler.run(map(triage.confirm_and_shrink, cases), lambda: scheduler.played == 1)
+    assert triage.unconfirmed_count == 1
     scheduler.run(iter(()))
-    assert triage.unconfirmed == 0
+    assert triage.unconfirmed_count == 0
 
 
 def test_one_difference_in_many_cases_is_confirmed_and_shrunk_once() -> None:
@@ -92,7 +92,7 @@ def test_one_difference_in_many_cases_is_confirmed_and_shrunk_once() -> None:
         scheduler, causes = Scheduler(BetweenReleases(profile("2.10.25"))), Causes()
         triage = Triage(scheduler, causes, lambda *_: None)
         cases = [Case("", "", (), Scenario(allow_msg_ttl=True).trace()) for _ in range(copies)]
-        scheduler.run(map(triage.investigate, cases))
+        scheduler.run(map(triage.confirm_and_shrink, cases))
         assert [cause.explains for cause in causes] == [copies]
         played.append(scheduler.played)
     assert played[1] - played[0] <= 2 * 14

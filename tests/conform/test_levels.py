@@ -113,8 +113,8 @@ def test_cluster_member_skips_standalone_only_tests() -> None:
     """A cluster accepts replicas and orders some checks differently, which is no finding."""
     member = Change(in_info(lambda info: {**info, "cluster": "c", "connect_urls": ["a:1", "b:1"]}))
     found = _survey(member)
-    assert not found.selection.has_streams
-    assert found.selection.fixed_trace_options()[Option.JETSTREAM] is False
+    assert not found.tests_worth_running.has_streams
+    assert found.tests_worth_running.fixed_trace_options()[Option.JETSTREAM] is False
     assert corpus.reason_to_skip(ENTRIES["streams/create_replicas"].vector, found.profile) == corpus.STANDALONE
 
 
@@ -125,7 +125,7 @@ def test_a_broken_echo_blocks_only_the_vectors_that_rely_on_it() -> None:
     blocked = {each.entry.path for each in decided if each.reason == f"{BLOCKED}PRO-DLV-003/2"}
     assert {"protocol/blanks_and_case", "protocol/split_bytes", "protocol/wildcards"} <= blocked
     assert {"protocol/headers_dropped", "streams/purge"} <= {entry.path for entry in left}
-    assert not found.selection.is_empty
+    assert not found.tests_worth_running.is_empty
 
 
 def test_findings_are_sorted_by_level_with_basic_failures_first() -> None:

@@ -269,7 +269,7 @@ def test_a_cluster_that_does_not_form_is_reported_with_its_settings() -> None:
     [entry] = _entries("basics/routing")
     failure = Failure("steps[3]", "flush", "a message from the connection a", NOTHING_RECEIVED)
     found = Survey(Profile("0.1.0", "2.15.4", frozenset()), frozenset())
-    found.note(Outcome(entry, Verdict.FAILED, failure=failure, failures=[failure]), ())
+    found.record_outcome(Outcome(entry, Verdict.FAILED, failure=failure, failures=[failure]), ())
     report = Report("it", found.profile, found.split([entry])[1])
     card, console = scorecard_of(report, []), Console(record=True)
     print_report(console, report, card)

@@ -211,7 +211,7 @@ def test_the_urls_of_a_cluster_share_one_login(url: str) -> None:
     access = access_of(url)
     assert (access.addresses, access.login) == ((("a", 1), ("b", 2)), {"user": "u", "pass": "se,cret"})
     assert redact_url(url).replace("nats://", "") == "a:1,b:2"
-    assert Secrets.of(url, None).redact("se,cret") == "[REDACTED]"
+    assert Secrets.from_target(url, None).redact("se,cret") == "[REDACTED]"
     assert url_with_any_port(url) == "nats://u:se,cret@127.0.0.1:{port}"
 
 

@@ -15,7 +15,7 @@ from refjs.conform.generator.generate import ANY_SERVER, random_trace
 from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import Target
 from refjs.conform.hunting.scheduler import FAST, SLOWEST, Comparison
-from refjs.conform.hunting.symptoms import features
+from refjs.conform.hunting.symptoms import features_of_steps
 from refjs.conform.traces import trace
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.compare import Mismatch
@@ -148,6 +148,6 @@ def test_saved_trace_with_a_restart_needs_the_restarts_option(
 def test_random_traces_combine_streams_and_consumers() -> None:
     """The traces of ``--random`` have lists, account info, limits and purges alongside consumers."""
     fixed = {**ANY_SERVER, Option.JETSTREAM: True}
-    seen = features([step for number in range(300) for step in random_trace(1, number, fixed).steps])
+    seen = features_of_steps([step for number in range(300) for step in random_trace(1, number, fixed).steps])
     assert {"CONSUMER.NAMES", "CONSUMER.LIST", "INFO", "STREAM.UPDATE", "DIRECT.GET", "STREAM.PURGE filter"} <= seen
     assert {"STREAM.CREATE max_age", "STREAM.CREATE max_bytes", "publish Nats-Rollup", "ack -NAK"} <= seen

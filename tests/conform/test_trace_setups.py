@@ -18,7 +18,7 @@ from refjs.conform.hunting.scheduler import FAST
 from refjs.conform.hunting.scripts import Need, Part
 from refjs.conform.hunting.search import Caught, Fatal, Message, Search, Searcher, Untried
 from refjs.conform.hunting.shrink import shrink
-from refjs.conform.hunting.trace_command import describe
+from refjs.conform.hunting.trace_command import describe_finding
 from refjs.conform.matching import Json
 from refjs.conform.owned import setups
 from refjs.conform.traces import trace as traces
@@ -233,4 +233,4 @@ def test_data_loss_on_upgrade_is_detected(tmp_path: Path) -> None:
         found = check(
             Target(server.url, factors=RESTARTING).with_owned_server(server), {case.name: case.trace for case in cases}
         )
-    assert list(found) == [upgrade.name], "\n".join(map(describe, found.values()))
+    assert list(found) == [upgrade.name], "\n".join(map(describe_finding, found.values()))

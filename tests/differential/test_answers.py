@@ -258,7 +258,7 @@ def test_account_info_response_is_byte_identical(server: Requester) -> None:
         api_total=answer["api"]["total"],
         api_errors=answer["api"]["errors"],
     )
-    assert answers.account_info(info, followed()) == shown
+    assert answers.encode_account_info(info, followed()) == shown
 
 
 @pytest.mark.req("STR-API-030", "ERR-GEN-001", "STR-INF-006", "ERR-10059", "ERR-10014", "ERR-10037", "ERR-10043")

@@ -34,7 +34,7 @@ def _causes(command: str) -> list[Cause]:
     found = Causes()
     with OwnedServer(command) as server:
         scheduler = Scheduler(Target(server.url).comparison(Need.NOTHING))
-        scheduler.run(map(Triage(scheduler, found, lambda *_: None).investigate, islice(chosen, 20)))
+        scheduler.run(map(Triage(scheduler, found, lambda *_: None).confirm_and_shrink, islice(chosen, 20)))
         scheduler.close()
     return list(found)
 

@@ -9,7 +9,7 @@ import pytest
 
 from refjs.models import command, membership_small
 from refjs.models.__main__ import main
-from refjs.models.all_scopes import LARGE_SCOPES, MUTANTS, SCOPES, EveryScope, title
+from refjs.models.all_scopes import LARGE_SCOPES, MUTANTS, SCOPES, EveryScope, scope_title
 from refjs.models.command import explore_scope
 
 FIRST = {type(scope): (scope, property_id) for scope, property_id in reversed(MUTANTS)}
@@ -21,7 +21,7 @@ def test_each_model_detects_its_first_mutant(scope: EveryScope, property_id: str
     row = explore_scope(scope, property_id)
     assert row.as_expected
     assert row.violation is not None
-    assert row.scope == title(scope)
+    assert row.scope == scope_title(scope)
 
 
 @pytest.mark.parametrize(
@@ -56,5 +56,5 @@ def test_a_long_run_reports_its_progress(monkeypatch: pytest.MonkeyPatch, capsys
 
 def test_scope_and_mutant_titles_are_unique() -> None:
     """No two scopes or mutants have the same title."""
-    titles = [title(scope) for scope in (*SCOPES, *LARGE_SCOPES, *(scope for scope, _ in MUTANTS))]
+    titles = [scope_title(scope) for scope in (*SCOPES, *LARGE_SCOPES, *(scope for scope, _ in MUTANTS))]
     assert len(set(titles)) == len(titles)

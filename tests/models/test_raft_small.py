@@ -137,8 +137,8 @@ def described(scope: Scope) -> set[Description]:
     level = [model.initial()]
     seen = set(level)
     while level:
-        level = model.expand(level, seen).states
-    return {model.describe(state) for state in seen}
+        level = model.add_successors(level, seen).states
+    return {model.decode_state(state) for state in seen}
 
 
 def test_eager_replies_cover_every_state_of_the_full_search() -> None:

@@ -26,7 +26,7 @@ from urllib.request import ProxyHandler, build_opener
 import nats
 import pytest
 
-from refjs.server.commands.command_line import Run, parse
+from refjs.server.commands.command_line import Run, parse_command_line
 from refjs.testing.peer import ServerProcess
 
 pytestmark = pytest.mark.slow
@@ -136,7 +136,7 @@ class Container(ServerProcess):
     def environment(self) -> dict[str, str]:
         return self._image.environment()
 
-    def _flags(self) -> list[str]:
+    def _command_line_flags(self) -> list[str]:
         return []
 
 
@@ -185,7 +185,7 @@ def test_entrypoint_accepts_flags_nats_server_and_other_programs(image: Stage, c
 def test_default_config_listens_on_the_exposed_ports(image: Stage, config: str) -> None:
     """Both official paths hold a configuration that listens on the exposed ports."""
     assert "is valid" in output(image, f"--strict -t --config {config}")
-    run = parse(["-c", str(image.path(config))])
+    run = parse_command_line(["-c", str(image.path(config))])
     assert isinstance(run, Run)
     assert {port for _, port in run.options.addresses()} == {4222, 6222, 8222}
 

@@ -103,7 +103,7 @@ class Operators:
     def states(self, stream: str) -> dict[int, set[bytes]]:
         """Return the digests of a stream's replicas, grouped by applied index."""
         found: dict[int, set[bytes]] = {}
-        for name, group in self.net.groups(f"/{stream}-").items():
+        for name, group in self.net.find_raft_groups(f"/{stream}-").items():
             found.setdefault(group.raft.state.applied, set()).add(self.net.nodes[name].digests()[stream])
         return found
 

@@ -66,7 +66,7 @@ class _Line(RuleBasedStateMachine):
         request, head = self.next(), self.queue.head()
         assert head is request
         if head is not None:
-            self.queue.refuse(head)
+            self.queue.drop_over_byte_limit(head)
             position = self.line.index(head)
             self.line = self.go_without(self.line[:position], self.line[position + 1 :])
 
@@ -78,7 +78,7 @@ class _Line(RuleBasedStateMachine):
     @rule(choice=st.integers(0, 20))
     def leave(self, choice: int) -> None:
         """Drop a request."""
-        self.queue.drop(self.line.pop(choice % len(self.line)))
+        self.queue.remove_request(self.line.pop(choice % len(self.line)))
 
     @invariant()
     def same(self) -> None:
@@ -174,14 +174,14 @@ class PinnedTurns(_Line):
         assert self.pinned.unpinned_requests == strangers
         for unknown in strangers:
             self.line.remove(unknown)
-            self.queue.drop(unknown)
+            self.queue.remove_request(unknown)
         self.pinned.unpinned_requests = []
         return found
 
     def served(self, request: PullRequest) -> None:
         if not self.pinned.pin and request.priority_options.group:
             self.names += 1
-            self.pinned.choose(str(self.names))
+            self.pinned.pin_next_client(str(self.names))
         assert request.priority_options.pin == self.pinned.pin
 
 
@@ -197,7 +197,7 @@ def test_request_of_an_unpinned_client_is_rejected_in_its_turn() -> None:
     former, later = _request(2, PriorityOptions("g")), _request(1, PriorityOptions("g"))
     queue.add(former)
     assert queue.head() is former
-    pinned.choose("a")
+    pinned.pin_next_client("a")
     queue.serve(former, 1)
     queue.add(later)
     pinned.release()
@@ -214,5 +214,5 @@ def test_refusing_the_last_request_moves_the_first_to_the_back(turns: RequestOrd
     for request in (first, second, last):
         queue.add(request)
     assert queue.head() is last
-    queue.refuse(last)
+    queue.drop_over_byte_limit(last)
     assert queue.all() == [second, first]

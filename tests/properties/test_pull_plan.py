@@ -52,7 +52,7 @@ class PlansAreTheirModel(RuleBasedStateMachine):
             asking = replace(asking, priority=min(wish, 3))
         elif policy == "pinned_client" and pulls.pins and wish:
             asking = replace(asking, pin=pulls.queue.pin_id or list(pulls.pins)[-1 if wish > 1 else 0])
-        pulls.ask(asking)
+        pulls.add_pull_request(asking)
 
     @rule(by=st.integers(0, 9), acks=st.sampled_from([True, True, False]))
     def answer(self, by: int, *, acks: bool) -> None:
@@ -80,7 +80,7 @@ class PlansAreTheirModel(RuleBasedStateMachine):
     @invariant()
     def each_request_gets_what_the_model_says(self) -> None:
         """Each request has received exactly what the model prescribes, in the same order."""
-        assert self.pulls.heard == self.pulls.expected
+        assert self.pulls.heard == self.pulls.expected_responses
         assert self.pulls.fault == ""
 
 

@@ -24,13 +24,13 @@ def filled(sizes: list[int], *, roll_after: int) -> tuple[MemoryDisk, Segments, 
     disk = MemoryDisk()
     segments = Segments(disk, "s")
     segments.open()
-    segments.roll(b"")
+    segments.roll_segment(b"")
     pieces: dict[int, bytes] = {}
     for number, size in enumerate(sizes, 1):
         data = bytes([number]) * size
-        pieces[segments.put(data)] = data
+        pieces[segments.buffer_record(data)] = data
         if number == roll_after:
-            segments.roll(b"state")
+            segments.roll_segment(b"state")
     return disk, segments, pieces
 
 
@@ -66,7 +66,7 @@ def test_corrupt_file_with_a_torn_tail_is_read_but_not_modified(sizes: list[int]
     disk = MemoryDisk()
     segments = Segments(disk, "s")
     segments.open()
-    segments.roll(b"")
+    segments.roll_segment(b"")
     entries = {index: bytes([index]) * size for index, size in enumerate(sizes, 1)}
     positions = {index: segments.append(index, entry) & _OFFSET for index, entry in entries.items()}
     segments.flush()
@@ -85,7 +85,7 @@ def test_corrupt_file_with_a_torn_tail_is_read_but_not_modified(sizes: list[int]
     (hole,) = found.holes
     assert (hole.at, hole.first, hole.last) == (positions[damaged], damaged, damaged if damaged + 1 < torn else 0)
     assert found.torn_bytes == 0
-    again.roll(b"state")
+    again.roll_segment(b"state")
     new = again.next_index
     again.append(new, b"new")
     again.flush()

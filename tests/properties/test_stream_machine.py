@@ -42,17 +42,17 @@ def digest_of(stream: Stream) -> bytes:
     """Return the digest of the state of ``stream``."""
     writer = Writer()
     write_stream(writer, stream)
-    return digest(writer.done())
+    return digest(writer.to_bytes())
 
 
 def shelved(stream: Stream) -> Stream:
     """Return a copy of ``stream`` with its messages on a disk."""
     segments = Segments(MemoryDisk(), "S")
     segments.open()
-    segments.roll(b"")
+    segments.roll_segment(b"")
     writer = Writer()
     write_stream(writer, stream)
-    return read_stream(Reader(writer.done()), stream.profile, StreamBodies(segments))
+    return read_stream(Reader(writer.to_bytes()), stream.profile, StreamBodies(segments))
 
 
 class StreamIsAList(RuleBasedStateMachine):

@@ -72,12 +72,12 @@ class RequestsWaitInLine(RuleBasedStateMachine):
     def drop(self, choice: int) -> None:
         """Drop a request."""
         request = self.line.pop(choice % len(self.line))
-        self.queue.drop(request)
+        self.queue.remove_request(request)
 
     @rule(reply=st.sampled_from([b"a", b"b"]))
     def heard(self, reply: bytes) -> None:
         """Note that a message was sent to an inbox."""
-        self.queue.heard(reply, self.now)
+        self.queue.postpone_heartbeats(reply, self.now)
         for request in self.line:
             if request.heartbeat and request.reply == reply:
                 assert request.next_heartbeat == self.now + request.heartbeat
@@ -91,9 +91,9 @@ class RequestsWaitInLine(RuleBasedStateMachine):
             due.remove(request)
             if request.expires and request.expires <= self.now:
                 self.line.remove(request)
-                self.queue.drop(request)
+                self.queue.remove_request(request)
             else:
-                self.queue.beat(request, self.now)
+                self.queue.schedule_heartbeat(request, self.now)
         assert due == []
 
     @invariant()

@@ -29,7 +29,7 @@ def written(records: list[bytes], *, first_index: int = 1, checkpoint: bytes = b
     wal = Wal(disk, NAME)
     wal.recover()
     if first_index > 1:
-        wal.reset(first_index, checkpoint, [])
+        wal.replace_with_checkpoint(first_index, checkpoint, [])
     for number, data in enumerate(records):
         wal.append(first_index + number, data)
     return disk
@@ -152,7 +152,7 @@ def test_reset_replaces_the_checkpoint_and_all_records(records: list[bytes], kep
     disk = written(records)
     wal = Wal(disk, NAME)
     wal.recover()
-    wal.reset(50, b"snapshot", kept)
+    wal.replace_with_checkpoint(50, b"snapshot", kept)
     wal.append(50 + len(kept), b"more")
     assert recovered(disk) == Recovery(50, b"snapshot", [*kept, b"more"], None, 0, missing=False)
     assert wal.size == len(disk.read(NAME))
@@ -306,11 +306,11 @@ def test_buffered_records_are_written_in_order_on_flush(turns: list[list[bytes]]
     disk = MemoryDisk()
     wal = Wal(disk, NAME)
     wal.recover()
-    wal.reset(1, b"", [])
+    wal.replace_with_checkpoint(1, b"", [])
     kept: list[bytes] = []
     for turn in turns:
         for data in turn:
-            wal.gather(wal.next_index, data)
+            wal.buffer_record(wal.next_index, data)
         assert Wal(disk, NAME).recover().records == kept
         wal.flush()
         kept += turn

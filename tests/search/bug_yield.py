@@ -101,7 +101,7 @@ def hunt_release(release: str, binaries: Mapping[str, Path], seed: int, seconds:
 def is_evidence(difference: Difference, bug: KnownBug, release: str) -> bool:
     """Return whether a difference on ``release`` shows ``bug``."""
     lasts = {last for vector in bug.vectors for last in releases.last_failing_releases(vector, release)}
-    return bug.explains(difference.trace, difference.symptom) and difference.last in {"", *lasts}
+    return bug.explains_symptom(difference.trace, difference.symptom) and difference.last in {"", *lasts}
 
 
 def main() -> int:

@@ -416,7 +416,7 @@ def _list_unmodelled_features() -> Iterator[str]:
         known |= {name for name, values in WITHOUT_EFFECT.items() if any(values)}
         yield from (f"{table.go_type} {name}" for name in table.fields if name not in known)
     operations = (clients.publish_header_block, streams.get_account_info, streams.ask_cluster)
-    yield from (each.feature for each in OPERATIONS if each.perform in operations)
+    yield from (each.feature_name for each in OPERATIONS if each.perform in operations)
 
 
 def decide(trace: Trace, _seed: int) -> Verdict:

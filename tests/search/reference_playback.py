@@ -50,7 +50,7 @@ class Playback:
 
     def due(self) -> int:
         """Return the time of the next step, or of the end of the trace."""
-        return self._player.due() + self._ahead
+        return self._player.next_step_time() + self._ahead
 
     def wait_until(self, time: int) -> None:
         """Let the server's timers fire until ``time``, and record what the clients receive."""

@@ -12,11 +12,11 @@ from msgspec.structs import replace
 from refjs.conform.traces.trace import Trace, is_server_config_step
 from refjs.types.rng import Rng
 from sim.clients.cluster_scripts import adapt_trace_to_cluster, comparable_steps
-from sim.clients.script_steps import excerpt, trace_as_dict
+from sim.clients.script_steps import select_steps, trace_as_dict
 from sim.histories.records import Mark, Marked, VectorPlayed
 from sim.plans.actions import Ending, Play
 from sim.plans.plan import Plan
-from sim.scenarios.field_generator import one
+from sim.scenarios.field_generator import pick_one
 from sim.scenarios.fuzz import single_trace_plan
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import Run, run
@@ -46,15 +46,15 @@ _NUMBER: Final = re.compile(r"\d+")
 def plan_for(trace: Trace, seed: int, size: tuple[int, int], ending: Ending, faults: int) -> Plan:
     """Return a plan that plays ``trace`` with ``size`` servers and replicas, and with up to ``faults`` faults."""
     playing = Play(_BEGIN_MS, "x1", (_NAME,), size[1], faults, ending, traces={_NAME: trace_as_dict(trace)})
-    return single_trace_plan(playing, size[0], one(Rng(seed), (3, 10, 100)), spare_ms=0)
+    return single_trace_plan(playing, size[0], pick_one(Rng(seed), (3, 10, 100)), spare_ms=0)
 
 
 def choose_plan(trace: Trace, seed: int) -> Plan:
     """Return the plan with which ``decide`` plays ``trace``. The seed alone chooses the deployment and the faults."""
     rng = Rng(seed)
-    size = one(rng, _DRAWN)
-    ending = one(rng, tuple(Ending) if size[1] > 1 else (Ending.KILL, Ending.POWER))
-    return plan_for(trace, rng.next64(), size, ending, one(rng, (0, 1, 2, 3)))
+    size = pick_one(rng, _DRAWN)
+    ending = pick_one(rng, tuple(Ending) if size[1] > 1 else (Ending.KILL, Ending.POWER))
+    return plan_for(trace, rng.next64(), size, ending, pick_one(rng, (0, 1, 2, 3)))
 
 
 def decide(trace: Trace, seed: int) -> Verdict:
@@ -72,7 +72,7 @@ def judge_plan(trace: Trace, plan: Plan, seed: int) -> Verdict:
     assert plan.setup is not None
     talk = next(done.history.of(VectorPlayed), None)
     numbers = [] if talk is None else [n for n in range(1, len(trace.steps) + 1) if n not in talk.skipped]
-    judged = excerpt(trace, numbers)
+    judged = select_steps(trace, numbers)
     judged = judged if plan.setup.servers == 1 else adapt_trace_to_cluster(judged, action.replicas)
     features = frozenset({_DEPLOYMENTS[plan.setup.servers, action.replicas], *_injected(done, trace)})
     violated = next((each for each in done.result.verdicts if not each.ok), None)

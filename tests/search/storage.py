@@ -22,9 +22,9 @@ _OMITTED: Final = (Option.TIME, Option.COPIES, Option.CORE, Option.CLIENTS, Opti
 FIXED: Final = {
     **STREAMS,
     **dict.fromkeys((*_OMITTED, "second stream", "retention", "server.StreamConfig retention"), False),
-    **{each.feature: False for each in OPERATIONS if each.reads or each.perform in _UNPLAYED},
+    **{each.feature_name: False for each in OPERATIONS if each.reads or each.perform in _UNPLAYED},
     **dict.fromkeys((Option.FILE, Option.LONG), True),
-    **{each.feature: True for each in OPERATIONS if each.perform is publishes.publish_burst},
+    **{each.feature_name: True for each in OPERATIONS if each.perform is publishes.publish_burst},
 }
 """The model has one stream, and its faults take an unknown time."""
 

@@ -28,7 +28,7 @@ def test_every_trace_has_the_steps_of_its_known_bug() -> None:
     """A renamed or narrowed entry would leave its trace without a description."""
     bugs = {bug.id: bug for bug in known_bugs.read()}
     for name, each in TRACES.items():
-        assert replace(bugs[name], shows="").explains(each, ""), name
+        assert replace(bugs[name], shows="").explains_symptom(each, ""), name
 
 
 @pytest.mark.slow

@@ -16,7 +16,7 @@ from sim.analysis.divergence import first_divergence
 from sim.checkers.catalogue import PROPERTY_IDS
 from sim.checkers.evidence import Evidence
 from sim.checkers.verdict import Kind
-from sim.commands.plan_commands import recheck, run_plan
+from sim.commands.plan_commands import check_saved_history, run_plan
 from sim.faults import Kill, LostDisk
 from sim.histories.history import History
 from sim.histories.records import Began, Ended, Failed, Quieted
@@ -95,7 +95,7 @@ def test_a_saved_history_gets_the_verdict_of_its_run(
 @pytest.mark.parametrize(("what", "kind"), [("core", Kind.SAFETY), ("time", Kind.STUCK)])
 def test_aborted_run_reports_only_the_abort(what: Literal["core", "time"], kind: Kind) -> None:
     """Lost or late messages in an unfinished run prove nothing."""
-    result = recheck(history(acked(1, 1, 2, 3), holds("n1"), Failed(4, what, ("it went wrong",))))
+    result = check_saved_history(history(acked(1, 1, 2, 3), holds("n1"), Failed(4, what, ("it went wrong",))))
 
     assert [(verdict.property_id, verdict.kind) for verdict in result.verdicts] == [(what, kind)]
 

@@ -244,7 +244,7 @@ class ClusterNet(VirtualCluster):
         name = f"n{len(self.names) + 1}"
         self.names.append(name)
         self._newcomers.append(name)
-        self.wipe(name)
+        self.wipe_disk(name)
         self.start(name)
         return name
 
@@ -255,7 +255,7 @@ class ClusterNet(VirtualCluster):
     def reconnect(self, name: str) -> None:
         """Restart a server, closing and reopening its routes so that its peers notice at once, as with sockets."""
         self.stop(name)
-        self.rejoin(name)
+        self.start_and_connect(name)
 
     def deliver(self, name: str, message: PeerMessage) -> None:
         """Deliver a message to a server as if a peer had sent it."""
@@ -277,16 +277,18 @@ class ClusterNet(VirtualCluster):
         if not isinstance(message, GroupMessage):
             arrival = max(self.now + LATENCY, self._arrival.get((source, target), 0))
             self._arrival[source, target] = arrival
-            self._later(arrival - self.now, self._on(target, PeerReceived(message)))
+            self._call_later(arrival - self.now, self._event_task(target, PeerReceived(message)))
         elif self._rng.below(MILLION) >= self.loss_ppm:
             for _ in range(2 if self._rng.below(MILLION) < self.twice_ppm else 1):
-                self._later(LATENCY + self._rng.below(self.jitter + 1), self._on(target, PeerReceived(message)))
+                self._call_later(
+                    LATENCY + self._rng.below(self.jitter + 1), self._event_task(target, PeerReceived(message))
+                )
 
     # -- clients --------------------------------------------------------------------------------------------------
 
     def connect(self, server: str, user: str = "") -> Client:
         """Connect a client as ``user``, whose password is the same name, and wait for its interest to propagate."""
-        client = self.clients[server, self.accept(server, lambda conn: Client(self, server, conn))]
+        client = self.clients[server, self.open_client_connection(server, lambda conn: Client(self, server, conn))]
         assert isinstance(client, Client)
         client.open(user)
         self.run(2 * LATENCY)
@@ -296,7 +298,7 @@ class ClusterNet(VirtualCluster):
 
     def followers(self, part: str = META) -> list[str]:
         """Return the running members that are not the leader, sorted."""
-        return sorted(name for name, group in self.groups(part).items() if group.raft.role is not Role.LEADER)
+        return sorted(name for name, group in self.find_raft_groups(part).items() if group.raft.role is not Role.LEADER)
 
     def elect(self, part: str = META, timeout: Nanos = 40 * SECOND) -> str:
         """Let time pass until the group has a leader, and return it."""

@@ -103,7 +103,7 @@ class _WatchedNet(ClusterNet):
         effects: list[NodeEffect] = []
         self.route.watch(lambda: effects.extend(self.nodes[name].step(event, self.now)))
         for effect in effects:
-            self._perform(name, effect)
+            self._perform_effect(name, effect)
 
 
 def publish_to_three() -> Route:

@@ -55,7 +55,11 @@ class Watch:
             raise BrokenPropertyError(f"{name} and {self.leaders[raft.term]} lead term {raft.term}")
         for index, entry in self.committed.items():
             memory_log = raft.state.memory_log
-            if self.committed_in[index] < raft.term and index > memory_log.base_index and not memory_log.holds(entry):
+            if (
+                self.committed_in[index] < raft.term
+                and index > memory_log.base_index
+                and not memory_log.contains_entry(entry)
+            ):
                 raise BrokenPropertyError(f"{name} leads term {raft.term} without the committed entry {index}")
 
     def _state_machine_safety(self, name: ServerId) -> None:

@@ -78,8 +78,8 @@ def read_limits(body: Fields) -> AccountLimitClaims:
         max_data=body.number("data"),
         max_imports=body.number("imports"),
         max_exports=body.number("exports"),
-        wildcard_exports=body.flag("wildcards"),
-        disallow_bearer=body.flag("disallow_bearer"),
+        wildcard_exports=body.get_bool("wildcards"),
+        disallow_bearer=body.get_bool("disallow_bearer"),
         jetstream=default if _allows_storage(default) else None,
         jetstream_tiers=tiers if any(_allows_storage(limits) for _, limits in tiers) else (),
     )
@@ -98,7 +98,7 @@ def _read_jetstream_limits(body: Fields) -> JetStreamLimits:
         max_ack_pending=max(body.number("max_ack_pending"), 0) or NO_LIMIT,
         memory_max_stream_bytes=max(body.number("mem_max_stream_bytes"), 0) or NO_LIMIT,
         storage_max_stream_bytes=max(body.number("disk_max_stream_bytes"), 0) or NO_LIMIT,
-        max_bytes_required=body.flag("max_bytes_required"),
+        max_bytes_required=body.get_bool("max_bytes_required"),
     )
 
 
@@ -123,7 +123,7 @@ def _read_stream_export(item: Fields, subject: str) -> StreamExport:
     return StreamExport(
         subject,
         account_token_position=item.number("account_token_position"),
-        token_required=item.flag("token_req"),
+        token_required=item.get_bool("token_req"),
     )
 
 
@@ -135,15 +135,15 @@ def _read_service_export(item: Fields, subject: str) -> ServiceExport:
     latency = None
     if item.has("service_latency"):
         service = item.object("service_latency")
-        latency = LatencyConfig(service.text("results"), _read_sampling_percent(service.member("sampling")))
+        latency = LatencyConfig(service.text("results"), _read_sampling_percent(service.get_value("sampling")))
     return ServiceExport(
         subject,
         response=response,
         response_threshold=item.number("response_threshold") or 2 * MINUTE,
         latency=latency,
         account_token_position=item.number("account_token_position"),
-        token_required=item.flag("token_req"),
-        allow_trace=item.flag("allow_trace"),
+        token_required=item.get_bool("token_req"),
+        allow_trace=item.get_bool("allow_trace"),
     )
 
 
@@ -184,7 +184,7 @@ def _read_stream_import(item: Fields) -> StreamImport:
         to=item.text("local_subject"),
         prefix="" if item.has("local_subject") else item.text("to"),
         token=item.text("token"),
-        allow_trace=item.flag("allow_trace"),
+        allow_trace=item.get_bool("allow_trace"),
     )
 
 
@@ -201,7 +201,7 @@ def _read_service_import(item: Fields) -> ServiceImport:
         account=item.text("account"),
         subject=remote,
         to="" if local == remote else local,
-        share=item.flag("share"),
+        share=item.get_bool("share"),
         token=item.text("token"),
     )
 

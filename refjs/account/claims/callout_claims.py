@@ -64,7 +64,7 @@ class Request:
         server.optional_texts("tags", list(self.tags))
         server.optional_text("xkey", self.xkey)
         body = Members()
-        body.raw("server_id", server.done())
+        body.raw("server_id", server.to_json())
         body.text("user_nkey", self.user_nkey)
         body.raw("client_info", self.client)
         body.raw("connect_opts", self.options)
@@ -78,8 +78,8 @@ class Request:
         claims.number("iat", self.issued_at)
         claims.text("iss", self.server_id)
         claims.text("sub", self.account)
-        claims.raw("nats", body.done())
-        return claims.done()
+        claims.raw("nats", body.to_json())
+        return claims.to_json()
 
 
 def describe_tls(tls: TlsState) -> str:
@@ -89,7 +89,7 @@ def describe_tls(tls: TlsState) -> str:
     session.optional_text("cipher", tls.cipher)
     if tls.certificates:
         session.raw("verified_chains", array([string_array([_format_pem(each) for each in tls.certificates])]))
-    return session.done()
+    return session.to_json()
 
 
 def _format_pem(certificate: bytes) -> str:

@@ -34,7 +34,7 @@ class Fields:
             name.lower(): member for name, member in zip(value.keys, value.items, strict=True) if member.kind != "null"
         }
 
-    def changed(self, members: Mapping[str, Json | None]) -> Fields:
+    def with_fields(self, members: Mapping[str, Json | None]) -> Fields:
         """Return a copy of the object with the given fields replaced. A value of None removes the field."""
         result = Fields(Json("null"))
         merged = {**self._members, **members}
@@ -74,12 +74,12 @@ class Fields:
             raise ClaimsError(f"{name} is out of range")
         return number
 
-    def flag(self, name: str) -> bool:
+    def get_bool(self, name: str) -> bool:
         """Return a boolean field, or False if the field is absent."""
         value = self._get_field(name, "bool")
         return value is not None and value.text == "true"
 
-    def texts(self, name: str) -> tuple[str, ...]:
+    def get_strings(self, name: str) -> tuple[str, ...]:
         """Return the strings of an array field, or an empty tuple if the field is absent."""
         value = self._get_field(name, "array")
         return () if value is None else tuple([require_string(item) for item in value.items])
@@ -89,7 +89,7 @@ class Fields:
         value = self._get_field(name, "object")
         return Fields(Json("object") if value is None else value)
 
-    def objects(self, name: str) -> list[Fields]:
+    def get_objects(self, name: str) -> list[Fields]:
         """Return the objects of an array field, or an empty list if the field is absent."""
         value = self._get_field(name, "array")
         return [] if value is None else [Fields(item) for item in value.items]
@@ -107,7 +107,7 @@ class Fields:
         value = self._get_field(name, "object")
         return [] if value is None else list(zip(value.keys, value.items, strict=True))
 
-    def member(self, name: str) -> Json | None:
+    def get_value(self, name: str) -> Json | None:
         """Return a field of any type, or None if the field is absent."""
         return self._members.get(name)
 

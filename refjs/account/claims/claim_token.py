@@ -163,10 +163,10 @@ def read_operator_jwt(token: str, verify: Verify) -> OperatorClaims:
     body = claims.body
     return OperatorClaims(
         claims=claims,
-        signing_keys=body.texts("signing_keys"),
+        signing_keys=body.get_strings("signing_keys"),
         system_account=body.text("system_account"),
         account_server_url=body.text("account_server_url"),
-        strict_signing_keys=body.flag("strict_signing_key_usage"),
+        strict_signing_keys=body.get_bool("strict_signing_key_usage"),
         assert_server_version=body.text("assert_server_version"),
     )
 
@@ -189,7 +189,7 @@ def placeholder_claims(name: str) -> AccountClaims:
 
 def _read_account_claims(claims: Claims) -> AccountClaims:
     body = claims.body
-    exports, imports = read_exports(body.objects("exports")), read_imports(body.objects("imports"))
+    exports, imports = read_exports(body.get_objects("exports")), read_imports(body.get_objects("imports"))
     authorization, trace = body.object("authorization"), body.object("trace")
     return AccountClaims(
         claims=claims,
@@ -204,7 +204,9 @@ def _read_account_claims(claims: Claims) -> AccountClaims:
         mappings=read_mappings(body.members("mappings")),
         default_permissions=read_permissions(body.object("default_permissions")),
         callout=CalloutClaims(
-            authorization.texts("auth_users"), authorization.texts("allowed_accounts"), authorization.text("xkey")
+            authorization.get_strings("auth_users"),
+            authorization.get_strings("allowed_accounts"),
+            authorization.text("xkey"),
         ),
         trace_dest=trace.text("dest"),
         trace_sampling=trace.number("sampling"),
@@ -242,12 +244,12 @@ def read_user_limits(body: Fields) -> UserLimits:
         max_subscriptions=body.number("subs"),
         max_data=body.number("data"),
         max_payload=body.number("payload"),
-        sources=_sources(body),
-        times=tuple([_read_time_range(item) for item in body.objects("times")]),
+        sources=_source_networks(body),
+        times=tuple([_read_time_range(item) for item in body.get_objects("times")]),
         times_location=body.text("times_location"),
-        bearer=body.flag("bearer_token"),
-        connection_types=body.texts("allowed_connection_types"),
-        proxy_required=body.flag("proxy_required"),
+        bearer=body.get_bool("bearer_token"),
+        connection_types=body.get_strings("allowed_connection_types"),
+        proxy_required=body.get_bool("proxy_required"),
     )
 
 
@@ -265,7 +267,7 @@ def read_permissions(body: Fields) -> Permissions:
 
 
 def _read_subject_rule(body: Fields) -> SubjectRule:
-    return SubjectRule(body.texts("allow") or None, body.texts("deny"))
+    return SubjectRule(body.get_strings("allow") or None, body.get_strings("deny"))
 
 
 def _read_signing_key(item: Json) -> tuple[str, UserLimits | None]:
@@ -278,9 +280,9 @@ def _read_signing_key(item: Json) -> tuple[str, UserLimits | None]:
     return scope.text("key"), read_user_limits(scope.object("template"))
 
 
-def _sources(body: Fields) -> tuple[str, ...]:
+def _source_networks(body: Fields) -> tuple[str, ...]:
     """Return the networks in the ``src`` field, which is an array or, in older JWTs, a comma-separated string."""
-    value = body.member("src")
+    value = body.get_value("src")
     if value is None:
         return ()
     if value.kind == "string":

@@ -32,9 +32,9 @@ def upgrade_v1_claims(claims: Fields) -> Fields:
             members = {name: Json("number", "-1") for name in _UNBOUND if not body.has(name)}
         case "account":
             members = dict.fromkeys(_LATER)
-            members["limits"] = body.object("limits").changed(dict.fromkeys(_LIMITS_LATER)).as_json()
+            members["limits"] = body.object("limits").with_fields(dict.fromkeys(_LIMITS_LATER)).as_json()
         case "activation":
-            members["kind"] = body.member("type")
+            members["kind"] = body.get_value("type")
         case _:
             pass
-    return body.changed(members).changed({name: claims.member(name) for name in _BESIDE})
+    return body.with_fields(members).with_fields({name: claims.get_value(name) for name in _BESIDE})

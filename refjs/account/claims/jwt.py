@@ -65,7 +65,7 @@ class Claims:
         self.body = body
         """The JWT's ``nats`` object, which holds the claims specific to the token type."""
         self.kind = self.body.text("type")
-        self.tags = self.body.texts("tags")
+        self.tags = self.body.get_strings("tags")
         self.algorithm = ""
         """The lower-case name of the algorithm in the JWT's header."""
         self.token = ""

@@ -63,7 +63,7 @@ class Trust:
         owners = [each.claims for each in self.operators if issuer in (each.claims.subject, *each.signing_keys)]
         return owners[0] if owners and all(0 < each.expires < now // SECOND for each in owners) else None
 
-    def accepts(self, account: str, claims: AccountClaims, now: Nanos) -> bool:
+    def accepts_account_claims(self, account: str, claims: AccountClaims, now: Nanos) -> bool:
         """Return whether ``claims`` belong to ``account``, are signed by a trusted key and are currently valid."""
         made = claims.claims
         return made.subject == account and self.is_trusted_issuer(made.issuer) and not validity_period_error(made, now)

@@ -78,7 +78,7 @@ class Callout(Worker):
         shown: Claims | None = None,
     ) -> Undecided:
         """Send an auth callout request for a client. ``shown`` holds the claims of the client's JWT, if any."""
-        self._listen(callout_authority.account)
+        self._subscribe_to_responses(callout_authority.account)
         user_nkey = encode_public_key(Role.USER, self._engine.secrets.key(KEY_SIZE))
         reply = self._inbox + self._engine.secrets.token(TOKEN_SIZE)
         question = _Question(
@@ -87,7 +87,7 @@ class Callout(Worker):
         self._open[reply] = question
         timeout = self._engine.options.security.timeout
         self._engine.timers.set(question.timer, self._engine.now + timeout)
-        body = self._request(question, options, timeout, shown)
+        body = self._build_request(question, options, timeout, shown)
         header = b""
         if callout_authority.xkey:
             body = self._identity.seal(body, callout_authority.xkey)
@@ -95,7 +95,7 @@ class Callout(Worker):
         self._engine.router.post(callout_authority.account, SUBJECT, reply, len(header), header + body)
         return Undecided()
 
-    def _listen(self, account: Account) -> None:
+    def _subscribe_to_responses(self, account: Account) -> None:
         """Subscribe to callout responses in ``account``, unless the subscription already exists.
 
         The subscription is advertised, because the service may be connected to another server.
@@ -105,7 +105,9 @@ class Callout(Worker):
             self._heard[account.name] = Subscription(self._inbox + b"*", sink=self._receive_response)
             account.subscribe(self._heard[account.name])
 
-    def _request(self, question: _Question, options: ConnectOptions, timeout: Nanos, shown: Claims | None) -> bytes:
+    def _build_request(
+        self, question: _Question, options: ConnectOptions, timeout: Nanos, shown: Claims | None
+    ) -> bytes:
         server, connection = self._engine.options, question.connection
         now = self._engine.now // SECOND
         request = Request(
@@ -156,7 +158,7 @@ class Callout(Worker):
             self._engine.log(Level.WARN, str(error))
         self._engine.hooks.decide(question.connection.id, verdict)
 
-    def give_up(self, reply: Subject) -> None:
+    def reject_on_timeout(self, reply: Subject) -> None:
         """Reject a client whose auth callout request has timed out."""
         question = self._open.pop(reply)
         name = question.callout_authority.account.name
@@ -247,7 +249,7 @@ class _ResponseTimeout:
         self._reply = reply
 
     def on_timeout(self, now: Nanos) -> None:
-        self._callout.give_up(self._reply)
+        self._callout.reject_on_timeout(self._reply)
 
 
 def without_callout_subjects(permissions: Permissions | None) -> Permissions:
@@ -270,7 +272,7 @@ def _client_info_json(connection: Connection, options: ConnectOptions, shown: Cl
     if not is_leaf:
         members.text("type", "websocket" if connection.kind is ConnectionKind.WEBSOCKET else "nats")
     members.optional_text("nonce", connection.nonce if options.sig else "")
-    return members.done()
+    return members.to_json()
 
 
 def _user_of(options: ConnectOptions, shown: Claims | None) -> str:
@@ -294,4 +296,4 @@ def _connect_options_json(options: ConnectOptions, *, is_shown: bool) -> str:
     members.optional_text("lang", options.lang)
     members.optional_text("version", options.version)
     members.number("protocol", options.protocol)
-    return members.done()
+    return members.to_json()

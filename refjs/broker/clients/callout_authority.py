@@ -123,7 +123,7 @@ class ClaimedAuthority(CalloutAuthority):
 
     def _current_claims(self) -> AccountClaims:
         """Return the callout account's current claims, which may have changed while the request was pending."""
-        claims = self._claimed.known(self.issuer)
+        claims = self._claimed.get_loaded_claims(self.issuer)
         if claims is None:
             raise _invalid_account_error(self.issuer, self.issuer, MISSING)
         return claims

@@ -49,7 +49,7 @@ class ClaimLedger:
         self._erased: dict[str, ClaimRecord] = {}
         """The deletions that left no record in the store. Without them, a peer would restore the deleted JWT."""
 
-    def records(self) -> list[ClaimRecord]:
+    def list_jwts_and_deletions(self) -> list[ClaimRecord]:
         """Return all stored JWTs and all known deletions."""
         store = self._store
         tokens = [
@@ -65,7 +65,7 @@ class ClaimLedger:
 
     # -- requests from the operator -----------------------------------------------------------------------------
 
-    def save(self, claims: Claims) -> str:
+    def store_jwt(self, claims: Claims) -> str:
         """Store an uploaded account JWT. Return an error message, or an empty string on success."""
         fault = self._outdated_reason(claims) if self._engine.profile.strict_jwts else ""
         return fault or self._save_jwt(claims, self._engine.now)
@@ -138,7 +138,7 @@ def check_delete_request(request: Claims, trust: Trust, store: ClaimStore, syste
         raise ClaimsError("not trusted")
     if not store.deletes:
         raise ClaimsError("delete must be enabled in server config")
-    accounts = request.body.texts("accounts") if request.body.json_type_of("accounts") == "array" else None
+    accounts = request.body.get_strings("accounts") if request.body.json_type_of("accounts") == "array" else None
     if accounts is None or not all(is_public_key(account, Role.ACCOUNT) for account in accounts):
         raise ClaimsError("malformed request")
     if system in accounts:

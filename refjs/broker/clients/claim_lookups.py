@@ -56,7 +56,7 @@ class ClaimLookups(Worker):
         self._pack_timer = Timer(self._on_pack_timeout)
         if self._store.writable:
             accounts.fetch = self._start_lookup
-            self._system.subscribe(Subscription(self._inbox + b"*", sink=self._receive))
+            self._system.subscribe(Subscription(self._inbox + b"*", sink=self._receive_reply))
             self._system.observers.append(self._on_interest_change)
         if self._store.complete:
             engine.timers.set(self._pack_timer, engine.now + self._store.interval)
@@ -88,7 +88,7 @@ class ClaimLookups(Worker):
 
     def release(self, name: str) -> None:
         """End the delay that ``hold_logins`` started."""
-        self._end(self._holds.pop(name, None))
+        self._end_delay(self._holds.pop(name, None))
 
     def work(self) -> None:
         waiting, self._waiting = self._waiting, []
@@ -106,7 +106,7 @@ class ClaimLookups(Worker):
             each in self._lookups or each in self._holds for each in self._accounts.account_and_exporters(name)
         )
 
-    def _end(self, delay: _Delay | None) -> None:
+    def _end_delay(self, delay: _Delay | None) -> None:
         if delay is not None:
             self._engine.timers.drop(delay.timer)
             self._engine.wake(self)
@@ -120,26 +120,26 @@ class ClaimLookups(Worker):
         """
         if not self._store.writable or name in self._lookups or not is_public_key(name, Role.ACCOUNT):
             return
-        if self._responders(name) or not self._engine.cluster_view.is_standalone:
+        if self._lookup_responders(name) or not self._engine.cluster_view.is_standalone:
             self._lookups[name] = delay = _Delay(name, self._give_up)
             self._engine.timers.set(delay.timer, self._engine.now + self._store.timeout)
-            self._ask(name)
+            self._send_lookup(name)
 
-    def _responders(self, name: str) -> list[Subscription]:
+    def _lookup_responders(self, name: str) -> list[Subscription]:
         """Return the subscriptions of clients and other servers that receive a lookup of the account ``name``."""
         return [each for each in self._system.receivers(_lookup_subject(name)) if each.sink is None]
 
-    def _ask(self, name: str) -> None:
-        responders = [each for each in self._responders(name) if each.subject == LOOKUP]
+    def _send_lookup(self, name: str) -> None:
+        responders = [each for each in self._lookup_responders(name) if each.subject == LOOKUP]
         # One subscription of a leaf node can stand for any number of servers.
         self._lookups[name].unanswered += len(responders) if all(each.peer for each in responders) else 0
         self._engine.router.post(self._system, _lookup_subject(name), self._inbox + name.encode(), 0, b"")
 
     def _give_up(self, name: str) -> None:
         self._engine.log_rate_limited(Level.WARN, "Account fetch failed: fetching jwt timed out")
-        self._end(self._lookups.pop(name))
+        self._end_delay(self._lookups.pop(name))
 
-    def _receive(self, message: Message) -> bool:
+    def _receive_reply(self, message: Message) -> bool:
         """Handle a reply to a lookup or to a pack request."""
         topic, text = message.target[len(self._inbox) :], message.payload().decode("utf-8", "replace")
         if topic == _PACKED:
@@ -157,7 +157,7 @@ class ClaimLookups(Worker):
             if is_new:
                 self._accounts.find(name)  # This starts the lookups of the accounts that it imports from.
             if is_new or delay.unanswered == 0 or (text and not isinstance(self._accounts.find(name), str)):
-                self._end(self._lookups.pop(name))
+                self._end_delay(self._lookups.pop(name))
         return True
 
     # -- synchronization ----------------------------------------------------------------------------------------
@@ -168,7 +168,7 @@ class ClaimLookups(Worker):
             return
         if subscription.subject == LOOKUP:
             for name in self._lookups:
-                self._ask(name)
+                self._send_lookup(name)
         # Cluster members with this capability compare their records directly (``cluster.accounts.claim_sync``).
         elif subscription.subject == PACK and not (
             subscription.peer and self._engine.cluster_view.understands(subscription.peer, Capability.ACCOUNT_STATE)

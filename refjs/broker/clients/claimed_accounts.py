@@ -67,7 +67,7 @@ class ClaimedAccounts:
         The map also has entries for exporting accounts that have not been loaded yet.
         """
 
-    def known(self, name: str) -> AccountClaims | None:
+    def get_loaded_claims(self, name: str) -> AccountClaims | None:
         """Return the claims of an account, or None if the account has not been loaded."""
         return self._claims.get(name)
 
@@ -82,7 +82,7 @@ class ClaimedAccounts:
         token = self.store.load(name)
         if not token:
             return MISSING if known is None else known
-        found = self._read(name, token)
+        found = self._read_claims(name, token)
         if found is None:
             return INVALID if known is None else known
         self._apply_claims(name, found)
@@ -103,7 +103,7 @@ class ClaimedAccounts:
 
     def update(self, name: str, token: str) -> str:
         """Apply a new JWT to a loaded account. Return an error message, or an empty string on success."""
-        found = self._read(name, token)
+        found = self._read_claims(name, token)
         if found is None:
             return INVALID
         self._apply_claims(name, found)
@@ -126,7 +126,7 @@ class ClaimedAccounts:
         except ClaimsError:
             return False
 
-    def keeps(self, name: str) -> bool:
+    def should_store_jwt(self, name: str) -> bool:
         """Return whether the store should hold the JWT of ``name``. A cache holds only the accounts that it needs."""
         return self.store.complete or name in self._claims or name in self._wanted or name in self._importers
 
@@ -135,7 +135,7 @@ class ClaimedAccounts:
         names, seen = [name], {name}
         for each in names:
             claims = self._claims.get(each)
-            for exporter in [] if claims is None else _exporters(claims):
+            for exporter in [] if claims is None else _exporting_accounts(claims):
                 if exporter not in seen:
                     seen.add(exporter)
                     names.append(exporter)
@@ -145,7 +145,7 @@ class ClaimedAccounts:
         """Apply another server's record if it is authentic and newer than this server's. Return whether it was."""
         name = record.account
         stored = self.store.load(name)
-        if not record.token or record.token == stored or not (stored or is_wanted or self.keeps(name)):
+        if not record.token or record.token == stored or not (stored or is_wanted or self.should_store_jwt(name)):
             return False
         if record.is_deletion:
             return self._merge_deletion(record)
@@ -211,7 +211,7 @@ class ClaimedAccounts:
         account = self._engine.accounts.get(name)
         if account is not None:
             self._close_connections(account, text)
-            self._engine.accounts.put(AccountConfig(name, nkey=name, name_tag=account.config.name_tag))
+            self._engine.accounts.add_or_update(AccountConfig(name, nkey=name, name_tag=account.config.name_tag))
 
     # -- applying claims ----------------------------------------------------------------------------------------
 
@@ -221,13 +221,17 @@ class ClaimedAccounts:
         check_algorithm(claims.claims, self._engine.options.security.allowed_algorithms)
         return claims
 
-    def _read(self, name: str, token: str) -> AccountClaims | None:
+    def _read_claims(self, name: str, token: str) -> AccountClaims | None:
         try:
             claims = self.read(token)
         except ClaimsError:
             return None
         verify = self._engine.crypto.signature_matches
-        return claims if self.trust.accepts(name, claims, self._engine.now) and not faults(claims, verify) else None
+        return (
+            claims
+            if self.trust.accepts_account_claims(name, claims, self._engine.now) and not faults(claims, verify)
+            else None
+        )
 
     def _apply_claims(self, name: str, claims: AccountClaims) -> None:
         """Apply ``claims`` to the account and to its existing connections."""
@@ -241,17 +245,17 @@ class ClaimedAccounts:
         self._set_timer(name, jwt_expiry_deadline(expires, self._engine.now) if expires else None)
         # Register the account first, because loading the accounts that it imports from may look it up again.
         if self._engine.accounts.get(name) is None:
-            self._engine.accounts.put(AccountConfig(name, nkey=name))
-        for exporter in _exporters(claims):
+            self._engine.accounts.add_or_update(AccountConfig(name, nkey=name))
+        for exporter in _exporting_accounts(claims):
             self._importers.setdefault(exporter, {})[name] = None
-        account = self.put(name)
+        account = self.register_account(name)
         if before is not None:
             self.updated(account, before, claims)
         for importer in list(self._importers.get(name, {})):
             if importer != name and importer in self._claims:
-                self.put(importer)
+                self.register_account(importer)
 
-    def put(self, name: str) -> Account:
+    def register_account(self, name: str) -> Account:
         """Register a loaded account with the server, omitting any invalid imports, and return the account."""
         claims, now = self._claims[name], self._engine.now
         config = config_from_claims(claims)
@@ -264,7 +268,7 @@ class ClaimedAccounts:
             timer = self._renewals[name] = Timer(_Renewal(self, name).on_timeout)
         if timer is not None:
             self._engine.timers.set(timer, min(future, default=None))
-        return self._engine.accounts.put(self._with_authorized_imports(config))
+        return self._engine.accounts.add_or_update(self._with_authorized_imports(config))
 
     def apply_saved_jwt(self, name: str, token: str) -> None:
         """Apply an account JWT that has just been stored, if the account is in use.
@@ -357,8 +361,8 @@ class _Renewal:
         self._name = name
 
     def on_timeout(self, now: Nanos) -> None:
-        if self._accounts.known(self._name) is not None:
-            self._accounts.put(self._name)
+        if self._accounts.get_loaded_claims(self._name) is not None:
+            self._accounts.register_account(self._name)
 
 
 def has_expired_operator(engine: Engine, accounts: ClaimedAccounts, account: AccountClaims) -> bool:
@@ -371,6 +375,6 @@ def has_expired_operator(engine: Engine, accounts: ClaimedAccounts, account: Acc
     return operator is not None
 
 
-def _exporters(claims: AccountClaims) -> list[str]:
+def _exporting_accounts(claims: AccountClaims) -> list[str]:
     """Return the names of the accounts from which this account imports."""
     return [each.account for each in claims.stream_imports] + [each.account for each in claims.service_imports]

@@ -88,7 +88,7 @@ class Clients:
         self._timers[conn] = timer
         self._engine.timers.set(timer, self._engine.now + self._ping_interval(connection))
 
-    def secured(self, conn: ConnId, tls: TlsState) -> None:
+    def on_tls_established(self, conn: ConnId, tls: TlsState) -> None:
         """Record that the connection has completed its TLS handshake (PRO-AUT-012)."""
         connection = self._router.connections.get(conn)
         if connection is not None:
@@ -182,7 +182,7 @@ class Clients:
         # If a reload revoked some of the client's subscriptions, send those errors before any other reply.
         if self.reviews.waiting:
             self.reviews.recheck_next_batch_of(conn)
-        if connection.barred and self.logins.holds(connection, operations):
+        if connection.barred and self.logins.must_wait_for_login(connection, operations):
             return
         received, observer = connection.in_msgs, self._router.observer
         for index, operation in enumerate(operations):
@@ -196,7 +196,7 @@ class Clients:
             self._router.deliver_posts()
             self._handle_operation(connection, operation)
             if connection.barred and not connection.closing:
-                self.logins.holds(connection, operations[index + 1 :])
+                self.logins.must_wait_for_login(connection, operations[index + 1 :])
                 return
         self._router.deliver_posts()
         if connection.in_msgs != received:
@@ -331,7 +331,7 @@ class Clients:
         if is_forbidden and target == headers.get(block, DEST):
             self._guard.refuse_publish(connection, target)
             return False
-        tracing.begin(self._engine, connection.account, target, block, len(message.body))
+        tracing.begin_message_trace(self._engine, connection.account, target, block, len(message.body))
         return True
 
     def _trace_ingress(self, connection: Connection, asked: Subject, subject: Subject, error: str = "") -> None:

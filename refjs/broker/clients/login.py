@@ -76,7 +76,7 @@ class Logins:
         if timer is not None:
             self._engine.timers.drop(timer)
 
-    def holds(self, connection: Connection, operations: list[Operation]) -> bool:
+    def must_wait_for_login(self, connection: Connection, operations: list[Operation]) -> bool:
         """Return whether the server must hold back or reject ``operations`` because the client is not logged in.
 
         While a client's login is pending, its operations are buffered. If the server requires CONNECT, any operation

@@ -83,7 +83,7 @@ class SecurityReload:
             if account is None or account.config is not config:
                 if account is not None and account.config.limits != config.limits:
                     self._limited[config.name] = account
-                accounts.put(config)
+                accounts.add_or_update(config)
         accounts.system = accounts.by_name[security.system_account]
 
     def _refuse_outdated_logins(self) -> None:

@@ -1,9 +1,9 @@
 """Incremental rechecking of client subscriptions after a reload changes permissions.
 
 A client can have a very large number of subscriptions, so the server rechecks them in batches. New permissions
-nevertheless take effect immediately. Until a subscription has been rechecked, ``Subscription.receives`` checks the new
-permissions whenever a message's recipients are looked up. Batching delays only the removal of a forbidden subscription
-and the error that is sent to the client.
+nevertheless take effect immediately. Until a subscription has been rechecked, ``Subscription.permits_delivery`` checks
+the new permissions whenever a message's recipients are looked up. Batching delays only the removal of a forbidden
+subscription and the error that is sent to the client.
 """
 
 from __future__ import annotations

@@ -78,10 +78,10 @@ class Sharing(AccountWatcher):
         """
         self._is_waiting = True
         engine.shutdown_hooks.append(self.answers.on_requester_disconnect)
-        engine.accounts.watch(self)
+        engine.accounts.add_watcher(self)
         self.resume_route_updates()
 
-    def wait(self) -> None:
+    def suspend_route_updates(self) -> None:
         """Suspend updates to the cross-account routes until ``resume_route_updates`` is called.
 
         Suspending route updates lets the caller change many accounts at once, while no messages are being published.
@@ -89,7 +89,7 @@ class Sharing(AccountWatcher):
         self._is_waiting = True
 
     def resume_route_updates(self) -> None:
-        """Apply the account changes made since ``wait`` was called, and resume immediate route updates."""
+        """Apply the account changes made since ``suspend_route_updates``, and resume immediate route updates."""
         self._is_waiting = False
         self._update_routes()
 
@@ -252,7 +252,7 @@ class Sharing(AccountWatcher):
             account.remove_shadow(shadow)
 
     def _install_reply_route(self, account: Account) -> None:
-        service_route = self.answers.of(account)
+        service_route = self.answers.get_reply_route(account)
         self._insert_service_route(account, service_route.reply_wildcard, service_route)
         if not self._engine.cluster_view.is_standalone and account.name not in self._attractions:
             # Subscribe to the service reply subjects, so that other servers forward service replies to this server.
@@ -302,11 +302,11 @@ class _ImporterWatch:
         self._shadows: list[dict[Subscription, Subscription]] = [{} for _ in links]
         for subscription in importer.subscriptions():
             self._propagate_change(subscription)
-        importer.observers.append(self._changed)
+        importer.observers.append(self._on_subscription_change)
 
     def end(self) -> None:
         """Remove an account's stream imports and their shadow subscriptions from the exporting accounts."""
-        self._importer.observers.remove(self._changed)
+        self._importer.observers.remove(self._on_subscription_change)
         for index, (exporter, link) in enumerate(self._links):
             assert exporter.links is not None, "the exporting account must still hold this stream link"
             exporter.links.remove(link.source, link)
@@ -316,7 +316,7 @@ class _ImporterWatch:
             for shadow in self._shadows[index].values():
                 exporter.remove_shadow(shadow)
 
-    def _changed(self, subscription: Subscription, _: int) -> None:
+    def _on_subscription_change(self, subscription: Subscription, _: int) -> None:
         self._propagate_change(subscription)
 
     def _propagate_change(self, subscription: Subscription) -> None:
@@ -336,7 +336,7 @@ class _ImporterWatch:
         exporter.clear_route_cache()
         wanted = link.interest(subscription.subject)
         old = self._shadows[position].pop(subscription, None)
-        if self._importer.holds(subscription):
+        if self._importer.owns_subscription(subscription):
             shadow = Subscription(wanted, subscription.queue, peer=subscription.peer)
             shadow.weight = subscription.weight
             self._shadows[position][subscription] = shadow

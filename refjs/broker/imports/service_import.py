@@ -95,7 +95,7 @@ class ServiceImportRoute(ServiceRoute):
         if self._export.allow_trace and not trace.hidden:
             target = destination_from_headers(request.headers(), "") or trace.target
             back = ExpectedReply(self._importer, target, ResponseType.STREAM, self._export.response_threshold)
-            return self._forward_request(request, self._replies.of(self._exporter).expect(back))
+            return self._forward_request(request, self._replies.get_reply_route(self._exporter).expect(back))
         trace.hidden += 1
         received = self._forward_request(request, DISABLED)
         trace.hidden -= 1
@@ -116,11 +116,11 @@ class ServiceImportRoute(ServiceRoute):
         if not reply:
             received = router.publish(self._exporter, request)
             if probe is not None:
-                probe.failed(BAD_REQUEST)
+                probe.publish_failure(BAD_REQUEST)
             return received
         expected = ExpectedReply(self._importer, reply, self._export.response, self._export.response_threshold)
         expected.probe = probe
-        answers = self._replies.of(self._exporter)
+        answers = self._replies.get_reply_route(self._exporter)
         request.reply = answers.expect(expected)
         received = router.publish(self._exporter, request)
         if not received:

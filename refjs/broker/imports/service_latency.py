@@ -61,7 +61,7 @@ class LatencyProbe:
         self._traced = traced
         self._asked = engine.now
 
-    def answered(self, responder: Client | None) -> None:
+    def publish_latency(self, responder: Client | None) -> None:
         """Publish the latency of a successful request.
 
         ``responder`` is None if the reply did not come from a client of this server.
@@ -73,7 +73,7 @@ class LatencyProbe:
         service = max(now - self._asked - who.rtt, 0)
         self._publish_latency(OK, who.json, service, service + rtt + who.rtt)
 
-    def failed(self, status: int) -> None:
+    def publish_failure(self, status: int) -> None:
         """Publish a latency metric for a request that received no reply."""
         self._publish_latency(status, "", 0, 0)
 
@@ -88,7 +88,7 @@ class LatencyProbe:
         members.number("service", service)
         members.number("system", 0)
         members.number("total", total)
-        self._engine.router.post(self._exporter, self._subject, b"", 0, members.done().encode())
+        self._engine.router.post(self._exporter, self._subject, b"", 0, members.to_json().encode())
 
 
 def is_latency_metric(payload: bytes) -> bool:
@@ -103,14 +103,14 @@ def start_latency_probe(
     if config is None:
         return None
     if config.sampling == 0:
-        traced = _traced(block)
+        traced = _tracing_headers_json(block)
         return LatencyProbe(engine, exporter, config.subject, requester, traced) if traced else None
     if config.sampling < _PERCENT and engine.rng.below(_PERCENT) >= config.sampling:
         return None
     return LatencyProbe(engine, exporter, config.subject, requester, "")
 
 
-def _traced(block: bytes) -> str:
+def _tracing_headers_json(block: bytes) -> str:
     """Return a request's tracing headers as JSON, or an empty string if the headers do not request tracing."""
     given: dict[str, list[str]] = {}
     for name, value in headers.parse(block):

@@ -58,7 +58,7 @@ class ServiceReplies:
         A service reply is never forwarded as a request, even if its subject matches a service import.
         """
 
-    def of(self, account: Account) -> ServiceReplyRoute:
+    def get_reply_route(self, account: Account) -> ServiceReplyRoute:
         """Return the route that carries service replies from ``account`` to requesters, creating it if necessary."""
         route = self._routes.get(account.name)
         if route is None:
@@ -72,7 +72,7 @@ class ServiceReplies:
         self._hash = self._hash or self._engine.rng.token(_HASH_SIZE)
         return b".%b.T" % self._hash
 
-    def note(self, expected: ExpectedReply, route: ServiceReplyRoute) -> None:
+    def track_request(self, expected: ExpectedReply, route: ServiceReplyRoute) -> None:
         """Register a request whose latency is tracked, so that it can be cancelled if the requester disconnects."""
         if expected.probe is not None and expected.probe.requester.connection is not None:
             self._measured.setdefault(expected.probe.requester.connection.id, {})[expected] = route
@@ -89,7 +89,7 @@ class ServiceReplies:
     def on_requester_disconnect(self, conn: ConnId) -> None:
         """Cancel the latency-tracked requests of a client that has disconnected."""
         for expected, route in list(self._measured.get(conn, {}).items()):
-            route.give_up(expected, REQUEST_TIMEOUT)
+            route.abandon_reply(expected, REQUEST_TIMEOUT)
 
 
 @final
@@ -123,7 +123,7 @@ class ServiceReplyRoute(ServiceRoute):
         expected.timer = Timer(_Timeout(self, expected).on_timeout)
         self._expected[subject] = expected
         self._engine.timers.set(expected.timer, self._engine.now + expected.threshold)
-        self._replies.note(expected, self)
+        self._replies.track_request(expected, self)
         return subject
 
     def record_responder(self, subject: Subject, responder: Responder) -> None:
@@ -135,13 +135,13 @@ class ServiceReplyRoute(ServiceRoute):
     def cancel_pending_reply(self, expected: ExpectedReply) -> None:
         """Cancel a pending reply because the request had no responders."""
         if expected.subject in self._expected:
-            self.give_up(expected, UNAVAILABLE)
+            self.abandon_reply(expected, UNAVAILABLE)
 
-    def give_up(self, expected: ExpectedReply, status: int) -> None:
+    def abandon_reply(self, expected: ExpectedReply, status: int) -> None:
         """Stop waiting for a service reply, and publish a metric with ``status`` if latency tracking is enabled."""
         self._remove_pending_reply(expected)
         if expected.probe is not None:
-            expected.probe.failed(status)
+            expected.probe.publish_failure(status)
 
     def _remove_pending_reply(self, expected: ExpectedReply) -> None:
         del self._expected[expected.subject]
@@ -156,7 +156,7 @@ class ServiceReplyRoute(ServiceRoute):
         """
         now = self._engine.now
         if now - expected.heard >= expected.threshold:
-            self.give_up(expected, SERVICE_TIMEOUT)
+            self.abandon_reply(expected, SERVICE_TIMEOUT)
         elif expected.timer is not None:
             self._engine.timers.set(expected.timer, now + expected.threshold)
 
@@ -173,12 +173,12 @@ class ServiceReplyRoute(ServiceRoute):
         else:
             expected.heard = self._engine.now
         if expected.probe is not None:
-            expected.probe.answered(message.origin)
+            expected.probe.publish_latency(message.origin)
         owner = expected.owner
         reply = message.reply
         if reply and not reply.startswith(_ACKS):
             back = ExpectedReply(self._account, reply, expected.kind, expected.threshold)
-            reply = self._replies.of(owner).expect(back)
+            reply = self._replies.get_reply_route(owner).expect(back)
         there = expected.reply
         if owner.mappings is not None:
             there = owner.mappings.apply(there, self._engine.rng)

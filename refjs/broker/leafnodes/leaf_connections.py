@@ -71,7 +71,7 @@ class LeafConnections:
         self._set_timer(connection, self._engine.options.leaf.auth_timeout)
         self._log(Level.INFO, connection, "Leafnode connection created ")
 
-    def reached(self, event: HubReached) -> None:
+    def on_hub_info(self, event: HubReached) -> None:
         """Respond to a hub's INFO with CONNECT (LEAF-CON-002)."""
         wanted = event.remote.account
         account = self._engine.accounts.get(wanted) if wanted else self._default_account()
@@ -92,7 +92,7 @@ class LeafConnections:
             connection.out.append(leaf.connect(self._logins.answer(event, connection.account).encode()))
             self._set_timer(connection, self._engine.options.leaf.auth_timeout)
 
-    def secured(self, conn: ConnId, tls: TlsState) -> None:
+    def on_tls_established(self, conn: ConnId, tls: TlsState) -> None:
         """Record that the connection has completed its TLS handshake."""
         connection = self._connections.get(conn)
         if connection is not None:
@@ -407,7 +407,7 @@ class LeafConnections:
         elif not link.neighbour.is_hub and not link.outgoing.may_pass_any(subject):
             connection.fail(f"Permissions Violation for Subscription to {go_quote(_decode_subject(subject))}")
         else:
-            link.heard(operation)
+            link.add_remote_interest(operation)
 
     def _handle_message(self, connection: Connection, operation: LeafMessage) -> None:
         """Deliver a remote message, or disconnect a leaf node that publishes on a forbidden subject (LEAF-PRM-001)."""
@@ -417,7 +417,7 @@ class LeafConnections:
             return
         connection.in_msgs += 1
         connection.in_bytes += len(operation.body)
-        if link.incoming.passes(subject):
+        if link.incoming.allows_subject(subject):
             mappings = connection.account.mappings
             target = subject if mappings is None else mappings.apply(subject, self._engine.rng)
             if operation.header_size and may_be_traced(operation.body[: operation.header_size]):
@@ -437,13 +437,17 @@ class LeafConnections:
         destination = tracing.find_trace_destination(self._engine, connection.account, block, continues=True)
         if not destination:
             link.deliver(message, target)
-        elif not link.to_hub and destination == headers.get(block, DEST) and not link.incoming.passes(destination):
+        elif (
+            not link.to_hub
+            and destination == headers.get(block, DEST)
+            and not link.incoming.allows_subject(destination)
+        ):
             text = go_quote(_decode_subject(destination))
             self._log(Level.ERROR, connection, f"Publish Violation - Subject {text}")
             connection.error(f"Permissions Violation for Publish to {text}")
         else:
-            trace = tracing.begin(self._engine, connection.account, destination, block, len(message.body))
-            trace.arrived(Party(LEAF, connection.id, link.remote_name), connection.account.name, message.subject)
+            trace = tracing.begin_message_trace(self._engine, connection.account, destination, block, len(message.body))
+            trace.record_arrival(Party(LEAF, connection.id, link.remote_name), connection.account.name, message.subject)
             if target != message.subject:
                 trace.record_subject_mapping(target)
             link.deliver(message, target)

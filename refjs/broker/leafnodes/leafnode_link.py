@@ -83,19 +83,19 @@ class LeafLink(AccountLink):
             self._update_subscriber_count(subscription, subscription.weight)
         for (subject, queue), weight in self._advertised.items():
             self._write(leaf.encode_subscribe(subject, queue, weight))
-        self._account.observers.append(self.changed)
-        self._account.shadow_observers.append(self.changed)
+        self._account.observers.append(self.advertise_subscription_change)
+        self._account.shadow_observers.append(self.advertise_subscription_change)
         self._account.leafnodes[self.connection.id] = self.connection
 
     def end(self) -> None:
         """Stop advertising interest, and remove the remote server's subscriptions."""
-        self._account.observers.remove(self.changed)
-        self._account.shadow_observers.remove(self.changed)
+        self._account.observers.remove(self.advertise_subscription_change)
+        self._account.shadow_observers.remove(self.advertise_subscription_change)
         del self._account.leafnodes[self.connection.id]
         subscriptions, self.connection.subs = list(self.connection.subs.values()), {}
         self._account.unsubscribe_all(subscriptions)
 
-    def changed(self, subscription: Subscription, delta: int) -> None:
+    def advertise_subscription_change(self, subscription: Subscription, delta: int) -> None:
         """Advertise a subscription change to the remote server.
 
         Outside queue groups, the remote server is notified only of the first subscribe and the last unsubscribe on a
@@ -140,7 +140,7 @@ class LeafLink(AccountLink):
 
     # -- remote interest ------------------------------------------------------------------------------------------
 
-    def heard(self, interest: InterestBegan) -> None:
+    def add_remote_interest(self, interest: InterestBegan) -> None:
         """Add a remote subscription, or update the member count of a remote queue group."""
         key = interest.subject + b" " + interest.queue
         known = self.connection.subs.get(key)
@@ -163,7 +163,7 @@ class LeafLink(AccountLink):
     # -- messages -------------------------------------------------------------------------------------------------
 
     def may_forward(self, subject: Subject) -> bool:
-        return self.outgoing.passes(subject)
+        return self.outgoing.allows_subject(subject)
 
     def forward_message(self, message: Message, queues: list[bytes]) -> None:
         reply = message.reply

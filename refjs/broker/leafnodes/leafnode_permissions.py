@@ -52,7 +52,7 @@ class LeafPermissions:
                 self.allow_only(subjects.allow)
             self.deny(subjects.deny)
 
-    def passes(self, subject: Subject) -> bool:
+    def allows_subject(self, subject: Subject) -> bool:
         """Return whether a message on ``subject`` may cross the link."""
         known = self._known.get(subject)
         if known is None:

@@ -39,7 +39,7 @@ def accountz(source: PageSource, name: str) -> str:
         members.raw("account_detail", account_detail(source, name))
     else:
         members.raw("accounts", string_array([account.name for account in source.accounts()]))
-    return members.done()
+    return members.to_json()
 
 
 def account_detail(source: PageSource, name: str) -> str:
@@ -55,7 +55,7 @@ def account_detail(source: PageSource, name: str) -> str:
     members.flag("expired", value=False)
     members.flag("complete", value=True)
     members.flag("jetstream_enabled", value=source.jetstream is not None and config.jetstream is not None)
-    members.number("leafnode_connections", len(source.leaves(account)))
+    members.number("leafnode_connections", len(source.leaf_links(account)))
     members.number("client_connections", len(account.connections))
     members.number("subscriptions", len(account))
     members.optional_raw("mappings", _mappings_json(config))
@@ -67,8 +67,8 @@ def account_detail(source: PageSource, name: str) -> str:
     members.optional_texts("tags", list(config.tags))
     matching = Members()
     add_sublist_stats(matching, [account])
-    members.raw("sublist_stats", matching.done())
-    return members.done()
+    members.raw("sublist_stats", matching.to_json())
+    return members.to_json()
 
 
 # -- mappings, exports and imports -----------------------------------------------------------------------------------
@@ -92,7 +92,7 @@ def _map_targets_json(targets: tuple[MapTarget, ...]) -> str:
         members.text("subject", target.subject)
         members.number("weight", sums[target.cluster])
         members.optional_text("cluster", target.cluster)
-        shown.append(members.done())
+        shown.append(members.to_json())
     return array(shown)
 
 
@@ -107,13 +107,13 @@ def _service_export_json(export: ServiceExport) -> str:
     members = _export_fields(export.subject, "service")
     members.optional_texts("approved_accounts", list(export.accounts or ()))
     members.text("response_type", _RESPONSES[export.response])
-    return members.done()
+    return members.to_json()
 
 
 def _stream_export_json(export: StreamExport) -> str:
     members = _export_fields(export.subject, "stream")
     members.optional_texts("approved_accounts", list(export.accounts or ()))
-    return members.done()
+    return members.to_json()
 
 
 def _export_fields(subject: str, kind: str) -> Members:
@@ -150,7 +150,7 @@ def _import_json(subject: str, account: str, to: str, local: str, kind: str, *, 
     members.flag("invalid", value=False)
     members.flag("share", value=share)
     members.flag("tracking", value=False)
-    return members.done()
+    return members.to_json()
 
 
 # -- statistics ------------------------------------------------------------------------------------------------------
@@ -162,17 +162,19 @@ def accstatz(source: PageSource, names: list[str], *, unused: bool) -> str:
     Accounts without connections are omitted unless ``unused`` is true.
     """
     chosen = [
-        a for a in source.accounts() if (not names or a.name in names) and (unused or a.connections or source.leaves(a))
+        a
+        for a in source.accounts()
+        if (not names or a.name in names) and (unused or a.connections or source.leaf_links(a))
     ]
     members = source.head()
-    members.raw("account_statz", array([add_account_stats(source, account).done() for account in chosen]))
-    return members.done()
+    members.raw("account_statz", array([add_account_stats(source, account).to_json() for account in chosen]))
+    return members.to_json()
 
 
 def add_account_stats(source: PageSource, account: Account, members: Members | None = None) -> Members:
     """Append an account's connection and traffic statistics to ``members``, and return the result."""
     members = Members() if members is None else members
-    leaves = [link.connection for link in source.leaves(account)]
+    leaves = [link.connection for link in source.leaf_links(account)]
     clients = total(account.tally, source.connections_of(account))
     leafnodes = total(account.leaf_tally, leaves)
     routes = source.engine.router.route_traffic.get(account.name) or Tally()

@@ -92,7 +92,7 @@ class ClaimRequests:
         members = Members()
         members.raw("data", string_array(accounts))
         members.raw("server", self._info.next())
-        self._post_reply(reply, members.done())
+        self._post_reply(reply, members.to_json())
 
     def _handle_pack(self, _account: str, reply: Subject, body: bytes) -> None:
         """Reply with every stored account JWT and deletion, followed by an empty message.
@@ -114,7 +114,9 @@ class ClaimRequests:
         label = named if named and not self._store.complete else _UNKNOWN
         try:
             signed = decode_jwt(token, self._verify)
-            if self._is_untrusted(signed) and (self._store.writable or self._accounts.known(named) is not None):
+            if self._is_untrusted(signed) and (
+                self._store.writable or self._accounts.get_loaded_claims(named) is not None
+            ):
                 label = label if named else signed.subject
                 raise ClaimsError(_UNTRUSTED if self._store.writable else _UNKNOWN_ISSUER)  # noqa: TRY301
             claims = self._accounts.read(token)
@@ -137,11 +139,11 @@ class ClaimRequests:
     def _store_and_apply_jwt(self, reply: Subject, claims: Claims) -> None:
         """Store an account JWT if the resolver allows it, and apply the JWT if the account is in use."""
         account = claims.subject
-        if self._store.writable and self._accounts.keeps(account):
-            fault = self._accounts.ledger.save(claims)
+        if self._store.writable and self._accounts.should_store_jwt(account):
+            fault = self._accounts.ledger.store_jwt(claims)
             if not fault:
                 self._accounts.apply_saved_jwt(account, claims.token)
-        elif self._accounts.known(account) is not None:
+        elif self._accounts.get_loaded_claims(account) is not None:
             fault = self._update_in_memory(claims)
         else:
             # A cache may hold an older JWT of the unused account, which the next login must not get.
@@ -154,7 +156,7 @@ class ClaimRequests:
             self._confirm_update(reply, account, f"jwt updated{self._cached}")
 
     def _update_in_memory(self, claims: Claims) -> str:
-        known = self._accounts.known(claims.subject)
+        known = self._accounts.get_loaded_claims(claims.subject)
         if self._engine.profile.strict_jwts and known is not None and claims.issued_at < known.claims.issued_at:
             return OLDER
         return self._accounts.update(claims.subject, claims.token)
@@ -207,7 +209,7 @@ class ClaimRequests:
         members = Members()
         members.raw("server", self._info.next())
         members.raw(name, value)
-        self._post_reply(reply, members.done())
+        self._post_reply(reply, members.to_json())
 
     def _post_reply(self, reply: Subject, text: str) -> None:
         if reply:

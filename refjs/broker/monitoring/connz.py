@@ -44,11 +44,11 @@ def read_connz_options(given: PageOptions) -> ConnzOptions:
     """Parse the ``/connz`` options. Raise ``BadOptionError`` if an option is invalid."""
     return ConnzOptions(
         sort=given.text("sort"),
-        auth=given.flag("auth"),
-        subs=given.flag("subs"),
+        auth=given.get_bool("auth"),
+        subs=given.get_bool("subs"),
         details=given.wants_details(),
-        offset=given.integer("offset"),
-        limit=given.integer("limit"),
+        offset=given.get_integer("offset"),
+        limit=given.get_integer("limit"),
         cid=given.unsigned_integer("cid"),
         state=given.state(),
         user=given.text("user"),
@@ -96,14 +96,14 @@ def _page_json(
     for name, value in zip(("total", "offset", "limit"), position, strict=True):
         members.number(name, value)
     members.raw("connections", array([_connection_json(source, c, options) for c in shown]) if known else "null")
-    return members.done()
+    return members.to_json()
 
 
 def _connections_in_state(source: PageSource, state: int) -> list[_Shown]:
     shown: list[_Shown] = []
     if state in (OPEN, ALL):
         shown += source.connections()
-        shown += [link.connection for link in source.leaves()]
+        shown += [link.connection for link in source.leaf_links()]
     if state in (CLOSED, ALL):
         shown += source.clients.closed.all()
     return shown
@@ -154,7 +154,7 @@ def _connection_json(source: PageSource, connection: _Shown, options: ConnzOptio
     members.optional_text("version", asked.version)
     _add_tls_fields(members, connection, options)
     _add_optional_fields(members, connection, options)
-    return members.done()
+    return members.to_json()
 
 
 def _add_tls_fields(members: Members, connection: _Shown, options: ConnzOptions) -> None:

@@ -82,7 +82,7 @@ class SystemEvents:
         """Return an account's connection statistics, for a system event or a CONNS response (EVT-SYS-004)."""
         from refjs.broker.monitoring.accounts import add_account_stats  # noqa: PLC0415 - loaded on demand
 
-        return add_account_stats(self._source, account, self._common_event_fields("account_connections")).done()
+        return add_account_stats(self._source, account, self._common_event_fields("account_connections")).to_json()
 
     def _publish_connection_stats(self, account: Account) -> None:
         """Publish the connection statistics of an account, unless it is the global account."""
@@ -148,7 +148,7 @@ class SystemEvents:
         """Build and publish a connection event, but only if the event's subject has a subscriber (EVT-GEN-002)."""
         target = self._system if account is None else account
         if target.has_interest(subject.encode()):
-            self._engine.router.post(target, subject.encode(), b"", 0, event(connection).done().encode())
+            self._engine.router.post(target, subject.encode(), b"", 0, event(connection).to_json().encode())
 
     def _post(self, subject: bytes, text: str) -> None:
         self._engine.router.post(self._system, subject, b"", 0, text.encode())

@@ -87,7 +87,7 @@ class Health:
             members.raw("errors", array([each.error_detail_json() for each in (self, *self.others)]))
         else:
             members.optional_text("error", self.error)
-        return members.done()
+        return members.to_json()
 
     def log_summary(self, *, details: bool) -> str:
         """Return the summary of a failed health check for the server log."""
@@ -101,21 +101,21 @@ class Health:
         members.optional_text("stream", self.stream)
         members.optional_text("consumer", self.consumer)
         members.text("error", self.error)
-        return members.done()
+        return members.to_json()
 
 
 def read_healthz_options(given: PageOptions) -> HealthzOptions:
     """Parse the ``/healthz`` options. Raise ``BadOptionError`` if an option is invalid."""
     return HealthzOptions(
-        enabled_only=given.flag("js-enabled") or given.flag("js-enabled-only"),
-        server_only=given.flag("js-server-only"),
-        meta_only=given.flag("js-meta-only"),
+        enabled_only=given.get_bool("js-enabled") or given.get_bool("js-enabled-only"),
+        server_only=given.get_bool("js-server-only"),
+        meta_only=given.get_bool("js-meta-only"),
         account=given.text("account"),
         stream=given.text("stream"),
         consumer=given.text("consumer"),
-        details=given.flag("details"),
-        leaf_remotes=given.flag("leaf-remotes-connected"),
-        operators_valid=given.flag("operators-valid"),
+        details=given.get_bool("details"),
+        leaf_remotes=given.get_bool("leaf-remotes-connected"),
+        operators_valid=given.get_bool("operators-valid"),
     )
 
 
@@ -235,7 +235,7 @@ def _check_meta(source: PageSource) -> list[Health]:
 
 def _check_replicas(source: PageSource, jetstream: JetStream, options: HealthzOptions) -> list[Health]:
     """Check this server's replicas of the selected streams (CLU-REC-008)."""
-    groups = {group.name: group for group in source.groups()}
+    groups = {group.name: group for group in source.raft_groups()}
     hosted = [host.assignment for streams in jetstream.streams.values() for host in streams.hosts.values()]
     faults = [
         _stream_error(each, "is not current: group node unhealthy")

@@ -53,21 +53,21 @@ class JszOptions:
 
 def read_jsz_options(given: PageOptions) -> JszOptions:
     """Parse the ``/jsz`` options. Raise ``BadOptionError`` if an option is invalid."""
-    direct_consumers = given.flag("direct-consumers", "direct_consumer")
-    consumers = given.flag("consumers", "consumer")
-    streams = given.flag("streams") or consumers
+    direct_consumers = given.get_bool("direct-consumers", "direct_consumer")
+    consumers = given.get_bool("consumers", "consumer")
+    streams = given.get_bool("streams") or consumers
     return JszOptions(
         account=given.text("acc", "account"),
-        accounts=given.flag("accounts") or streams,
+        accounts=given.get_bool("accounts") or streams,
         streams=streams,
         consumers=consumers,
         direct_consumers=direct_consumers,
-        config=given.flag("config"),
-        raft=given.flag("raft"),
-        leader_only=given.flag("leader-only", "leader_only"),
-        stream_leader_only=given.flag("stream-leader-only", "stream_leader_only"),
-        offset=given.integer("offset"),
-        limit=given.integer("limit"),
+        config=given.get_bool("config"),
+        raft=given.get_bool("raft"),
+        leader_only=given.get_bool("leader-only", "leader_only"),
+        stream_leader_only=given.get_bool("stream-leader-only", "stream_leader_only"),
+        offset=given.get_integer("offset"),
+        limit=given.get_integer("limit"),
     )
 
 
@@ -90,7 +90,7 @@ def jsz(source: PageSource, options: JszOptions) -> str:
     if shown:
         members.raw("account_details", array([_account_json(source, streams, options) for streams in shown]))
     members.number("total", len(accounts))
-    return members.done()
+    return members.to_json()
 
 
 def account_jsz(source: PageSource, name: str, options: JszOptions) -> str:
@@ -152,7 +152,7 @@ def _account_json(source: PageSource, streams: AccountStreams, options: JszOptio
         shown = [host for host in streams.hosts.values() if host.leading or not _is_leader_only(options)]
         if shown:
             members.raw("stream_detail", array([_stream_json(LocalStream(source, host), options) for host in shown]))
-    return members.done()
+    return members.to_json()
 
 
 def _is_leader_only(options: JszOptions) -> bool:
@@ -188,7 +188,7 @@ def _stream_json(stream: LocalStream, options: JszOptions) -> str:
     if options.raft and stream.group_name:
         members.text("stream_raft_group", stream.group_name)
         members.optional_raw("consumer_raft_groups", _consumer_groups_json(stream) if options.consumers else "")
-    return members.done()
+    return members.to_json()
 
 
 def _consumer_groups_json(stream: LocalStream) -> str:

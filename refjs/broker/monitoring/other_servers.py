@@ -33,16 +33,16 @@ class LeafzOptions:
 
 def read_leafz_options(given: PageOptions) -> LeafzOptions:
     """Parse the ``/leafz`` options. Raise ``BadOptionError`` if an option is invalid."""
-    return LeafzOptions(given.flag("subs"), given.text("acc", "account"))
+    return LeafzOptions(given.get_bool("subs"), given.text("acc", "account"))
 
 
 def leafz(source: PageSource, options: LeafzOptions) -> str:
     """Return the ``/leafz`` page, which lists the inbound and outbound leaf node connections (EVT-MON-013)."""
-    leaves = [link for link in source.leaves() if options.account in ("", link.connection.account.name)]
+    leaves = [link for link in source.leaf_links() if options.account in ("", link.connection.account.name)]
     members = source.head()
     members.number("leafnodes", len(leaves))
     members.raw("leafs", array([_leaf_json(leaf, subs=options.subs) for leaf in leaves]))
-    return members.done()
+    return members.to_json()
 
 
 def _leaf_json(link: LeafLink, *, subs: bool) -> str:
@@ -65,12 +65,12 @@ def _leaf_json(link: LeafLink, *, subs: bool) -> str:
             "subscriptions_list", string_array([s.subject.decode(errors="replace") for s in leaf.subs.values()])
         )
     members.text("compression", "off")
-    return members.done()
+    return members.to_json()
 
 
 def routez(source: PageSource, given: PageOptions) -> str:
     """Return the ``/routez`` page of cluster routes (EVT-MON-014). Raise ``BadOptionError`` for an invalid option."""
-    shows_subjects = given.flag("subs")
+    shows_subjects = given.get_bool("subs")
     details = given.wants_details()
     routes = source.process.routes()
     members = Members()
@@ -79,7 +79,7 @@ def routez(source: PageSource, given: PageOptions) -> str:
     members.time("now", source.engine.now)
     members.number("num_routes", len(routes))
     members.raw("routes", array([_route_json(source, route, subs=shows_subjects, details=details) for route in routes]))
-    return members.done()
+    return members.to_json()
 
 
 def _route_json(source: PageSource, route: RouteView, *, subs: bool, details: bool) -> str:
@@ -111,7 +111,7 @@ def _route_json(source: PageSource, route: RouteView, *, subs: bool, details: bo
     elif subs and theirs:
         members.raw("subscriptions_list", string_array([each.subject.decode(errors="replace") for _, each in theirs]))
     members.text("compression", "off")
-    return members.done()
+    return members.to_json()
 
 
 def _route_subscription_json(account: str, subscription: Subscription, route: RouteView) -> str:
@@ -122,20 +122,20 @@ def _route_subscription_json(account: str, subscription: Subscription, route: Ro
     members.text("sid", f"R {account} {subject} {queue}" if queue else f"R {account} {subject}")
     members.number("msgs", subscription.delivered)
     members.number("cid", route.number)
-    return members.done()
+    return members.to_json()
 
 
 def gatewayz(source: PageSource, given: PageOptions) -> str:
     """Return the ``/gatewayz`` page, which is always empty. Raise ``BadOptionError`` for an invalid option."""
     for name, in_body in (("subs", ""), ("accs", "accounts")):
-        given.flag(name, in_body)
+        given.get_bool(name, in_body)
     members = source.head()
     members.raw("outbound_gateways", "{}")
     members.raw("inbound_gateways", "{}")
-    return members.done()
+    return members.to_json()
 
 
 def ipqueuesz(_source: PageSource, given: PageOptions) -> str:
     """Return the ``/ipqueuesz`` page, which is always empty. Raise ``BadOptionError`` for an invalid option."""
-    given.flag("all")
+    given.get_bool("all")
     return "{}"

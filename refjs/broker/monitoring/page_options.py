@@ -48,11 +48,11 @@ class PageOptions(ABC):
         """Return the value of a string option."""
 
     @abstractmethod
-    def flag(self, name: str, in_body: str = "") -> bool:
+    def get_bool(self, name: str, in_body: str = "") -> bool:
         """Return the value of a boolean option."""
 
     @abstractmethod
-    def integer(self, name: str) -> int:
+    def get_integer(self, name: str) -> int:
         """Return the value of an integer option."""
 
     @abstractmethod
@@ -86,7 +86,7 @@ class UrlOptions(PageOptions):
     def text(self, name: str, in_body: str = "") -> str:
         return self._values.get(name, "")
 
-    def flag(self, name: str, in_body: str = "") -> bool:
+    def get_bool(self, name: str, in_body: str = "") -> bool:
         value = self.text(name)
         if not value or value in _FALSE:
             return False
@@ -96,7 +96,7 @@ class UrlOptions(PageOptions):
             raise _bad_option_error("boolean", name, f"ParseBool: parsing {go_quote(value)}: invalid syntax")
         return True
 
-    def integer(self, name: str) -> int:
+    def get_integer(self, name: str) -> int:
         return self._parse_number(name, "int", "Atoi", -(1 << 63), (1 << 63) - 1)
 
     def unsigned_integer(self, name: str) -> int:
@@ -144,12 +144,12 @@ class BodyOptions(PageOptions):
     def text(self, name: str, in_body: str = "") -> str:
         return self._record.text(in_body or name)
 
-    def flag(self, name: str, in_body: str = "") -> bool:
+    def get_bool(self, name: str, in_body: str = "") -> bool:
         if name == "subs":
             return self._record.flag("subscriptions") or self.wants_details()
         return self._record.flag(in_body or name)
 
-    def integer(self, name: str) -> int:
+    def get_integer(self, name: str) -> int:
         return self._record.integer(name)
 
     def unsigned_integer(self, name: str) -> int:
@@ -159,7 +159,7 @@ class BodyOptions(PageOptions):
         return self._record.text(name)
 
     def body_texts(self, name: str) -> list[str]:
-        return self._record.texts(name)
+        return self._record.get_strings(name)
 
     def wants_details(self) -> bool:
         return self._record.flag("subscriptions_detail")

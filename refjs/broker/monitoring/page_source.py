@@ -49,7 +49,7 @@ class PageSource:
         self.claimed: ClaimedAccounts | None = None
         """The accounts that JWTs define, or None if the server is not in operator mode."""
 
-    def groups(self) -> list[GroupView]:
+    def raft_groups(self) -> list[GroupView]:
         """Return this server's Raft groups. A standalone server has no Raft groups."""
         return self.engine.cluster_view.groups()
 
@@ -71,7 +71,7 @@ class PageSource:
         connections = self.engine.router.connections
         return [connections[conn] for conn in account.connections if conn in connections]
 
-    def leaves(self, account: Account | None = None) -> list[LeafLink]:
+    def leaf_links(self, account: Account | None = None) -> list[LeafLink]:
         """Return the leaf node links, optionally filtered by account."""
         return [link for link in self.leafnodes.links.values() if account in (None, link.connection.account)]
 
@@ -123,7 +123,7 @@ def subscription_json(subscription: Subscription, conn: int, account: tuple[str,
     members.number("msgs", subscription.delivered)
     members.optional_number("max", subscription.max_msgs)
     members.number("cid", conn)
-    return members.done()
+    return members.to_json()
 
 
 def format_ratio(part: int, whole: int) -> str:

@@ -52,7 +52,7 @@ PAGES: Final[dict[str, Write]] = {
     "subsz": lambda source, given: subscriptions.subsz(source, subscriptions.read_subsz_options(given)),
     "accountz": lambda source, given: accountz(source, given.text("acc", "account")),
     "accstatz": lambda source, given: accstatz(
-        source, given.body_texts("accounts"), unused=given.flag("unused", "include_unused")
+        source, given.body_texts("accounts"), unused=given.get_bool("unused", "include_unused")
     ),
     "jsz": _render_jsz,
     "ipqueuesz": ipqueuesz,
@@ -81,6 +81,6 @@ def render_http_page(source: PageSource, name: str, given: PageOptions) -> Answe
         text = PAGES[name](source, given)
     except BadOptionError as error:
         return Answer(_BAD_REQUEST, str(error), is_json=False, unreadable=error.unreadable)
-    if name == "raftz" and not source.groups():
+    if name == "raftz" and not source.raft_groups():
         return Answer(_NOT_FOUND, NO_RAFT, is_json=False)
     return Answer(OK, indent_json(text, _WIDE) if name == "ipqueuesz" else indent_json(text))

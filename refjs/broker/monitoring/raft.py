@@ -32,7 +32,7 @@ def raftz(source: PageSource, given: PageOptions) -> str:
 
 def _groups_of(source: PageSource, account: str) -> dict[str, GroupView]:
     """Return an account's replicated groups by public name. A consumer is shown with the group of its stream."""
-    views = {group.name: group for group in source.groups()}
+    views = {group.name: group for group in source.raft_groups()}
     if account == source.engine.accounts.system.name:
         return {META: views[META]} if META in views else {}
     streams = None if source.jetstream is None or not views else source.jetstream.streams.get(account)
@@ -76,10 +76,10 @@ def _group_json(source: PageSource, group: GroupView) -> str:
     log.number("bytes", group.log_bytes)
     log.number("first_seq", group.first_index)
     log.number("last_seq", group.last_index)
-    members.raw("wal", log.done())
+    members.raw("wal", log.to_json())
     peers = sorted([(peer_id(member.name), member) for member in group.members], key=lambda pair: pair[0])
     members.raw("peers", "{" + ",".join([f"{quote(name)}:{_peer_json(source, peer)}" for name, peer in peers]) + "}")
-    return members.done()
+    return members.to_json()
 
 
 def _peer_id_or_empty(server: str) -> str:
@@ -93,12 +93,12 @@ def _peer_json(source: PageSource, peer: MemberView) -> str:
     members.optional_number("last_replicated_index", peer.match)
     if peer.heard_at:
         members.text("last_seen", format_duration(source.engine.now - peer.heard_at))
-    return members.done()
+    return members.to_json()
 
 
 def meta_group_view(source: PageSource) -> GroupView | None:
     """Return the meta group, or None on a standalone server."""
-    return next((group for group in source.groups() if group.name == META), None)
+    return next((group for group in source.raft_groups() if group.name == META), None)
 
 
 def meta_group_json(source: PageSource, *, brief: bool = False) -> str:
@@ -127,8 +127,8 @@ def meta_group_json(source: PageSource, *, brief: bool = False) -> str:
     snapshot.number("pending_entries", max(0, meta.last_index - meta.first_index + 1))
     snapshot.number("pending_size", meta.log_bytes)
     snapshot.time("last_time", meta.compacted_at or NEVER)
-    members.raw("snapshot", snapshot.done())
-    return members.done()
+    members.raw("snapshot", snapshot.to_json())
+    return members.to_json()
 
 
 def _replicas_json(source: PageSource, group: GroupView) -> str:

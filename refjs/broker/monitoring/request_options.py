@@ -135,4 +135,4 @@ class RequestOptions:
         if domain and domain != options.domain:
             return False
         tags = [tag.lower() for tag in source.process.facts().tags]
-        return all(tag.lower() in tags for tag in record.texts("tags"))
+        return all(tag.lower() in tags for tag in record.get_strings("tags"))

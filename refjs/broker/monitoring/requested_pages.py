@@ -21,7 +21,7 @@ class Pages:
     def __init__(self, source: PageSource) -> None:
         self._source = source
 
-    def page(self, kind: str, record: Record) -> str:
+    def render_page(self, kind: str, record: Record) -> str:
         """Return the server-wide page ``kind``. Raise ``BadOptionError`` if an option is invalid."""
         given = BodyOptions(record)
         if kind == "HEALTHZ":
@@ -47,4 +47,4 @@ class Pages:
             case _:
                 record.values["account"] = name
                 record.values["subscriptions"] = kind == "SUBSZ" or record.flag("subscriptions")
-        return self.page(kind, record)
+        return self.render_page(kind, record)

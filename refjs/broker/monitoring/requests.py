@@ -65,7 +65,7 @@ class SystemRequests(AccountWatcher):
         self._purges = False
         if source.jetstream is not None:
             self.enable_account_purge()
-        source.engine.accounts.watch(self)
+        source.engine.accounts.add_watcher(self)
 
     def enable_account_purge(self) -> None:
         """Start serving account purge requests, which are available once JetStream is enabled."""
@@ -123,14 +123,14 @@ class SystemRequests(AccountWatcher):
                 self.reloads.append(Reload(len(self._asked)))
                 self._asked.append((account, reply))
             case _:
-                self.answer(account, reply, kind, body, lambda record: self.pages().page(kind, record))
+                self.answer(account, reply, kind, body, lambda record: self.pages().render_page(kind, record))
 
     def _answer_statsz(self, account: Account, reply: Subject, body: bytes) -> None:
         from refjs.broker.monitoring.request_options import REQUESTS, RequestOptions, read_body
 
         record = read_body(body, REQUESTS["STATSZ"])
         if isinstance(record, str):
-            self._refuse(account, reply, _BAD_REQUEST, record)
+            self._send_error(account, reply, _BAD_REQUEST, record)
         elif RequestOptions(record).matches_server(self._source):
             self._post_reply(account, reply, self._events.statsz())
 
@@ -154,7 +154,7 @@ class SystemRequests(AccountWatcher):
         def page(record: Record) -> str:
             if name:
                 record.values["accounts"] = [name]
-            return self.pages().page("ACCSTATZ", record)
+            return self.pages().render_page("ACCSTATZ", record)
 
         self.answer(account, reply, "ACCSTATZ", body, page)
 
@@ -168,7 +168,7 @@ class SystemRequests(AccountWatcher):
 
         record = read_body(body, REQUESTS[kind])
         if isinstance(record, str):
-            self._refuse(account, reply, _BAD_REQUEST, record)
+            self._send_error(account, reply, _BAD_REQUEST, record)
             return
         if not RequestOptions(record).matches_server(self._source):
             return
@@ -177,7 +177,7 @@ class SystemRequests(AccountWatcher):
         try:
             text = page(record)
         except BadOptionError as error:
-            self._refuse(account, reply, _FAILED, str(error), data="null")
+            self._send_error(account, reply, _FAILED, str(error), data="null")
             return
         if kind != "ACCSTATZ" or not text.endswith('"account_statz":[]}'):
             self._post_reply(account, reply, f'{{"server":{self._info.next()},"data":{text}}}')
@@ -193,12 +193,12 @@ class SystemRequests(AccountWatcher):
         jetstream = self._source.jetstream
         return jetstream is not None and jetstream.leads()
 
-    def _refuse(self, account: Account, reply: Subject, code: int, text: str, data: str = "") -> None:
+    def _send_error(self, account: Account, reply: Subject, code: int, text: str, data: str = "") -> None:
         members = Members()
         members.raw("server", self._info.next())
         members.optional_raw("data", data)
         members.raw("error", f'{{"code":{code},"description":{quote(text)}}}')
-        self._post_reply(account, reply, members.done())
+        self._post_reply(account, reply, members.to_json())
 
     def _post_reply(self, account: Account, reply: Subject, text: str) -> None:
         if reply:
@@ -208,7 +208,7 @@ class SystemRequests(AccountWatcher):
         """Respond to a reload request. ``error`` is empty if the reload succeeded."""
         account, reply = self._asked[ticket]
         if error:
-            self._refuse(account, reply, _FAILED, error)
+            self._send_error(account, reply, _FAILED, error)
         else:
             self._post_reply(account, reply, f'{{"server":{self._info.next()}}}')
 
@@ -221,10 +221,10 @@ class SystemRequests(AccountWatcher):
         record = read_body(body, CLIENT) if body else ""
         if isinstance(record, str):
             return
-        leaves = [link.connection for link in self._source.leaves()] if kick else []
+        leaves = [link.connection for link in self._source.leaf_links()] if kick else []
         found = [c for c in self._source.connections() + leaves if c.id == record.integer("cid")]
         if not found:
-            self._refuse(account, reply, _FAILED, _NO_CLIENT_OR_LEAF if kick else _NO_CLIENT)
+            self._send_error(account, reply, _FAILED, _NO_CLIENT_OR_LEAF if kick else _NO_CLIENT)
             return
         if kick:
             found[0].closing = "Kicked"

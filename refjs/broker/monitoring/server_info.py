@@ -36,7 +36,7 @@ class ServerDescription:
         """Return the server's name, host and ID, which form the response to an IDZ request."""
         members = Members()
         self._add_identity_fields(members)
-        return members.done()
+        return members.to_json()
 
     def next(self) -> str:
         """Return the server description with the next sequence number."""
@@ -55,7 +55,7 @@ class ServerDescription:
         members.number("flags", _JETSTREAM_FLAGS if enabled else 0)
         members.number("seq", self._seq)
         members.time("time", self._source.engine.now)
-        return members.done()
+        return members.to_json()
 
     def _add_identity_fields(self, members: Members) -> None:
         options = self._source.engine.options

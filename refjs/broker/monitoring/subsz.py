@@ -33,9 +33,9 @@ class SubszOptions:
 def read_subsz_options(given: PageOptions) -> SubszOptions:
     """Parse the ``/subsz`` options. Raise ``BadOptionError`` if an option is invalid."""
     return SubszOptions(
-        subs=given.flag("subs"),
-        offset=given.integer("offset"),
-        limit=given.integer("limit"),
+        subs=given.get_bool("subs"),
+        offset=given.get_integer("offset"),
+        limit=given.get_integer("limit"),
         account=given.text("acc", "account"),
         test=given.text("test"),
     )
@@ -58,7 +58,7 @@ def subsz(source: PageSource, options: SubszOptions) -> str:
     shown = found[offset : offset + limit]
     if shown:
         members.raw("subscriptions_list", array([_subscription_json(s, a) for a, s in shown]))
-    return members.done()
+    return members.to_json()
 
 
 def _matches_test_subject(subscription: Subscription, test: str) -> bool:

@@ -24,7 +24,7 @@ def user_info_json(connection: Connection, now: Nanos) -> str:
         members.raw("permissions", _permissions_json(admitted.permissions))
     if admitted is not None and admitted.expires is not None:
         members.number("expires", max(admitted.expires - now, 0) // SECOND * SECOND)
-    return members.done()
+    return members.to_json()
 
 
 def _permissions_json(permissions: Permissions) -> str:
@@ -33,11 +33,11 @@ def _permissions_json(permissions: Permissions) -> str:
     members.raw("subscribe", _subject_rule_json(permissions.subscribe))
     if permissions.responses is not None:
         members.raw("responses", f'{{"max":{permissions.responses.max_msgs},"ttl":{permissions.responses.expires}}}')
-    return members.done()
+    return members.to_json()
 
 
 def _subject_rule_json(rule: SubjectRule) -> str:
     members = Members()
     members.optional_texts("allow", list(rule.allow or ()))
     members.optional_texts("deny", list(rule.deny))
-    return members.done()
+    return members.to_json()

@@ -60,7 +60,7 @@ def varz(source: PageSource) -> str:
     members.number("max_payload", options.max_payload)
     members.number("max_pending", facts.max_pending)
     for name in ("cluster", "gateway", "leaf", "mqtt", "websocket"):
-        members.raw(name, facts.block(name))
+        members.raw(name, facts.varz_block(name))
     members.raw("jetstream", jetstream_varz_json(source, facts.store_dir))
     members.raw("tls_timeout", format_seconds(facts.tls_timeout))
     members.number("write_deadline", facts.write_deadline)
@@ -69,7 +69,7 @@ def varz(source: PageSource) -> str:
     members.text("uptime", format_time_span(source.engine.now - facts.started))
     _add_statistics(members, source)
     _add_configuration(members, source, facts)
-    return members.done()
+    return members.to_json()
 
 
 def _add_statistics(members: Members, source: PageSource) -> None:
@@ -86,7 +86,7 @@ def _add_statistics(members: Members, source: PageSource) -> None:
     members.number("total_connections", sums.connections)
     members.number("routes", len(routes))
     members.number("remotes", len({route.server_id for route in routes}))
-    members.number("leafnodes", len(source.leaves()))
+    members.number("leafnodes", len(source.leaf_links()))
     for prefix in ("in", "out"):
         for whose, tally in (("", everybody), ("_client", sums)):
             msgs, size = (tally.in_msgs, tally.in_bytes) if prefix == "in" else (tally.out_msgs, tally.out_bytes)
@@ -132,7 +132,7 @@ def _client_traffic(source: PageSource) -> Tally:
 def _total_traffic(source: PageSource, clients: Tally) -> Tally:
     """Return the sum of the traffic of ``clients``, leaf node connections and routes."""
     everybody = add_tallies(
-        clients, total(source.clients.closed.leaf_tally, [link.connection for link in source.leaves()])
+        clients, total(source.clients.closed.leaf_tally, [link.connection for link in source.leaf_links()])
     )
     for routed in source.engine.router.route_traffic.values():
         everybody = add_tallies(everybody, routed)
@@ -150,10 +150,10 @@ def jetstream_varz_json(source: PageSource, store_dir: str) -> str:
     members.raw("config", jetstream_config_json(source, store_dir))
     stats = Members()
     add_jetstream_stats(stats, source)
-    members.raw("stats", stats.done())
+    members.raw("stats", stats.to_json())
     members.optional_raw("meta", meta_group_json(source, brief=not store_dir))
     members.optional_raw("limits", jetstream_limits_json(source))
-    return members.done()
+    return members.to_json()
 
 
 def jetstream_config_json(source: PageSource, store_dir: str) -> str:
@@ -169,14 +169,14 @@ def jetstream_config_json(source: PageSource, store_dir: str) -> str:
         members.optional_text("domain", options.domain)
         members.optional_flag("compress_ok", value=facts.compress_ok and source.engine.cluster_view.is_standalone)
         members.optional_flag("strict", value=options.profile.strict_json)
-    return members.done()
+    return members.to_json()
 
 
 def jetstream_limits_json(source: PageSource) -> str:
     """Return the JetStream limits that apply to all accounts."""
     members = Members()
     members.optional_number("default_max_consumers", source.engine.profile.default_max_consumers)
-    return members.done()
+    return members.to_json()
 
 
 def add_jetstream_stats(members: Members, source: PageSource) -> None:
@@ -245,7 +245,7 @@ def statsz_json(source: PageSource) -> str:
     if source.jetstream is not None:
         members.raw("jetstream", jetstream_varz_json(source, ""))
     members.number("gomaxprocs", 1)
-    return members.done()
+    return members.to_json()
 
 
 def _route_json(route: RouteView) -> str:
@@ -255,4 +255,4 @@ def _route_json(route: RouteView) -> str:
     members.raw("sent", f'{{"msgs":{route.out_msgs},"bytes":{route.out_bytes}}}')
     members.raw("received", f'{{"msgs":{route.in_msgs},"bytes":{route.in_bytes}}}')
     members.number("pending", route.pending)
-    return members.done()
+    return members.to_json()

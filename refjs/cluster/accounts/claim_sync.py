@@ -43,7 +43,7 @@ class ClaimSync(NoteReceiver):
         elif topic == CLAIMS_DIGEST and body.blob() != pack_hash(self._store):
             if body.flag():
                 self._send_digest([sender], wants_digest=False)
-            for record in self._accounts.ledger.records():
+            for record in self._accounts.ledger.list_jwts_and_deletions():
                 out = Writer()
                 out.text(record.account)
                 out.text(record.token)

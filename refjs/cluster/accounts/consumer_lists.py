@@ -76,10 +76,10 @@ class ConsumerLists(NoteReceiver):
             elif consumer is not None and not consumer.config.direct and known.get(name) is not consumer.config:
                 known[name], added[name] = consumer.config, (consumer.created, encode_config(consumer.config))
         if added or removed or is_complete:
-            self._apply(group, added, removed, is_complete=is_complete)
-            self._send(peers, group, added, removed, is_complete=is_complete)
+            self._apply_report(group, added, removed, is_complete=is_complete)
+            self._send_report(peers, group, added, removed, is_complete=is_complete)
 
-    def _send(
+    def _send_report(
         self, peers: list[ServerId], group: str, added: ConsumerList, removed: list[str], *, is_complete: bool
     ) -> None:
         out = Writer()
@@ -103,9 +103,9 @@ class ConsumerLists(NoteReceiver):
             added[name] = body.i64(), body.blob()
         # If this server still leads the stream, the note is outdated, and its next report is a complete correction.
         self._sent.pop(group, None)
-        self._apply(group, added, removed, is_complete=is_complete)
+        self._apply_report(group, added, removed, is_complete=is_complete)
 
-    def _apply(self, group: str, added: ConsumerList, removed: list[str], *, is_complete: bool) -> None:
+    def _apply_report(self, group: str, added: ConsumerList, removed: list[str], *, is_complete: bool) -> None:
         if is_complete:
             self._lists[group] = {}
         known = self._lists.get(group)
@@ -119,7 +119,7 @@ class ConsumerLists(NoteReceiver):
         jetstream = self._broker.jetstream
         for each in jetstream.assignments() if jetstream is not None and self._lists else []:
             if each.group in self._sent or (each.group in self._lists and self._must_send_for_leader(each)):
-                self._send([peer], each.group, self._lists[each.group], [], is_complete=True)
+                self._send_report([peer], each.group, self._lists[each.group], [], is_complete=True)
 
     def _must_send_for_leader(self, assignment: AssignStream) -> bool:
         """Return whether a stream can have no leader, and this server must pass on the last report instead."""

@@ -30,7 +30,7 @@ class Notes:
 
     def send(self, peers: list[ServerId], topic: int, body: Writer) -> None:
         """Send a note to those of ``peers`` that can receive it."""
-        note = AccountNote(self.me, topic, body.done())
+        note = AccountNote(self.me, topic, body.to_bytes())
         self._outgoing += [SendPeer(peer, note) for peer in peers if peer in self.peers]
 
 

@@ -64,4 +64,4 @@ class RemoteResponders(NoteReceiver):
     def receive(self, sender: ServerId, topic: int, body: Reader) -> None:
         account = self._engine.accounts.get(body.text()) if topic == RESPONDER else None
         if account is not None:
-            self._replies.of(account).record_responder(body.blob(), Responder(body.text(), body.i64()))
+            self._replies.get_reply_route(account).record_responder(body.blob(), Responder(body.text(), body.i64()))

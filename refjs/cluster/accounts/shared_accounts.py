@@ -38,25 +38,25 @@ class SharedAccounts:
         self.consumer_lists = ConsumerLists(notes, broker, lists)
         self._receivers: list[NoteReceiver] = [self.usage, responders, self.consumer_lists]
         self._sync: ClaimSync | None = None
-        broker.accounts.watch(self.usage)
-        broker.accounts.watch(responders)
+        broker.accounts.add_watcher(self.usage)
+        broker.accounts.add_watcher(responders)
         broker.connections_changed = self.usage.connections_changed
         if claimed is not None and broker.identities.lookups is not None:
             from refjs.cluster.accounts import claim_sync, loading  # noqa: PLC0415 - operator mode only
 
-            broker.accounts.watch(loading.FirstLogins(notes, broker.identities.lookups))
+            broker.accounts.add_watcher(loading.FirstLogins(notes, broker.identities.lookups))
             if claimed.store.writable:
                 self._sync = claim_sync.ClaimSync(notes, claimed, broker.engine.now)
                 self._receivers.append(self._sync)
 
-    def heard(self, peer: ServerId) -> None:
+    def mark_peer_online(self, peer: ServerId) -> None:
         """Note that a server is online, because it has sent its status or a note."""
-        if peer not in self._notes.peers and self._roster.understands(peer, Capability.ACCOUNT_STATE):
+        if peer not in self._notes.peers and self._roster.has_capability(peer, Capability.ACCOUNT_STATE):
             self._notes.peers[peer] = None
             for receiver in self._receivers:
                 receiver.peer_up(peer)
 
-    def lost(self, peer: ServerId) -> None:
+    def mark_peer_offline(self, peer: ServerId) -> None:
         """Note that a server is offline, or that its route was replaced."""
         if peer in self._notes.peers:
             del self._notes.peers[peer]
@@ -65,7 +65,7 @@ class SharedAccounts:
 
     def receive(self, note: AccountNote) -> None:
         """Handle a note from another server."""
-        self.heard(note.sender)
+        self.mark_peer_online(note.sender)
         try:
             for receiver in self._receivers:
                 receiver.receive(note.sender, note.topic, Reader(note.body))
@@ -88,9 +88,9 @@ class SharedAccounts:
     def tick(self, now: Nanos) -> None:
         """Do the periodic work, which is due whenever this server sends its status."""
         for peer in [peer for peer in self._notes.peers if not self._roster.is_online(peer, now)]:
-            self.lost(peer)
+            self.mark_peer_offline(peer)
         self.load_stream_owners()
-        self.usage.tick()
+        self.usage.schedule_measurement()
         self.consumer_lists.send_changes()
         if self._sync is not None:
             self._sync.tick(now)

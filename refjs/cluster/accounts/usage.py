@@ -87,7 +87,7 @@ class ClusterUsage(NoteReceiver):
         """Report that the account no longer uses anything on this server."""
         self.changed[account.name] = account
 
-    def tick(self) -> None:
+    def schedule_measurement(self) -> None:
         """Measure all accounts in the next call to ``send_changes``."""
         self._ticks += 1
         self.changed.update(self._engine.accounts.by_name)
@@ -101,7 +101,7 @@ class ClusterUsage(NoteReceiver):
             if report != self._sent.get(name, _EMPTY):
                 news[name] = self._sent[name] = report
         if news:
-            self._send(list(self._notes.peers), news, is_complete=False, wants_reply=False)
+            self._send_usage(list(self._notes.peers), news, is_complete=False, wants_reply=False)
 
     def _measure_usage(self, account: Account) -> _Report:
         limits, jetstream = account.config.limits, self._broker.jetstream
@@ -124,7 +124,9 @@ class ClusterUsage(NoteReceiver):
             sizes = {host.name: host.replica.stream.store.bytes for host in led}
         return _Report(clients, leafnodes, streams.api_total, streams.api_errors, sizes)
 
-    def _send(self, peers: list[ServerId], news: dict[str, _Report], *, is_complete: bool, wants_reply: bool) -> None:
+    def _send_usage(
+        self, peers: list[ServerId], news: dict[str, _Report], *, is_complete: bool, wants_reply: bool
+    ) -> None:
         out = Writer()
         out.flag(is_complete)
         out.flag(wants_reply)
@@ -146,7 +148,7 @@ class ClusterUsage(NoteReceiver):
 
     def peer_up(self, peer: ServerId) -> None:
         if self._has_limits():
-            self._send([peer], self._sent, is_complete=True, wants_reply=True)
+            self._send_usage([peer], self._sent, is_complete=True, wants_reply=True)
         else:  # Without limits, nothing is urgent, so the counters travel with the next status.
             self._sent = {}
 
@@ -182,7 +184,7 @@ class ClusterUsage(NoteReceiver):
             self._sum_remote_usage(name)
             self._enforce_limits(name)
         if wants_reply:
-            self._send([sender], self._sent, is_complete=True, wants_reply=False)
+            self._send_usage([sender], self._sent, is_complete=True, wants_reply=False)
 
     def _sum_remote_usage(self, name: str) -> None:
         account, reports = self._engine.accounts.get(name), self._reports.get(name)

@@ -91,7 +91,7 @@ def request_log_reports(logs: ClusterLogs, group: Group, host: StreamHost) -> No
     work.round, work.reports, work.new_entries = logs.now, {raft.me: mine}, []
     writer.u64s([work.round, *work.asked_entries])
     for peer in sorted(_possible_members(group, host) - {raft.me}):
-        logs.send(peer, group, Topic.LOG_REQUEST, writer.done())
+        logs.send(peer, group, Topic.LOG_REQUEST, writer.to_bytes())
 
 
 def send_log_report(logs: ClusterLogs, group: Group, note: ReplicaNote) -> None:
@@ -105,7 +105,7 @@ def send_log_report(logs: ClusterLogs, group: Group, note: ReplicaNote) -> None:
     entries += [found.entries[index] for index in asked if index in found.entries]
     writer.u64s([number, *mine.end, mine.is_intact, mine.base, mine.is_end_known])
     writer.blobs([encode_entry(each) for each in entries])
-    logs.send(note.sender, group, Topic.LOG, writer.done())
+    logs.send(note.sender, group, Topic.LOG, writer.to_bytes())
 
 
 def receive_log_report(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNote) -> None:

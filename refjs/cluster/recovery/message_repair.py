@@ -79,7 +79,7 @@ def _request_bodies(logs: ClusterLogs, group: Group, seqs: list[Seq]) -> None:
         group.work.ask_at, writer = logs.now + _PATIENCE, Writer()
         writer.u64s(seqs)
         for peer in group.others():
-            logs.send(peer, group, Topic.BODY_REQUEST, writer.done())
+            logs.send(peer, group, Topic.BODY_REQUEST, writer.to_bytes())
 
 
 def _replace_segment(group: Group, host: StreamHost, segment: int) -> None:
@@ -114,7 +114,7 @@ def send_bodies(logs: ClusterLogs, group: Group, host: StreamHost, note: Replica
     writer.u64s(lacking)
     writer.u64s(list(found))
     writer.blobs(list(found.values()))
-    logs.send(note.sender, group, Topic.BODIES, writer.done())
+    logs.send(note.sender, group, Topic.BODIES, writer.to_bytes())
 
 
 def receive_bodies(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNote) -> None:

@@ -23,7 +23,7 @@ from refjs.types.units import MINUTE, Nanos
 RESCUE: Final[Nanos] = 5 * MINUTE
 
 
-def begin(meta: Group, quorum: int, now: Nanos) -> None:
+def begin_quorum_override(meta: Group, quorum: int, now: Nanos) -> None:
     """Temporarily lower the meta group's quorum to ``quorum`` servers, and start an election immediately."""
     meta.rescued_until = now + RESCUE
     meta.raft.lower_quorum(quorum, now)

@@ -78,7 +78,7 @@ def salvage_entries(group: Group, host: StreamHost, entries: dict[int, Entry], l
         bodies.mark_for_erasure(replica.erased)
         bodies.prepare_erasure(replica.stream.store)
     group.work.lost = replica.stream.lost
-    return Salvaged(bodies.save(replica), _describe_lost_messages(sorted(replica.stream.lost)))
+    return Salvaged(bodies.save_index_snapshot(replica), _describe_lost_messages(sorted(replica.stream.lost)))
 
 
 def _describe_lost_messages(lost: list[Seq]) -> str:

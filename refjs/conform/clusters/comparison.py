@@ -14,7 +14,14 @@ from refjs.conform.clusters.actions import SERVER, Action, ClusterTrace, Layout,
 from refjs.conform.clusters.operator import API, Operator
 from refjs.conform.clusters.overview import Overview
 from refjs.conform.clusters.servers import Cores, Servers
-from refjs.conform.clusters.views import UNAVAILABLE, Probe, Viewer, field, group_member_names, probes_for_cluster
+from refjs.conform.clusters.views import (
+    UNAVAILABLE,
+    Probe,
+    Viewer,
+    get_nested_field,
+    group_member_names,
+    probes_for_cluster,
+)
 from refjs.conform.differences import FieldDifference, diff_message, exact_pattern
 from refjs.conform.matching import Json
 from refjs.types.profile import Profile
@@ -93,7 +100,7 @@ class _Reference:
 def _perform_action(operator: Operator, action: Action, server: str) -> Json:
     reply = operator.perform_action(action, server)
     # A removed server may return after five minutes, and the two clusters have different clocks.
-    if action.name == _REMOVE and field(reply, "success") and server in operator.up:
+    if action.name == _REMOVE and get_nested_field(reply, "success") and server in operator.up:
         operator.wait(SECOND)
         operator.stop(server)
     return reply
@@ -130,7 +137,7 @@ class Comparison:
 
     def begin(self) -> list[Difference]:
         """Wait until the new cluster has formed, and return the differences that remain."""
-        found = self._compare(_Turn(_START, "", {}, {}), {})
+        found = self._compare_views(_Turn(_START, "", {}, {}), {})
         self._target.wait(_STATUS)
         return found
 
@@ -141,7 +148,7 @@ class Comparison:
             return []
         roles, self._current = self._leader_roles(action, server), [action]
         actual = _perform_action(self._target, action, server)
-        self._turns.append(_Turn(action, server, self._placements(action, _MOVE), {}))
+        self._turns.append(_Turn(action, server, self._read_placements(action, _MOVE), {}))
         self._current = []
         expected = self._reference.play(self._turns[-1])
         found = self._compare_replies(action, expected, actual)
@@ -150,7 +157,7 @@ class Comparison:
         # The cluster under test may elect a leader where refjs does not, and the two look alike until it does.
         if not found and self.overview.has_majority_without_leader():
             self._target.wait(_ELECTION)
-        found = found or self._compare(self._turns[-1], roles)
+        found = found or self._compare_views(self._turns[-1], roles)
         if action.do is Verb.ADD:
             self._target.wait(_STATUS)
         if not self.overview.down:  # With all servers running, an unanswered request would have taken effect by now.
@@ -171,7 +178,7 @@ class Comparison:
             self._current = [request]
             found += self._compare_replies(request, *replies)
         self._current = [*requests]
-        found = found or self._compare(self._turns[-1], {})
+        found = found or self._compare_views(self._turns[-1], {})
         self._current = []
         return found
 
@@ -186,10 +193,10 @@ class Comparison:
         )
         facts = self.overview.streams.get(stream or "")
         leader = self.overview.meta_leader if facts is None else facts.leader
-        preferred = server if field(action.json, "placement", "preferred") == SERVER else ""
+        preferred = server if get_nested_field(action.json, "placement", "preferred") == SERVER else ""
         return {} if stream is None else {stream: {preferred: "the preferred server", leader: "the previous leader"}}
 
-    def _placements(self, action: Action, patience: Nanos) -> dict[str, Sequence[str]]:
+    def _read_placements(self, action: Action, patience: Nanos) -> dict[str, Sequence[str]]:
         """Return the servers that the cluster under test has chosen for each stream."""
         target, overview = self._target, self.overview
         names = [*overview.streams, *[action.subject.rpartition(".")[2]] * (action.name == "STREAM.CREATE")]
@@ -199,19 +206,19 @@ class Comparison:
         while True:
             target.wait(_POLL if action.do in (Verb.REQUEST, Verb.RESTORE) else 0)
             infos = target.request(target.connect(target.up[0]), requests, SECOND)
-            groups = {name: field(info, "cluster") for name, info in zip(names, infos, strict=True)}
+            groups = {name: get_nested_field(info, "cluster") for name, info in zip(names, infos, strict=True)}
             placements |= {
-                name: group_member_names(field(each, "desired") or each, target)
+                name: group_member_names(get_nested_field(each, "desired") or each, target)
                 for name, each in groups.items()
                 if each
             }
-            if not any(field(each, "desired") for each in groups.values()) or target.servers.now() >= end:
+            if not any(get_nested_field(each, "desired") for each in groups.values()) or target.servers.now() >= end:
                 return placements
             target.wait(_POLL)
 
-    def _compare(self, turn: _Turn, roles: Mapping[str, Mapping[str, str]]) -> list[Difference]:
+    def _compare_views(self, turn: _Turn, roles: Mapping[str, Mapping[str, str]]) -> list[Difference]:
         end, viewer = self._target.servers.now() + self._patience, Viewer(self._target, turn.action, roles)
-        expected = self._expected(turn, roles)
+        expected = self._expected_views(turn, roles)
         while True:
             timeout = SECOND if all(each is UNAVAILABLE for each in expected.values()) else _LIST
             actual = viewer.collect_views([*expected], timeout)
@@ -221,15 +228,15 @@ class Comparison:
             if not found or self._target.servers.now() >= end:
                 break
             expected = {each.probe: each.expected for each in found if each.probe is not None}
-            if self._turns and (placements := self._placements(turn.action, 0)) != turn.placements:
+            if self._turns and (placements := self._read_placements(turn.action, 0)) != turn.placements:
                 turn = self._replay_trace(turn._replace(placements=placements))
-                expected = self._expected(turn, roles)
+                expected = self._expected_views(turn, roles)
             self._target.wait(_POLL)
         turn.leaders.update(viewer.leaders)
         self._reference.follow(turn)
         return found
 
-    def _expected(self, turn: _Turn, roles: Mapping[str, Mapping[str, str]]) -> dict[Probe, Json]:
+    def _expected_views(self, turn: _Turn, roles: Mapping[str, Mapping[str, str]]) -> dict[Probe, Json]:
         return Viewer(self._reference.operator, turn.action, roles).collect_views(
             [*probes_for_cluster(self.overview)], _LIST
         )

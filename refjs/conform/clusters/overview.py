@@ -41,19 +41,19 @@ class Overview:
         self.refresh()
 
     @property
-    def up(self) -> list[str]:
+    def running_servers(self) -> list[str]:
         """The running servers."""
         return sorted(self._cores.cluster.nodes)
 
     @property
     def down(self) -> list[str]:
         """The members that are not running."""
-        return [each for each in self.members if each not in self.up]
+        return [each for each in self.members if each not in self.running_servers]
 
     def has_majority_without_leader(self) -> bool:
         """Return whether the meta group or a stream has no leader, although most of its servers are running."""
         groups = [(self.meta_leader, self.members), *((each.leader, each.peers) for each in self.streams.values())]
-        return any(not leader and 2 * len({*peers} & {*self.up}) > len(peers) for leader, peers in groups)
+        return any(not leader and 2 * len({*peers} & {*self.running_servers}) > len(peers) for leader, peers in groups)
 
     @property
     def next_server_name(self) -> str:
@@ -64,7 +64,7 @@ class Overview:
         """Read the state from the leaders."""
         cluster = self._cores.cluster
         self.meta_leader = cluster.leader()
-        self.killed -= set(self.up)
+        self.killed -= set(self.running_servers)
         if self.meta_leader:
             self._read_metadata()
         for name, facts in self.streams.items():
@@ -105,14 +105,14 @@ class Overview:
         if action.do in (Verb.START, Verb.START_EMPTY):
             fitting = [each for each in fitting if each in self.down]
         elif action.do is not Verb.REQUEST:
-            fitting = [each for each in fitting if each in self.up and len(self.up) > 1]
+            fitting = [each for each in fitting if each in self.running_servers and len(self.running_servers) > 1]
         return fitting[0] if fitting else None
 
     def servers_with_role(self, role: str) -> list[str]:
         """Return the servers that have a role. A role may also be the name of a server."""
         roles = {
             actions.META_LEADER: [self.meta_leader] if self.meta_leader else [],
-            actions.META_FOLLOWER: [each for each in self.up if each != self.meta_leader],
+            actions.META_FOLLOWER: [each for each in self.running_servers if each != self.meta_leader],
             actions.ABSENTEE: self.down,
         }
         for name, facts in self.streams.items():

@@ -158,8 +158,8 @@ class Cores(Servers):
 
     def start(self, name: str, *, is_empty: bool = False) -> None:
         if is_empty or name not in self.cluster.disks:
-            self.cluster.wipe(name)
-        self.cluster.rejoin(name)
+            self.cluster.wipe_disk(name)
+        self.cluster.start_and_connect(name)
         self._announce_connect_urls()
 
     def stop(self, name: str, *, kill: bool = False) -> None:
@@ -191,7 +191,11 @@ class Cores(Servers):
 
     def open(self, conn: str, server: str) -> None:
         server = next(iter(self.cluster.nodes)) if server == LEAF else server
-        self._conns[conn] = server, self.cluster.accept(server, lambda _: _End(conn, self._arrived)), Parser()
+        self._conns[conn] = (
+            server,
+            self.cluster.open_client_connection(server, lambda _: _End(conn, self._arrived)),
+            Parser(),
+        )
 
     def send(self, conn: str, data: bytes) -> None:
         server, number, parser = self._conns[conn]
@@ -249,7 +253,7 @@ class Processes(Servers):
         """Return the output of the first server that has crashed or hangs, or None if there is none."""
         return next(filter(None, (each.crash_log() for each in self._servers.values())), None)
 
-    def _address(self, name: str, listener: str) -> str:
+    def _listener_address(self, name: str, listener: str) -> str:
         if (name, listener) not in self._ports:
             self._ports[name, listener] = reserve_port()
         return f"{HOST}:{self._ports[name, listener].getsockname()[1]}"
@@ -262,21 +266,21 @@ class Processes(Servers):
     def _server_settings(self, name: str) -> dict[str, Json]:
         layout = self.layout
         setup = layout.setup if layout.setup.has_tiers else _with_system_account(layout.setup)
-        routes = [f"nats://{self._address(each, 'routes')}" for each in layout.servers]
+        routes = [f"nats://{self._listener_address(each, 'routes')}" for each in layout.servers]
         jetstream = {"domain": layout.domain, "unique_tag": layout.unique_tag}
         return {
             "system_account": setups.SYSTEM,
             **setups.settings_for_setup(setup),
             "jetstream": {key: value for key, value in jetstream.items() if value},
-            "cluster": {"name": CLUSTER, "listen": self._address(name, "routes"), "routes": routes},
-            "http": self._address(name, "http"),
+            "cluster": {"name": CLUSTER, "listen": self._listener_address(name, "routes"), "routes": routes},
+            "http": self._listener_address(name, "http"),
             "lame_duck_grace_period": "1s",
             **({"server_tags": [*self.tags[name]]} if self.tags[name] else {}),
-            **({"leafnodes": {"listen": self._address(name, LEAF)}} if layout.has_leaf else {}),
+            **({"leafnodes": {"listen": self._listener_address(name, LEAF)}} if layout.has_leaf else {}),
         }
 
     def _leaf_settings(self) -> dict[str, Json]:
-        urls = [f"nats://{OWNER}:{PASSWORD}@{self._address(each, LEAF)}" for each in self.layout.servers]
+        urls = [f"nats://{OWNER}:{PASSWORD}@{self._listener_address(each, LEAF)}" for each in self.layout.servers]
         accounts = setups.settings_for_setup(Setup(accounts=(Account(name=OWNER, limits=None),)))
         return {**accounts, "jetstream": False, "leafnodes": {"remotes": [{"urls": urls, "account": OWNER}]}}
 
@@ -309,7 +313,9 @@ class Processes(Servers):
 
     def page(self, name: str, path: str) -> tuple[int, Json]:
         try:
-            with closing(http.client.HTTPConnection(self._address(name, "http"), timeout=_PAGE_SECONDS)) as connection:
+            with closing(
+                http.client.HTTPConnection(self._listener_address(name, "http"), timeout=_PAGE_SECONDS)
+            ) as connection:
                 connection.request("GET", path)
                 response = connection.getresponse()
                 return response.status, json.loads(response.read())
@@ -334,7 +340,7 @@ class Processes(Servers):
         return self._link.now()
 
     def login(self, account: str) -> Mapping[str, str]:
-        return setups.login(self.layout.setup, account)
+        return setups.login_fields(self.layout.setup, account)
 
     def account_id(self, account: str) -> str:
         return setups.account_id(self.layout.setup, account)

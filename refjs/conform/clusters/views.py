@@ -79,11 +79,13 @@ def probes_for_cluster(overview: Overview) -> Iterator[Probe]:
     yield Probe(f"{API}STREAM.LIST")
     yield Probe(f"{API}INFO")
     ignored = "consumers" if any(each.has_small_consumer for each in overview.streams.values()) else ""
-    yield from (Probe(kind, server, ignored) for kind in (HEALTHZ, JSZ, INFO_MESSAGE) for server in overview.up)
+    yield from (
+        Probe(kind, server, ignored) for kind in (HEALTHZ, JSZ, INFO_MESSAGE) for server in overview.running_servers
+    )
     yield Probe(ADVISORIES)
 
 
-def field(value: Json, *path: str) -> Json:
+def get_nested_field(value: Json, *path: str) -> Json:
     """Return the value at a path of nested objects, or None if there is none."""
     for name in path:
         value = value.get(name) if isinstance(value, dict) else None
@@ -94,9 +96,10 @@ def group_member_names(group: Json, operator: Operator) -> list[str]:
     """Return the sorted names of the leader and the replicas in the cluster info of a stream or consumer."""
     by_id = {peer_id(name): name for name in operator.servers.tags}  # A restarted nats-server may know only the ID.
     replicas = [
-        by_id.get(str(field(each, "peer")), field(each, "name")) for each in _list_or_empty(field(group, "replicas"))
+        by_id.get(str(get_nested_field(each, "peer")), get_nested_field(each, "name"))
+        for each in _list_or_empty(get_nested_field(group, "replicas"))
     ]
-    return sorted({str(name) for name in (field(group, "leader"), *replicas) if name})
+    return sorted({str(name) for name in (get_nested_field(group, "leader"), *replicas) if name})
 
 
 @final
@@ -133,8 +136,8 @@ class Viewer:
         status, page = self._operator.servers.page(probe.server, probe.subject)
         if probe.subject == HEALTHZ or not isinstance(page, dict):
             return {"status": status}
-        leader = self._leader_role("", field(page, "meta_cluster", "leader"))
-        meta = {"leader": leader, "cluster_size": field(page, "meta_cluster", "cluster_size")}
+        leader = self._leader_role("", get_nested_field(page, "meta_cluster", "leader"))
+        meta = {"leader": leader, "cluster_size": get_nested_field(page, "meta_cluster", "cluster_size")}
         return {name: page.get(name) for name in _JSZ_FIELDS if name != probe.ignored} | {"meta_cluster": meta}
 
     def _advisory_subjects(self) -> list[str]:
@@ -160,10 +163,14 @@ class Viewer:
 
     def view_of_response(self, response: Json) -> Json:
         """Return the view of a response to an API request or a publish."""
-        code = field(response, "error", "err_code")
-        if response is None or code in _UNAVAILABLE_CODES or field(response, "error") == {"code": NO_RESPONDERS}:
+        code = get_nested_field(response, "error", "err_code")
+        if (
+            response is None
+            or code in _UNAVAILABLE_CODES
+            or get_nested_field(response, "error") == {"code": NO_RESPONDERS}
+        ):
             return UNAVAILABLE
-        return self._strip_varying_fields(response) if code is None else {"error": field(response, "error")}
+        return self._strip_varying_fields(response) if code is None else {"error": get_nested_field(response, "error")}
 
     def _strip_varying_fields(self, value: Json) -> Json:
         if isinstance(value, list):
@@ -174,20 +181,27 @@ class Viewer:
         if isinstance(value.get("cluster"), dict):
             view["cluster"] = self._group_view(value)
         if _COPY_CONSUMER.match(str(value.get("name"))):  # Its consumer sequence depends on leader changes.
-            view |= {name: field(value, name, "stream_seq") for name in ("delivered", "ack_floor")}
+            view |= {name: get_nested_field(value, name, "stream_seq") for name in ("delivered", "ack_floor")}
         return view
 
     def _group_view(self, info: Mapping[str, Json]) -> Json:
         group, is_consumer = info["cluster"], "stream_name" in info
-        servers, leader = group_member_names(group, self._operator), field(group, "leader")
+        servers, leader = group_member_names(group, self._operator), get_nested_field(group, "leader")
         if is_consumer:  # A consumer may have any of its stream's servers, and any of them may lead.
-            return {"name": field(group, "name"), "servers": len(servers), "has_leader": bool(leader)}
-        view = {"name": field(group, "name"), "leader": self._leader_role(str(field(info, "config", "name")), leader)}
-        if desired := field(group, "desired"):
+            return {"name": get_nested_field(group, "name"), "servers": len(servers), "has_leader": bool(leader)}
+        view = {
+            "name": get_nested_field(group, "name"),
+            "leader": self._leader_role(str(get_nested_field(info, "config", "name")), leader),
+        }
+        if desired := get_nested_field(group, "desired"):
             return view | {"desired": group_member_names(desired, self._operator)}
-        replicas = _list_or_empty(field(group, "replicas")) if leader else []
-        up = [each for each in replicas if field(each, "name") in self._operator.up]
-        behind = [field(each, "name") for each in up if field(each, "offline") or not field(each, "current")]
+        replicas = _list_or_empty(get_nested_field(group, "replicas")) if leader else []
+        up = [each for each in replicas if get_nested_field(each, "name") in self._operator.up]
+        behind = [
+            get_nested_field(each, "name")
+            for each in up
+            if get_nested_field(each, "offline") or not get_nested_field(each, "current")
+        ]
         return view | {"servers": servers, "not_current": behind}
 
     def _leader_role(self, stream: str, leader: Json) -> str:

@@ -80,7 +80,7 @@ class VirtualCluster:
         for other in list(self.nodes):
             self.step(other, PeerLost(ServerId(name)))
 
-    def rejoin(self, name: str) -> None:
+    def start_and_connect(self, name: str) -> None:
         """Start a stopped server and connect its routes."""
         others = list(self.nodes)
         self.start(name)
@@ -94,12 +94,12 @@ class VirtualCluster:
         self.run(duration)
         self.nodes[name] = node
 
-    def wipe(self, name: str) -> None:
+    def wipe_disk(self, name: str) -> None:
         """Give an empty disk to a server that is down."""
         assert name not in self.nodes
         self.disks[name] = MemoryDisk()
 
-    def accept(self, server: str, new_end: Callable[[ConnId], End]) -> ConnId:
+    def open_client_connection(self, server: str, new_end: Callable[[ConnId], End]) -> ConnId:
         """Open a client connection to a server."""
         self._number += 1
         conn = ConnId(self._number)
@@ -111,9 +111,9 @@ class VirtualCluster:
         """Give an event to a server, and carry out the effects."""
         self.steps += 1
         for effect in self.nodes[name].step(event, self.now):
-            self._perform(name, effect)
+            self._perform_effect(name, effect)
 
-    def _perform(self, name: str, effect: NodeEffect) -> None:
+    def _perform_effect(self, name: str, effect: NodeEffect) -> None:
         match effect:
             case SendPeer():
                 self._send(name, effect.peer, effect.message)
@@ -122,7 +122,7 @@ class VirtualCluster:
             case CheckPassword():
                 raise AssertionError("passwords are checked within the turn")
             case SyncDisk():
-                self._later(SYNC, self._on(name, DiskSynced(effect.ticket)))
+                self._call_later(SYNC, self._event_task(name, DiskSynced(effect.ticket)))
             case Send():
                 client = self.clients.get((name, effect.conn))
                 if client is not None:
@@ -139,9 +139,9 @@ class VirtualCluster:
 
     def _send(self, source: str, target: str, message: PeerMessage) -> None:
         assert source != target, "a server has no route to itself"
-        self._later(LATENCY, self._on(target, PeerReceived(message)))
+        self._call_later(LATENCY, self._event_task(target, PeerReceived(message)))
 
-    def _on(self, name: str, event: NodeEvent) -> _Task:
+    def _event_task(self, name: str, event: NodeEvent) -> _Task:
         """Return a task that gives ``event`` to a server. After a restart, the server gets only routed messages."""
         life = self._lives.get(name, 0)
 
@@ -153,7 +153,7 @@ class VirtualCluster:
 
     # -- time -----------------------------------------------------------------------------------------------------
 
-    def _later(self, delay: Nanos, task: _Task) -> None:
+    def _call_later(self, delay: Nanos, task: _Task) -> None:
         self._number += 1
         heappush(self._agenda, (self.now + delay, self._number, task))
 
@@ -179,20 +179,20 @@ class VirtualCluster:
 
     # -- groups ---------------------------------------------------------------------------------------------------
 
-    def groups(self, part: str) -> dict[str, Group]:
+    def find_raft_groups(self, part: str) -> dict[str, Group]:
         """Return each running server's Raft group whose name contains ``part``."""
         return {name: group for name, node in self.nodes.items() for group in node.groups() if part in group.name}
 
     def leader(self, part: str = META) -> str:
         """Return the server that can propose entries in a group, or an empty string."""
-        leads = [(group.raft.term, name) for name, group in self.groups(part).items() if group.raft.leads()]
+        leads = [(group.raft.term, name) for name, group in self.find_raft_groups(part).items() if group.raft.leads()]
         return max(leads, default=(0, ""))[1]
 
     def transfer(self, part: str, successor: str) -> None:
         """Ask a group's leader, if there is one, to transfer leadership, and wait for two seconds."""
         leader = self.leader(part)
         if leader and leader != successor:
-            group = self.groups(part)[leader]
+            group = self.find_raft_groups(part)[leader]
             group.raft.transfer(ServerId(successor), self.now)
             group.touch()
             self.run(2 * SECOND)

@@ -11,7 +11,7 @@ from refjs.conform.matching import Json
 _LONGEST: Final = 48
 
 
-def label(value: Json) -> str:
+def label_value(value: Json) -> str:
     """Return a short, stable label for ``value``. None represents an omitted field or request body."""
     if value is None:
         return "omitted"
@@ -21,4 +21,4 @@ def label(value: Json) -> str:
 
 def settings(config: Mapping[str, Json]) -> str:
     """Describe the non-default settings of a stream for the title of a test case."""
-    return f"the settings {label(dict(config))}" if config else "default settings"
+    return f"the settings {label_value(dict(config))}" if config else "default settings"

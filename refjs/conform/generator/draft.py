@@ -122,11 +122,11 @@ class Draft(TraceBuilder):
             self._features[feature] = self.happens(probability)
         return self._features[feature]
 
-    def forbids(self, feature: str) -> bool:
+    def is_feature_forbidden(self, feature: str) -> bool:
         """Return whether the caller has ruled out ``feature``, which the trace then does not use even by exception."""
         return not self._fixed.get(feature, True)
 
-    def options(self) -> frozenset[Option]:
+    def enabled_options(self) -> frozenset[Option]:
         """Return the enabled options."""
         return frozenset(each for each in Option if self._features[each])
 
@@ -176,7 +176,7 @@ class Draft(TraceBuilder):
             return
         client = "" if isinstance(step, Restart) else step.client or self.client
         super().add(replace(step, client=client) if client else step)
-        self.rehearsal.play(self.steps[-1])
+        self.rehearsal.play_step(self.steps[-1])
         if not self._may_retract:
             self._avoid_timers()
 

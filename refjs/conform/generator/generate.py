@@ -32,7 +32,7 @@ class Operation(NamedTuple):
     """Whether the operation leaves the messages and the settings of all streams as they are."""
 
     @property
-    def feature(self) -> str:
+    def feature_name(self) -> str:
         """The name with which ``generate_trace`` can enable or disable the operation."""
         return self.perform.__qualname__ + self.option
 
@@ -125,7 +125,7 @@ def generate_trace(
     _request_all_state(draft)
     trace = draft.trace()
     draft.rehearsal.wait_until(trace.end)
-    return Generated(trace, draft.options(), draft.rehearsal.player.recording)
+    return Generated(trace, draft.enabled_options(), draft.rehearsal.player.recording)
 
 
 def random_trace(seed: int, number: int, fixed: Mapping[str, bool] | None = None) -> Trace:
@@ -138,7 +138,7 @@ def _enabled_operations(draft: Draft) -> list[Operation]:
         possible = [each for each in OPERATIONS if draft.has(each.option)]
     else:
         possible = [each for each in OPERATIONS if each.option in _WITHOUT_JETSTREAM]
-    enabled = [each for each in possible if values.is_field_enabled(draft, each.feature, each.setting, each.odds)]
+    enabled = [each for each in possible if values.is_field_enabled(draft, each.feature_name, each.setting, each.odds)]
     draft.settings = [each.setting for each in enabled if each.setting]
     return enabled
 

@@ -85,7 +85,7 @@ class ActionGenerator:
             has_leaf=kind == "leaf",
         )
 
-    def draw(self, state: Overview) -> Action:
+    def draw_action(self, state: Overview) -> Action:
         """Return an action that suits the state of the cluster. A few actions are invalid on purpose."""
         self._state = state
         kinds, weights = zip(*self._kinds, strict=True)
@@ -107,7 +107,7 @@ class ActionGenerator:
             return []
         name = self._pick(*state.streams)
         stream, entry = state.streams[name], self._chance.randrange(_SERVERS_MAX)
-        is_offline = not set(stream.holders) & set(state.up)
+        is_offline = not set(stream.holders) & set(state.running_servers)
         situation = not state.meta_leader, not stream.leader, is_offline, not stream.consumers
         if situation in self._situations:
             return []

@@ -106,7 +106,7 @@ def _draw_condition(draft: Draft, subject: str) -> dict[str, str]:
     An expected sequence usually matches the stored messages, but ignores the earlier messages of the same batch.
     """
     name = draft.pick(*_CONDITIONS)
-    if draft.forbids(name):
+    if draft.is_feature_forbidden(name):
         return {}
     if not name.endswith("-Subject"):
         return {name: HEADERS[name](draft, subject)}
@@ -191,7 +191,7 @@ def publish_schedule(draft: Draft) -> None:
     headers = _schedule_headers(draft, subject, (_PAST, _PAST, *_DISTANT, *soon, *soon))
     _publish_message(draft, draft.lane("ask"), headers, subject=subject)
     if headers.get("Nats-Schedule") == _PAST:
-        draft.rest(draft.stream_name, _FIRED_MS)
+        draft.request_info_when_idle(draft.stream_name, _FIRED_MS)
 
 
 def _schedule_headers(draft: Draft, subject: str, times: Sequence[str]) -> dict[str, str]:

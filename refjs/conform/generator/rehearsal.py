@@ -34,11 +34,11 @@ class Rehearsal:
         self._start = link.now()
         self.player.begin(self._start, 0)
 
-    def play(self, step: Step) -> None:
+    def play_step(self, step: Step) -> None:
         """Wait until ``step`` is due, perform it, and record the immediate replies."""
         self._steps.append(step)
-        while self._link.now() < self.player.due():
-            receive_for_players(self._link, self._players, self.player.due())
+        while self._link.now() < self.player.next_step_time():
+            receive_for_players(self._link, self._players, self.player.next_step_time())
         if isinstance(step, Restart):
             restart_server(self._link, self._players, [_NAME], self._server.restart, password_login)
         else:

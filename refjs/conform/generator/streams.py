@@ -121,7 +121,7 @@ def _send_config(draft: Draft, endpoint: str, config: Object) -> str:
     if "config" in draft.reply(lane):
         draft.configs[draft.account, draft.stream_name] = config
         if COPY in draft.streams():
-            draft.rest(COPY, CONNECTED_MS)
+            draft.request_info_when_idle(COPY, CONNECTED_MS)
     return lane
 
 
@@ -276,7 +276,7 @@ def back_up_and_restore(draft: Draft) -> None:
     body["deliver_subject"] = values.destination(draft, subject)
     if "state" not in draft.reply(draft.ask(f"STREAM.SNAPSHOT.{name}", body, "backup")):
         return
-    draft.rest(name)
+    draft.request_info_when_idle(name)
     if draft.happens(0.9):
         delete_stream(draft)
     config = _with_boundary_value(draft, _draw_config_update(draft) if draft.happens(0.2) else draft.config)
@@ -285,7 +285,7 @@ def back_up_and_restore(draft: Draft) -> None:
         draft.add(Upload(at=draft.now, lane=draft.lane("upload"), archive=archive, restore=restore))
         draft.configs[draft.account, name] = config
         if name == COPY:
-            draft.rest(COPY, CONNECTED_MS)
+            draft.request_info_when_idle(COPY, CONNECTED_MS)
 
 
 def wait_for_source_catch_up(draft: Draft) -> None:
@@ -295,6 +295,6 @@ def wait_for_source_catch_up(draft: Draft) -> None:
         origins = [
             name for name, host in streams.items() if host.replica.stream.config.retention is not Retention.LIMITS
         ]
-        draft.rest(COPY, _RELEASED_MS if set(origins) - {COPY} else _COPIED_MS)
+        draft.request_info_when_idle(COPY, _RELEASED_MS if set(origins) - {COPY} else _COPIED_MS)
         for name in origins:
-            draft.rest(name)
+            draft.request_info_when_idle(name)

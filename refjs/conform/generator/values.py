@@ -291,7 +291,7 @@ def change_fields(draft: Draft, table: Struct, old: Object, probability: float, 
     names = [
         name for name in table.fields if name not in without and api_level_of_name(name) <= draft.profile.api_level
     ]
-    names = [name for name in names if not draft.forbids(f"{table.go_type} {name}")]
+    names = [name for name in names if not draft.is_feature_forbidden(f"{table.go_type} {name}")]
     enabled = [name for name in names if draft.has(f"{table.go_type} {name}", probability)] or names
     for _ in range(draft.pick(1, 1, 2)):
         name = draft.pick(*(enabled if draft.happens(0.7) else names))

@@ -9,7 +9,7 @@ import msgspec
 
 from refjs.conform.endpoint import endpoint_of
 from refjs.conform.hunting import known_bugs
-from refjs.conform.hunting.symptoms import features, find_step_by_lane, short_step_name, symptom_of
+from refjs.conform.hunting.symptoms import features_of_steps, find_step_by_lane, short_step_name, symptom_of
 from refjs.conform.matching import Json
 from refjs.conform.traces.compare import is_creation_time_mismatch
 from refjs.conform.traces.differences import skippable_field
@@ -40,7 +40,9 @@ class Cause:
         self.symptom = symptom_of(finding)
         self.bug = known_bugs.match(finding, is_shrunk=minimal)
         # No setting affects a creation time, so one trace explains all others with that symptom.
-        self.parts = frozenset[str]() if is_creation_time_mismatch(finding.mismatch) else features(finding.trace.steps)
+        self.parts = (
+            frozenset[str]() if is_creation_time_mismatch(finding.mismatch) else features_of_steps(finding.trace.steps)
+        )
 
 
 @final
@@ -65,7 +67,7 @@ class Causes:
 
     def find(self, finding: Finding) -> Cause | None:
         """Return the known difference that ``finding`` repeats, or None if it is new."""
-        symptom, parts = symptom_of(finding), features(finding.trace.steps)
+        symptom, parts = symptom_of(finding), features_of_steps(finding.trace.steps)
         causes = (*self._all, *self._of_others)
         return next((cause for cause in causes if cause.symptom == symptom and cause.parts <= parts), None)
 
@@ -85,7 +87,7 @@ class Causes:
         """
         symptom = symptom_of(finding)
         bugs = [cause.bug for cause in (*self._all, *self._of_others) if cause.symptom == symptom]
-        alike = [bug for bug in bugs if bug is not None and bug.explains(finding.trace, " ".join(symptom))]
+        alike = [bug for bug in bugs if bug is not None and bug.explains_symptom(finding.trace, " ".join(symptom))]
         return bugs.count(None) >= _VARIANTS or len(alike) >= _KNOWN_VARIANTS
 
     def add(self, finding: Finding, *, minimal: bool) -> Cause | None:

@@ -11,7 +11,7 @@ from refjs.conform.hunting.comparisons import Target
 from refjs.conform.hunting.scheduler import FAST, SLOWER, SLOWEST, Scheduler, Task, confirm_difference
 from refjs.conform.hunting.scripts import Need, trace_requirement
 from refjs.conform.hunting.shrink import shrink
-from refjs.conform.hunting.symptoms import cut
+from refjs.conform.hunting.symptoms import truncate_after_difference
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace
 
@@ -44,7 +44,7 @@ def check(
     def task(key: _Key) -> Task[None]:
         finding = yield from confirm_difference(traces[key], _SPEEDS)
         if recognises and finding is not None and not finding.inconclusive and known_bugs.match(finding):
-            small = yield from shrink(cut(finding))
+            small = yield from shrink(truncate_after_difference(finding))
             finding = finding._replace(inconclusive=True) if small is None else small
             bug = None if small is None else known_bugs.match(small, is_shrunk=True)
             finding = finding if bug is None else finding._replace(known=bug.id)

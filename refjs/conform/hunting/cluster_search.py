@@ -188,7 +188,7 @@ class ClusterSearcher:
             has_api_levels = profile(self._task.release).checks_required_api_level
             for _ in range(generator.length):
                 self._actions += 1
-                yield comparison.play(generator.draw(comparison.overview))
+                yield comparison.play(generator.draw_action(comparison.overview))
                 if requests := generator.draw_faulty_requests(comparison.overview, has_api_levels=has_api_levels):
                     yield comparison.play_at_once(requests)
 

@@ -11,7 +11,7 @@ from rich.console import Console
 
 from refjs.conform.deviation import Deviation
 from refjs.conform.flags import URL_HELP, add_shared_flags, target_url_from_args
-from refjs.conform.hunting.confirmation import confirmed
+from refjs.conform.hunting.confirmation import reproduce_findings
 from refjs.conform.hunting.hunt import Hunt
 from refjs.conform.internal_error import InternalError
 from refjs.conform.limits import MAX_HOURS, MAX_SEED, bounded_int_parser
@@ -19,7 +19,7 @@ from refjs.conform.link import TargetError
 from refjs.conform.redaction import Secrets
 from refjs.conform.report import counted
 from refjs.conform.reports import baseline
-from refjs.conform.reports.judgement import redacted
+from refjs.conform.reports.judgement import redact_failure
 from refjs.conform.reports.output import add_report_flags, write_reports
 from refjs.conform.reports.terminal import print_finding_line
 from refjs.conform.vector import VectorError
@@ -103,14 +103,14 @@ def run(args: argparse.Namespace, console: Console) -> int:
     if args.url is None and args.start is None:
         raise TargetError("Pass the server's URL, such as nats://127.0.0.1:4222, or a command with --start.")
     baseline.read(args.baseline)  # Reject an invalid baseline file before the search starts.
-    secrets = Secrets.of(args.url, args.start)
+    secrets = Secrets.from_target(args.url, args.start)
     minutes, seconds = divmod(int(args.budget), 60)
     activity = f"Hunting with a budget of {minutes}:{seconds:02}"
     progress = Progress(activity)
 
     def report(finding: Deviation) -> None:
         with progress.paused():
-            print_finding_line(console, redacted(finding, secrets))
+            print_finding_line(console, redact_failure(finding, secrets))
         progress.update(description=f"{activity}, {counted(len(hunt.deviations), 'deviation')} so far")
 
     hunt = Hunt(url=args.url or "", command=args.start or "", release=args.release or "", seed=args.seed, report=report)
@@ -125,11 +125,11 @@ def run(args: argparse.Namespace, console: Console) -> int:
         if not hunt.results.failures:
             raise
         hunt.results.untried.append("The hunt ended early.")
-        write_reports(args, hunt.results, console, confirmed)
+        write_reports(args, hunt.results, console, reproduce_findings)
         raise
     except Exception as error:  # noqa: BLE001 (the results so far must survive any bug)
         hunt.results.errors.append(InternalError.of("hunting", error))
-    code = write_reports(args, hunt.results, console, confirmed)
+    code = write_reports(args, hunt.results, console, reproduce_findings)
     new = f"{hunt.random:,} of them new random ones"
     if hunt.played or hunt.clusters is None:
         console.print(f"Ran {counted(hunt.played, 'trace')} in addition to the vectors, {new}.", soft_wrap=True)

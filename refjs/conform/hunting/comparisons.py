@@ -222,9 +222,9 @@ class _Concurrent(Comparison):
             self._room = min(self.at_once, self._room + (1 / self._room if self._was_ever_slow else 1))
 
     def begin(self, trace: Trace, speed: int) -> str:
-        return self._try("", trace, max(speed, FAST), 1)
+        return self._play_trace("", trace, max(speed, FAST), 1)
 
-    def _try(self, first: str, trace: Trace, speed: int, number: int) -> str:
+    def _play_trace(self, first: str, trace: Trace, speed: int, number: int) -> str:
         self._begun += 1
         performer, evaluate = self._prepare_run(trace, speed)
         name = self._stage.begin(performer)
@@ -243,7 +243,7 @@ class _Concurrent(Comparison):
             tried = self._tries.pop(name)
             finding = tried.evaluate(recording)
             if finding is not None and finding.inconclusive and tried.number < _TRIES:
-                self._try(tried.name, tried.trace, tried.speed, tried.number + 1)
+                self._play_trace(tried.name, tried.trace, tried.speed, tried.number + 1)
             else:
                 findings[tried.name] = finding
         return findings
@@ -305,7 +305,7 @@ class _OnSchedule(Performer):
         self.player = Player(trace, _new_prefix(), checks=True)
 
     def turn(self, now: Nanos) -> bytes:
-        return self.player.start_next_step(now) if now >= self.player.due() else b""
+        return self.player.start_next_step(now) if now >= self.player.next_step_time() else b""
 
 
 def _find_timed_difference(
@@ -355,7 +355,14 @@ def play_on_schedule(
     link, prefixes = SocketLink(target.url), prefixes or [_new_prefix() for _ in traces]
     try:
         recordings = play(
-            link, traces, prefixes, _clock_offset(), target.restart, checks=True, timeouts=timeouts, login=setups.login
+            link,
+            traces,
+            prefixes,
+            _clock_offset(),
+            target.restart,
+            checks=True,
+            timeouts=timeouts,
+            login=setups.login_fields,
         )
     finally:
         link.close_all()

@@ -12,7 +12,7 @@ from refjs.conform.access import url_with_any_port
 from refjs.conform.concurrency import map_groups_concurrently
 from refjs.conform.deviation import Deviation, Severity
 from refjs.conform.hunting.reproduction import Result, run_reproduction_once
-from refjs.conform.internal_error import recorded
+from refjs.conform.internal_error import recording_errors
 from refjs.conform.levels import needs_global_subjects
 from refjs.conform.link import TargetError
 from refjs.conform.owned import OwnedServer
@@ -29,7 +29,7 @@ _TRIES: Final = 3
 """The number of runs after which a finding counts as not reproduced. The later runs try the finding's other tests."""
 
 
-def confirmed(findings: Sequence[Deviation], results: Results) -> list[Deviation]:
+def reproduce_findings(findings: Sequence[Deviation], results: Results) -> list[Deviation]:
     """Run the reproduction of each finding, and return the findings in the same order with ``reproduced`` set.
 
     Most reproductions share one server. A reproduction runs alone if it could disturb the others, or if it did not show
@@ -84,7 +84,7 @@ def _with_main_failure(finding: Deviation, failure: Deviation) -> Deviation:
 
 
 def _try_reproduction(finding: Deviation, results: Results, url: str | None, start: str | None) -> Deviation:
-    with recorded(results.errors, f"reproducing {finding.id}"), suppress(TargetError):
+    with recording_errors(results.errors, f"reproducing {finding.id}"), suppress(TargetError):
         test = reproduction_test(finding, results.release)
         if test is not None:
             result, _, log = run_reproduction_once(test, url, start)

@@ -15,7 +15,7 @@ from refjs.conform.hunting.comparisons import UNSTRETCHED, Target, check_alive, 
 from refjs.conform.hunting.scheduler import Batch, Scheduler, Task
 from refjs.conform.hunting.scripts import Need, trace_requirement
 from refjs.conform.hunting.shrink import shrink_while
-from refjs.conform.hunting.symptoms import features
+from refjs.conform.hunting.symptoms import features_of_steps
 from refjs.conform.link import TargetError
 from refjs.conform.owned import OwnedServer
 from refjs.conform.traces.trace import Restart, Trace, is_server_config_step
@@ -89,10 +89,10 @@ class CulpritShrinker:
 
     def skip_similar_culprits(self, fatal: Trace) -> None:
         """Do not shrink or report the culprits that have all features of the shrunk trace ``fatal``."""
-        self._known.append(features(fatal.steps))
+        self._known.append(features_of_steps(fatal.steps))
 
     def _shrink_culprit(self, culprit: Culprit) -> Trace | None:
-        if any(map(features(culprit.trace.steps).issuperset, self._known)):
+        if any(map(features_of_steps(culprit.trace.steps).issuperset, self._known)):
             return None
         with suppress(TargetError), self._start() as server:
             small = culprit.shrink(server, lambda: self._is_closed or self._is_over())

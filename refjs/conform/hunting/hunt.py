@@ -39,7 +39,7 @@ from refjs.conform.hunting.scripts import Need, Part
 from refjs.conform.hunting.search import Caught, Done, Fatal, Message, Search, Stopped, Untried, search
 from refjs.conform.hunting.triage import Dropped
 from refjs.conform.hunting.verdicts import Operated, check_vectors, split_into_batches
-from refjs.conform.internal_error import InternalError, recorded
+from refjs.conform.internal_error import InternalError, recording_errors
 from refjs.conform.levels import Level
 from refjs.conform.link import TargetError
 from refjs.conform.owned import OwnedServer
@@ -180,8 +180,8 @@ class Hunt:
         """Detect the server's levels, and return the vectors that remain to be run."""
         survey = detect_server_levels(self.url or None, self.command or None, self.release or None, self.levels)
         entries, decided = survey.split(corpus.read())
-        self._selection, self.release = survey.selection, survey.profile.checked_as
-        self.results.verdicts = survey.completed(
+        self._selection, self.release = survey.tests_worth_running, survey.profile.checked_as
+        self.results.verdicts = survey.merge_outcomes(
             Report(redacted_target_name(self.url, self.command), survey.profile, []), ()
         )
         self._record_outcomes(decided, whole=False)
@@ -256,7 +256,7 @@ class Hunt:
         ]
         relevant = [each for each in self.results.failures if self.strict or each.imitation is None]
         findings: list[Deviation] = []
-        with recorded(self.results.errors, "grouping the failures"):
+        with recording_errors(self.results.errors, "grouping the failures"):
             self.deviations = findings = group_into_findings(relevant, self._passes)
         for finding in findings:
             if known.isdisjoint(each.id for each in finding.failures):
@@ -345,7 +345,7 @@ class Hunt:
             case Caught(need, finding, case, minimal):
                 self.differences.append(finding)
                 self._caught.setdefault(connection, []).append(finding.trace)
-                with recorded(self.results.errors, "describing a difference"):
+                with recording_errors(self.results.errors, "describing a difference"):
                     self._record_difference(
                         finding, failures.from_trace_finding(finding, case, needs=need.value, minimal=minimal)
                     )

@@ -52,7 +52,7 @@ class KnownBug(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         """Return the sentence with which a report lists the difference."""
         return f"{self.title} ({self.id}{', an intended difference' * self.intended})"
 
-    def explains(self, trace: Trace, symptom: str) -> bool:
+    def explains_symptom(self, trace: Trace, symptom: str) -> bool:
         """Return whether the bug can cause ``symptom`` in ``trace``."""
         return self.matches(map(step_search_text, trace.steps), symptom)
 
@@ -89,7 +89,7 @@ def match(finding: Finding, *, is_shrunk: bool = False) -> KnownBug | None:
         return None
     bugs, symptom = [*bugs_fixed_after(finding.nats_release) * is_shrunk, *read()], " ".join(symptom_of(finding))
     symptoms = (symptom, *_CONTENTS) if is_shrunk and _OF_CONTENTS.search(symptom) else (symptom,)
-    return next((bug for each in symptoms for bug in bugs if bug.explains(finding.trace, each)), None)
+    return next((bug for each in symptoms for bug in bugs if bug.explains_symptom(finding.trace, each)), None)
 
 
 def find_known_cluster_bug(difference: Difference) -> KnownBug | None:

@@ -83,7 +83,7 @@ def reproduce(test: Mapping[str, Any], arguments: Sequence[str] | None = None) -
         code = int(result)
     except TargetError as error:
         code, text, log = UNREACHABLE, str(error), None
-    lines = Secrets.of(args.url, args.start).redact(f"{text}\n{log or ''}").splitlines()
+    lines = Secrets.from_target(args.url, args.start).redact(f"{text}\n{log or ''}").splitlines()
     sys.stdout.write("".join(f"{escape_control_chars(line)}\n" for line in lines))
     return code
 

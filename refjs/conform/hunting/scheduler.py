@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, Protocol, TypeAlias, TypeVar, final
 
-from refjs.conform.hunting.symptoms import Symptom, features, symptom_of
+from refjs.conform.hunting.symptoms import Symptom, features_of_steps, symptom_of
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace
 
@@ -156,12 +156,12 @@ class Scheduler:
             for job, index in playing:
                 self._record_finding(job, index, None)
         else:
-            self.avoid(fatal)
+            self.skip_similar_to_crash(fatal)
             self._waiting += playing
 
-    def avoid(self, fatal: Trace) -> None:
+    def skip_similar_to_crash(self, fatal: Trace) -> None:
         """Skip the traces that resemble one that has crashed the server."""
-        self._fatal.append(features(fatal.steps))
+        self._fatal.append(features_of_steps(fatal.steps))
 
     def close(self) -> None:
         """Abort the running traces and delete their streams."""
@@ -169,7 +169,7 @@ class Scheduler:
 
     def _start_trace(self, job: _Job, index: int) -> None:
         trace = job.batch.traces[index]
-        if self._fatal and any(map(features(trace.steps).issuperset, self._fatal)):
+        if self._fatal and any(map(features_of_steps(trace.steps).issuperset, self._fatal)):
             self._record_finding(job, index, None)
         else:
             self._playing[self._comparison.begin(trace, job.batch.speed)] = (job, index)

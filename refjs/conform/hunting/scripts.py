@@ -49,7 +49,7 @@ class Part(Enum):
     KILLS = " that begin with a kill"
     SETUPS = " that configure the server"
 
-    def includes(self, trace: Trace) -> bool:
+    def includes_trace(self, trace: Trace) -> bool:
         """Return whether ``trace`` belongs to this part."""
         if self is Part.ALL:
             return True
@@ -76,7 +76,9 @@ def generated(need: Need, profile: Profile, seed: int, part: Part = Part.ALL) ->
     orders: list[list[Case]] = []
     for families in (unusual, ordinary):
         needed = (case for family in families for case in family() if trace_requirement(case.trace) is need)
-        cases = [case for case in needed if part.includes(case.trace) and is_trace_applicable(case.trace, profile)]
+        cases = [
+            case for case in needed if part.includes_trace(case.trace) and is_trace_applicable(case.trace, profile)
+        ]
         Random(seed).shuffle(cases)  # noqa: S311 - not a secret
         orders.append(
             _interleave_by_kind(_interleave_by_kind(cases, lambda case: case.title), lambda case: case.rules[0])

@@ -204,13 +204,13 @@ class Searcher:
         scheduler = Scheduler(target.comparison(task.need))
         triage = Triage(scheduler, self._causes, self._send_cause)
         reserve = min(_RESERVE * task.seconds, max(_RESERVE_SECONDS, _RESERVE_IF_LONG * task.seconds))
-        cases = takewhile(lambda _: not self._is_over(reserve), self._cases(server, drawn))
+        cases = takewhile(lambda _: not self._is_over(reserve), self._generate_cases(server, drawn))
 
         def listen() -> bool:
             """Take in what the other searches have found, and return whether the time is up."""
             for each in self._receive():
                 if isinstance(each, Trace):
-                    scheduler.avoid(each)
+                    scheduler.skip_similar_to_crash(each)
                     self._shrinker.skip_similar_culprits(each)
                 else:
                     triage.record_external_finding(each)
@@ -220,7 +220,7 @@ class Searcher:
         try:
             while not self._is_over() and self._errors < _ERRORS:
                 try:
-                    scheduler.run(map(triage.investigate, cases), listen, self._has_used_cpu_share)
+                    scheduler.run(map(triage.confirm_and_shrink, cases), listen, self._has_used_cpu_share)
                     break
                 except TargetError as error:
                     fatal = None if is_alive(target.url) else self._examine_crash(server, scheduler, error)
@@ -230,7 +230,7 @@ class Searcher:
                 scheduler.recover(target.comparison(task.need), fatal)
             scheduler.close()
         finally:
-            self._played, self._unconfirmed, self._dropped = scheduler.played, triage.unconfirmed, triage.dropped
+            self._played, self._unconfirmed, self._dropped = scheduler.played, triage.unconfirmed_count, triage.dropped
             triage.finish()
             self._shrinker.close()
 
@@ -264,7 +264,7 @@ class Searcher:
             return self._is_over() or time.monotonic() > until
 
         def report(fatal: Trace) -> None:
-            scheduler.avoid(fatal)
+            scheduler.skip_similar_to_crash(fatal)
             self._send(Fatal(need, str(error), fatal, log or ""))
 
         try:
@@ -281,7 +281,7 @@ class Searcher:
             report(culprit.shrink(server, is_over))
         return culprit.original
 
-    def _cases(self, server: OwnedServer | None, drawn: RandomCases) -> Iterator[Case]:
+    def _generate_cases(self, server: OwnedServer | None, drawn: RandomCases) -> Iterator[Case]:
         """Yield random traces and generated cases in turns. Traces with restarts take turns by the batch."""
         task, credit = self._task, 0
         can_draw = task.part is not Part.SETUPS or (server is not None and not setups.try_setup(server, _WITH_ACCOUNTS))

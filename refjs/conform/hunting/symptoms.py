@@ -51,7 +51,7 @@ def has_symptom(finding: Finding | None, symptom: Symptom) -> TypeGuard[Finding]
     return finding is not None and not finding.inconclusive and symptom_of(finding) == symptom
 
 
-def cut(finding: Finding) -> Finding:
+def truncate_after_difference(finding: Finding) -> Finding:
     """Truncate a finding's trace after the request that differed, if that request gets an immediate response."""
     steps, step = finding.trace.steps, find_step_by_lane(finding.trace, finding.mismatch.lane)
     if not isinstance(step, Request) or not (
@@ -64,7 +64,7 @@ def cut(finding: Finding) -> Finding:
     return finding._replace(trace=Trace(steps=steps, end=min(finding.trace.end, step.at + _ANSWERED)))
 
 
-def separate(finding: Finding) -> Iterator[Finding]:
+def split_into_differences(finding: Finding) -> Iterator[Finding]:
     """Yield a finding's first difference, and each later one for as long as the servers' states must still agree.
 
     The trace of a later difference lacks the steps that differed before it. Those steps changed nothing.
@@ -113,7 +113,7 @@ def short_step_name(step: Step) -> str:
             return type(step).__name__.lower()
 
 
-def features(steps: Sequence[Step]) -> frozenset[str]:
+def features_of_steps(steps: Sequence[Step]) -> frozenset[str]:
     """Return the features that ``steps`` use, such as endpoints, JSON fields, headers, acks and restarts."""
     return frozenset(part for step in steps for part in _step_features(step))
 

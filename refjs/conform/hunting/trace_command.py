@@ -157,9 +157,9 @@ def _distinct_findings(findings: Sequence[Finding]) -> list[Finding]:
 def _report_findings(
     args: argparse.Namespace, console: Console, campaign: Campaign, found: Sequence[Finding], seconds: float
 ) -> None:
-    state, secrets = campaign.state, Secrets.of(args.against, args.restarts)
+    state, secrets = campaign.state, Secrets.from_target(args.against, args.restarts)
     for finding in found:
-        console.print(secrets.redact(describe(finding)), soft_wrap=True)
+        console.print(secrets.redact(describe_finding(finding)), soft_wrap=True)
     console.print(f"Traces: {state}.", soft_wrap=True)
     if args.json is not None:
         summary = msgspec.structs.asdict(state)
@@ -174,7 +174,7 @@ def _report_findings(
         args.json.write_text(json.dumps(secrets.redact_json(summary), indent=2) + "\n", encoding="utf-8")
 
 
-def describe(finding: Finding) -> str:
+def describe_finding(finding: Finding) -> str:
     """Describe the first difference in a finding, and include the trace as JSON that can be saved and replayed."""
     lane, location, ours, theirs = finding.mismatch
     bug = known_bugs.match(finding)

@@ -16,7 +16,14 @@ from refjs.conform.hunting import known_bugs
 from refjs.conform.hunting.causes import Cause, Causes, trace_avoiding_cause
 from refjs.conform.hunting.scheduler import SLOWER, SLOWEST, Batch, Scheduler, Task, confirm_difference
 from refjs.conform.hunting.shrink import shrink
-from refjs.conform.hunting.symptoms import Symptom, cut, features, has_symptom, separate, symptom_of
+from refjs.conform.hunting.symptoms import (
+    Symptom,
+    features_of_steps,
+    has_symptom,
+    split_into_differences,
+    symptom_of,
+    truncate_after_difference,
+)
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace
@@ -86,11 +93,11 @@ class Triage:
         self.dropped = Counter[Dropped]()
 
     @property
-    def unconfirmed(self) -> int:
+    def unconfirmed_count(self) -> int:
         """The number of differences that have appeared once, in groups without a confirmed difference."""
         return sum(len(each.seen) + each.confirming for each in self._groups.values() if each.confirmed is None)
 
-    def investigate(self, case: Case) -> Task[None]:
+    def confirm_and_shrink(self, case: Case) -> Task[None]:
         """Play a test case, and confirm and shrink any difference from refjs.
 
         A generated case is then played again without the step or field that triggers the difference, which may hide
@@ -103,13 +110,15 @@ class Triage:
         if finding is None or finding.inconclusive:
             self.dropped[Dropped.BUSY] += finding is not None
             return
-        for each in separate(finding):
+        for each in split_into_differences(finding):
             self._examine_finding(case, each, turns - 1 if each is finding else 0)
 
     def _examine_finding(self, case: Case, finding: Finding, turns: int) -> None:
-        difference = _Difference(case, finding, features(cut(finding).trace.steps), turns)
+        difference = _Difference(
+            case, finding, features_of_steps(truncate_after_difference(finding).trace.steps), turns
+        )
         symptom = symptom_of(finding)
-        cause = self._causes.explain(cut(finding))
+        cause = self._causes.explain(truncate_after_difference(finding))
         if cause is not None:
             self._replay_without_cause(difference, cause)
         elif self._causes.is_exhausted(finding):
@@ -132,16 +141,16 @@ class Triage:
 
     def _confirm_difference(self, group: _Group, difference: _Difference) -> Task[None]:
         group.confirming = True
-        trace = difference.finding.trace if difference.turns else cut(difference.finding).trace
+        trace = difference.finding.trace if difference.turns else truncate_after_difference(difference.finding).trace
         finding = yield from confirm_difference(trace, (SLOWER, SLOWEST))
         group.confirming = False
         if not has_symptom(finding, group.symptom):
             self.dropped[Dropped.GONE if finding is None else Dropped.CHANGED] += 1
         else:
-            cause = self._causes.explain(cut(finding))
+            cause = self._causes.explain(truncate_after_difference(finding))
             if cause is None:
                 group.confirmed = difference._replace(finding=finding)
-                group.resembles_known_bug = known_bugs.match(cut(finding)) is not None
+                group.resembles_known_bug = known_bugs.match(truncate_after_difference(finding)) is not None
             else:
                 self._replay_without_cause(difference, cause)
         self._confirm_next(group)
@@ -163,7 +172,7 @@ class Triage:
                 self._scheduler.resume(self._shrink_difference(group, group.confirmed))
 
     def _shrink_difference(self, group: _Group, difference: _Difference) -> Task[None]:
-        finding = cut(difference.finding)
+        finding = truncate_after_difference(difference.finding)
         # Urgent shrinking ends sooner but uses more CPU time, so use it only if the difference matches no known bug.
         found = yield from shrink(finding, is_urgent=known_bugs.match(finding, is_shrunk=True) is None)
         del self._shrinking[group.symptom]
@@ -172,7 +181,7 @@ class Triage:
         cause = None if found is None else self._add_cause(difference.case, found, minimal=True)
         if cause is not None:
             self._replay_without_cause(difference, cause)
-            self._apply(cause)
+            self._drop_explained_differences(cause)
         self._confirm_next(group)
         self._shrink_next()
 
@@ -184,10 +193,10 @@ class Triage:
 
     def record_external_finding(self, finding: Finding) -> None:
         """Spend no more time on the repetitions of a difference that another search has reported."""
-        self._apply(self._causes.record_external_finding(finding))
+        self._drop_explained_differences(self._causes.record_external_finding(finding))
         self._shrink_next()
 
-    def _apply(self, cause: Cause) -> None:
+    def _drop_explained_differences(self, cause: Cause) -> None:
         """Remove the waiting differences that a new cause explains, or all of them if its symptom is exhausted."""
         is_exhausted = self._causes.is_exhausted(cause.finding)
         for group in [each for each in self._groups.values() if each.symptom == cause.symptom]:
@@ -210,5 +219,5 @@ class Triage:
             if self._causes.is_exhausted(difference.finding):
                 self._causes.unexamined += 1
             else:
-                self._add_cause(difference.case, cut(difference.finding), minimal=False)
+                self._add_cause(difference.case, truncate_after_difference(difference.finding), minimal=False)
         self._causes.unexamined += sum(len(each.seen) for each in self._groups.values() if each.confirmed is not None)

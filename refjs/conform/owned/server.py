@@ -68,14 +68,14 @@ class OwnedServer:
         self._adapter = adapted["adapter"] if adapted else ""
         self._suffix = (adapted and adapted["suffix"]) or ".conf"
         earlier = _EARLIER.search(command)
-        self._earlier = _words(earlier["program"]) if earlier else []
+        self._earlier = _split_command(earlier["program"]) if earlier else []
         self.has_earlier = earlier is not None
         """Whether the start command names an earlier program, whose stores the server must be able to open."""
         self.is_earlier = False
         """Whether the next start runs the earlier program."""
-        self._words = _words(_EARLIER.sub("", _ADAPTED.sub(_CONFIG, command)))
+        self._words = _split_command(_EARLIER.sub("", _ADAPTED.sub(_CONFIG, command)))
         self._command = redact_command(command)
-        self._secrets = Secrets.of(url, command)
+        self._secrets = Secrets.from_target(url, command)
         self._url = url or f"nats://{HOST}:{_PORT}"
         if _PORT in self._url and not self._has_placeholder(_PORT) and not self.configurable:
             raise TargetError(
@@ -176,7 +176,7 @@ class OwnedServer:
             raise TargetError(f"Another process is already listening on {self._host_and_port}.")
         self._write_config(settings)
         try:
-            self._process = supervisor.launch(self._build_command(), self._log)
+            self._process = supervisor.launch_process(self._build_command(), self._log)
         except OSError as error:
             raise TargetError(f"Cannot run `{self._command}`: {error.strerror}.") from error
         self._reap = weakref.finalize(self, supervisor.kill_group, self._process)
@@ -313,7 +313,7 @@ class OwnedServer:
         )
 
 
-def _words(command: str) -> list[str]:
+def _split_command(command: str) -> list[str]:
     try:
         words = shlex.split(command)
     except ValueError as error:

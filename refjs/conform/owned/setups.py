@@ -61,7 +61,9 @@ def try_setup(server: OwnedServer, setup: Setup) -> str:
         if setup.accounts and link.login:
             return "The server has its own login."
         trace = Trace(steps=[Restart(at=0, kill=True, setup=setup)], end=0)
-        (recording,) = play(link, [trace], ["probe"], restart=lambda step: perform_restart(server, step), login=login)
+        (recording,) = play(
+            link, [trace], ["probe"], restart=lambda step: perform_restart(server, step), login=login_fields
+        )
         if recording.errors:
             return "The server refused the login of an account."
         if setup.accounts and not recording.needs_login:
@@ -93,7 +95,7 @@ def settings_for_setup(setup: Setup) -> dict[str, Json]:
     }
 
 
-def login(setup: Setup, account: str) -> Mapping[str, str]:
+def login_fields(setup: Setup, account: str) -> Mapping[str, str]:
     """Return the CONNECT fields that log in to an account of a started server."""
     if not setup.has_tiers:
         return password_login(setup, account)

@@ -233,7 +233,7 @@ class _Writer:
         members: Object = {"subject": self._fill_text(step.subject)}
         if step.headers:
             members["headers"] = {name: self._fill_text(value) for name, value in step.headers.items()}
-        members |= self._body(step)
+        members |= self._body_fields(step)
         return self._add_publish(step, members, due)
 
     def _add_publish(self, step: Request | Ack, members: Object, due: list[_Due]) -> list[_Due]:
@@ -258,7 +258,7 @@ class _Writer:
         self._add_step("pub", **members, reply=inbox)
         return due
 
-    def _body(self, step: Request) -> Object:
+    def _body_fields(self, step: Request) -> Object:
         if step.json is not None:
             return {"json": self._fill_json(step.json)}
         if not step.text:

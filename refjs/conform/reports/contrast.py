@@ -60,7 +60,7 @@ def classify_deviation(deviation: Deviation) -> Contrast:
         return _classify_refusal(refusals, expected, actual)
     members = _parse_field_path(deviation.place)
     if isinstance(expected, list) and isinstance(actual, list):
-        return _count(deviation, expected, actual)
+        return _contrast_counts(deviation, expected, actual)
     if isinstance(expected, dict) and isinstance(actual, dict):
         return _classify_fields(members, expected, actual)
     is_timing = isinstance(expected, str) and MOMENT.sub("@", expected) == MOMENT.sub("@", str(actual)) != expected
@@ -125,7 +125,7 @@ def _classify_refusal(refusals: tuple[str, str], expected: Json, actual: Json) -
     return Contrast(Kind.OTHER_ERROR if should else Kind.REFUSED, (), should or expected, did)
 
 
-def _count(deviation: Deviation, expected: list[Json], actual: list[Json]) -> Contrast:
+def _contrast_counts(deviation: Deviation, expected: list[Json], actual: list[Json]) -> Contrast:
     members = _parse_field_path(deviation.place)
     if members:
         return Contrast(Kind.VALUE, members, expected, actual)
@@ -160,7 +160,7 @@ def _parse_field_path(location: str) -> tuple[str, ...]:
     return (path,) if path else ()
 
 
-def short(value: Json, most: int = 120) -> str:
+def format_truncated(value: Json, most: int = 120) -> str:
     """Format a value as printable text, truncated to ``most`` characters."""
     text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
     text = text.encode("unicode_escape").decode() if not text.isprintable() else text

@@ -105,10 +105,10 @@ def _failures_of_vector(outcome: Outcome, case: Case | None, is_served: Callable
             yield replace(common, title=name_of_feature(feature), missing=True)
             return
         for difference in failure.differences:
-            location, expected, actual = (_neutral(each, token) for each in difference[:3])
+            location, expected, actual = (_replace_run_prefix(each, token) for each in difference[:3])
             yield _with_difference(common, FieldDifference(str(location), expected, actual, difference.imitation))
         if not failure.differences:
-            expected, actual = (_neutral(each, token) for each in _step_results(failure))
+            expected, actual = (_replace_run_prefix(each, token) for each in _step_results(failure))
             answer = [actual] if actual else []
             yield replace(common, place=f"({failure.step})", expected=expected, came=actual, answer=answer)
 
@@ -142,14 +142,14 @@ def _step_results(failure: Failure) -> tuple[Json, Json]:
     return failure.expected, failure.actual
 
 
-def _neutral(value: Json, token: str) -> Json:
+def _replace_run_prefix(value: Json, token: str) -> Json:
     """Replace the run's unique name prefix in ``value`` with the ``%`` placeholder that traces use."""
     if isinstance(value, str):
         return value.replace(token, MARK) if token else value
     if isinstance(value, list):
-        return [_neutral(each, token) for each in value]
+        return [_replace_run_prefix(each, token) for each in value]
     if isinstance(value, dict):
-        return {str(_neutral(name, token)): _neutral(each, token) for name, each in value.items()}
+        return {str(_replace_run_prefix(name, token)): _replace_run_prefix(each, token) for name, each in value.items()}
     return value
 
 

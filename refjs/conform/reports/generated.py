@@ -51,7 +51,9 @@ def choose(globs: Sequence[str], requirements: Sequence[str], wanted: Profile = 
 
 
 @contextmanager
-def writing(cases: Sequence[Case], wanted: Profile = DEFAULT) -> Iterator[tuple[Iterable[Entry], Mapping[str, Case]]]:
+def converting_in_background(
+    cases: Sequence[Case], wanted: Profile = DEFAULT
+) -> Iterator[tuple[Iterable[Entry], Mapping[str, Case]]]:
     """Convert ``cases`` to test vectors in the background, while other vectors run.
 
     The generated vectors expect the responses of the nats-server release ``wanted``. The context manager yields a lazy

@@ -74,7 +74,7 @@ class _Node:
         return frozenset(settings_of(self.failure.earlier)) - ignored
 
     @cached_property
-    def kinds(self) -> frozenset[Setting]:
+    def setting_kinds(self) -> frozenset[Setting]:
         return frozenset(each.kind for each in self.settings)
 
     @property
@@ -87,7 +87,7 @@ class _Node:
     @property
     def simplest_first_key(self) -> tuple[int, int, int]:
         """A sort key that puts the simplest test first, and the earliest failure within a test."""
-        return len(self.kinds), len(self.failure.earlier), self.position
+        return len(self.setting_kinds), len(self.failure.earlier), self.position
 
     @property
     def root(self) -> _Node:
@@ -96,7 +96,7 @@ class _Node:
             node._parent = node = node._parent._parent  # noqa: SLF001 (the same class)
         return node
 
-    def join(self, other: _Node, evidence: str) -> bool:
+    def merge_group(self, other: _Node, evidence: str) -> bool:
         """Move this node's group into the group of ``other``. Return False if different releases fixed the groups."""
         own, target = self.root, other.root
         if own.fix and target.fix and own.fix != target.fix:
@@ -181,7 +181,7 @@ def _join_equal(nodes: Iterable[_Node], key: Callable[[_Node], Hashable], eviden
     for group in _group_nodes(nodes, key):
         firsts: list[_Node] = []
         for node in group:
-            if not any(node.join(first, evidence) for first in firsts):
+            if not any(node.merge_group(first, evidence) for first in firsts):
                 firsts.append(node)
 
 
@@ -241,7 +241,7 @@ def _never_received_key(node: _Node, passes: Passes) -> Hashable:
     if symptom.kind != Kind.MISSING and not symptom.expected:
         return None
     token = _missed_expectation(node)
-    return (node.check, token) if passes.ran and not passes.received(token) else None
+    return (node.check, token) if passes.ran and not passes.has_checked_token(token) else None
 
 
 def _missed_expectation(node: _Node) -> str:
@@ -259,11 +259,17 @@ def _link_to_simpler(alike: Sequence[_Node], passes: Passes) -> None:
     simpler: list[tuple[_Node, bool]] = []
     for node in sorted((each for each in alike if each.failure.earlier), key=lambda each: each.simplest_first_key):
         for other, any_value in reversed(simpler):
-            contains = other.kinds <= node.kinds if any_value else other.settings and other.settings <= node.settings
-            if contains and node.join(other, CONTAINS):
+            contains = (
+                other.setting_kinds <= node.setting_kinds
+                if any_value
+                else other.settings and other.settings <= node.settings
+            )
+            if contains and node.merge_group(other, CONTAINS):
                 break
         else:
-            simpler.append((node, len(alike) > 1 and not passes.received(_missed_expectation(node), node.kinds)))
+            simpler.append(
+                (node, len(alike) > 1 and not passes.has_checked_token(_missed_expectation(node), node.setting_kinds))
+            )
 
 
 def _link_to_minimal(firsts: Sequence[_Node]) -> None:
@@ -272,11 +278,12 @@ def _link_to_minimal(firsts: Sequence[_Node]) -> None:
     The two must also break the same rule, or have the same values and show the difference in the same object.
     """
     minimal = sorted(
-        (node for node in firsts if node.failure.minimal and node.kinds), key=lambda node: node.simplest_first_key
+        (node for node in firsts if node.failure.minimal and node.setting_kinds),
+        key=lambda node: node.simplest_first_key,
     )
     for node in firsts:
         for other in reversed(minimal):
-            same_rule = bool(node.rule) and node.rule == other.rule and other.kinds <= node.kinds
+            same_rule = bool(node.rule) and node.rule == other.rule and other.setting_kinds <= node.setting_kinds
             same_values = (
                 any(each.value for each in other.settings)
                 and other.settings <= node.settings
@@ -287,7 +294,7 @@ def _link_to_minimal(firsts: Sequence[_Node]) -> None:
                 and _is_about_validation(node) == _is_about_validation(other)
                 and (same_rule or same_values)
             )
-            if is_alike and node.join(other, SAME_TRIGGER):
+            if is_alike and node.merge_group(other, SAME_TRIGGER):
                 break
 
 
@@ -320,7 +327,7 @@ def _attach_consequences(nodes: Sequence[_Node]) -> set[int]:
                 continue
             spread = 0 if simplest[other] in own else len(rules_of[other]) + ("" in rules_of[other])
             follows = all(_can_result_from(node, firsts[other][test], spread) for test, node in own.items())
-            if follows and group[0].join(groups[other][0], CONSEQUENCE):
+            if follows and group[0].merge_group(groups[other][0], CONSEQUENCE):
                 for node in group:
                     node.evidence = CONSEQUENCE
                 attached |= {node.position for node in group}

@@ -11,7 +11,7 @@ from msgspec import structs
 
 from refjs.conform import report
 from refjs.conform.deviation import Deviation, Severity
-from refjs.conform.internal_error import INTERNAL_ERROR, InternalError, recorded
+from refjs.conform.internal_error import INTERNAL_ERROR, InternalError, recording_errors
 from refjs.conform.levels import Level
 from refjs.conform.owned.server import HUNG
 from refjs.conform.redaction import Secrets, redacted_target_name
@@ -63,16 +63,16 @@ def judge(
 
     ``wanted`` holds the levels that the server must have.
     """
-    secrets = Secrets.of(results.url, results.start)
-    failures = [redacted(each, secrets) for each in results.failures]
+    secrets = Secrets.from_target(results.url, results.start)
+    failures = [redact_failure(each, secrets) for each in results.failures]
     findings = [structs.replace(each, failures=[each]) for each in failures]
-    with recorded(results.errors, "grouping the failures"):
+    with recording_errors(results.errors, "grouping the failures"):
         findings = baseline.findings_with_baseline(accepted, failures, results.verdicts)
     excused = [each for each in findings if each.excused is not None]
     new = [each for each in findings if each.excused is None]
     if results.can_reproduce:
         # Ctrl-C skips the reproductions, but the reports are still written.
-        with suppress(KeyboardInterrupt), recorded(results.errors, "running the reproductions"):
+        with suppress(KeyboardInterrupt), recording_errors(results.errors, "running the reproductions"):
             new = sorted_by_urgency(with_crashes_merged(confirm(new, results)))
     tolerated = [] if strict else [each for each in new if each.severity is Severity.IMITATION]
     failing = [each for each in new if strict or each.severity is not Severity.IMITATION]
@@ -84,7 +84,7 @@ def judge(
         unconfirmed=[each for each in failing if _is_unconfirmed(each)],
         tolerated=tolerated,
         excused=excused,
-        known=[redacted(each, secrets) for each in results.known],
+        known=[redact_failure(each, secrets) for each in results.known],
         verdicts=verdicts,
         card=None if verdicts is None else scorecard_of(verdicts, new, wanted),
         untried=[secrets.redact(each) for each in results.untried],
@@ -101,7 +101,7 @@ def _is_unconfirmed(finding: Deviation) -> bool:
 
 def internal_errors_of(results: Results) -> list[dict[str, str]]:
     """Return the internal errors so far as JSON objects. An error that occurred several times is listed once."""
-    secrets = Secrets.of(results.url, results.start)
+    secrets = Secrets.from_target(results.url, results.start)
     errors = [*(results.verdicts.errors if results.verdicts else ()), *results.errors]
     alike: dict[str, list[InternalError]] = {}
     for error in errors:
@@ -114,7 +114,7 @@ def internal_errors_of(results: Results) -> list[dict[str, str]]:
     ]
 
 
-def redacted(failure: Deviation, secrets: Secrets) -> Deviation:
+def redact_failure(failure: Deviation, secrets: Secrets) -> Deviation:
     """Return ``failure`` without any secrets that the server echoed in its responses."""
     if failure.came in ENDINGS:  # This text comes from refjs, and the kind of failure is derived from it.
         return failure

@@ -14,7 +14,7 @@ from rich.console import Console
 from refjs.conform import report
 from refjs.conform.deviation import Deviation
 from refjs.conform.flags import write_scorecard
-from refjs.conform.internal_error import recorded
+from refjs.conform.internal_error import recording_errors
 from refjs.conform.matching import Json
 from refjs.conform.reports import baseline
 from refjs.conform.reports.as_json import finding_json
@@ -51,7 +51,7 @@ def write_reports(args: argparse.Namespace, results: Results, console: Console, 
     accepted = baseline.read(args.baseline)
     with Progress("Running the reproductions"):
         judged = judge(results, accepted, args.level, confirm, strict=args.strict)
-    with recorded(results.errors, "printing the report"):
+    with recording_errors(results.errors, "printing the report"):
         if judged.verdicts is not None and judged.card is not None:
             report.print_report(console, judged.verdicts, judged.card, verbose=args.verbose)
         print_findings(console, judged, verbose=args.verbose)
@@ -75,13 +75,13 @@ def write_reports(args: argparse.Namespace, results: Results, console: Console, 
 
 def _write_files(args: argparse.Namespace, judged: Judgement, results: Results) -> None:
     wanted = args.json is not None or args.html is not None
-    scripts = {each.id: _scripts(each, results) for each in _all_findings(judged)} if wanted else {}
+    scripts = {each.id: _build_reproduction_scripts(each, results) for each in _all_findings(judged)} if wanted else {}
 
     def write(path: Path | None, name: str) -> None:
         if path is None:
             return
         text = None
-        with recorded(results.errors, f"writing the {name} report"):
+        with recording_errors(results.errors, f"writing the {name} report"):
             text = _FORMATS[name](judged._replace(errors=internal_errors_of(results)), scripts)
         if text is not None:
             path.write_text(text, encoding="utf-8")
@@ -100,12 +100,12 @@ def _all_findings(judged: Judgement) -> Iterator[Deviation]:
         yield from findings
 
 
-def _scripts(finding: Deviation, results: Results) -> Scripts:
+def _build_reproduction_scripts(finding: Deviation, results: Results) -> Scripts:
     scripts, program, during = Scripts(), "", f"writing the reproduction of {finding.id}"
-    with recorded(results.errors, during):
+    with recording_errors(results.errors, during):
         release = DEFAULT if results.verdicts is None else profile(results.verdicts.profile.checked_as)
         scripts = other_forms(finding, release)
-    with recorded(results.errors, during):
+    with recording_errors(results.errors, during):
         program = reproduction_script(finding, results.release)
     return scripts._replace(reproduction=program)
 

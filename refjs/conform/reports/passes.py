@@ -26,7 +26,7 @@ class Passes:
         self.version = "" if report is None else report.profile.version
         """The version that the server reports."""
 
-    def received(self, token: str, kinds: frozenset[Setting] = frozenset()) -> bool:
+    def has_checked_token(self, token: str, kinds: frozenset[Setting] = frozenset()) -> bool:
         """Return whether a passed vector used all the setting ``kinds`` and checked ``token``.
 
         A token is a field name, an error code or a protocol line. An empty token matches every vector.

@@ -7,7 +7,7 @@ from typing import Final
 from refjs.conform import vector
 from refjs.conform.deviation import Deviation
 from refjs.conform.interpreter import step_index
-from refjs.conform.reports.contrast import short
+from refjs.conform.reports.contrast import format_truncated
 from refjs.conform.reports.steps import name_of_step, shown
 from refjs.conform.reports.vector_steps import as_trace_step
 
@@ -44,7 +44,7 @@ def _describe_input(step: vector.Step) -> str:
             lines = text.removesuffix("\r\n").split("\r\n")
             while len(lines) > 1 and len(" ".join(lines)) > _SHOWN:
                 del lines[0]
-            data = short("\r\n".join(lines), _SHOWN)
+            data = format_truncated("\r\n".join(lines), _SHOWN)
             return f"the input `{data}`" + (f" ({step.repeat:,} times)" if step.repeat > 1 else "")
         case vector.Send():
             return f"the input {shown(step.base64 or step.json)}"
@@ -53,7 +53,7 @@ def _describe_input(step: vector.Step) -> str:
         case vector.Sub():
             return f"a subscription to {step.subject}"
         case vector.Connect() if step.options is not None:
-            return f"a CONNECT with {short(dict(step.options), _SHOWN)}"
+            return f"a CONNECT with {format_truncated(dict(step.options), _SHOWN)}"
         case vector.Open() | vector.Connect():
             return "a new connection"
         case _:

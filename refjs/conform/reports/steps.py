@@ -14,7 +14,7 @@ from refjs.conform.differences import example_for_pattern
 from refjs.conform.interpreter import step_index
 from refjs.conform.matching import Json
 from refjs.conform.report import counted
-from refjs.conform.reports.contrast import operation_of, short
+from refjs.conform.reports.contrast import format_truncated, operation_of
 from refjs.conform.reports.settings import Setting, request_fields, settings_of
 from refjs.conform.reports.vector_steps import as_trace_step
 from refjs.conform.traces.moments import MOMENT
@@ -91,9 +91,13 @@ def shown(value: Json) -> str:
         return _TYPES[value]
     if isinstance(value, str) and (literal := _LITERAL.fullmatch(value)):
         text = re.sub(r"\\(.)", r"\1", literal[1])
-        return f"`{short(text, _SHOWN)}`"
+        return f"`{format_truncated(text, _SHOWN)}`"
     is_description = isinstance(value, str) and value.startswith(("any ", "at least ", "between ", "one of ", "text "))
-    return f"`{short(value, _SHOWN)}`" if isinstance(value, str) and not is_description else short(value, _SHOWN)
+    return (
+        f"`{format_truncated(value, _SHOWN)}`"
+        if isinstance(value, str) and not is_description
+        else format_truncated(value, _SHOWN)
+    )
 
 
 def name_of_step(step: Step | None) -> str:
@@ -109,7 +113,7 @@ def name_of_step(step: Step | None) -> str:
         case Restart():
             return "a kill and restart" if step.kill else "a restart"
         case Connect() | Send():
-            return "a connection" if isinstance(step, Connect) else f"the input `{short(step.text, _SHOWN)}`"
+            return "a connection" if isinstance(step, Connect) else f"the input `{format_truncated(step.text, _SHOWN)}`"
         case Upload():
             return "the upload of a backup"
         case _:
@@ -131,7 +135,7 @@ def _describe_setting(setting: Setting) -> str:
 
 
 def _describe_details(step: Request, most: int) -> str:
-    parts = [f"{name}: {short(value, _SHOWN)}" for name, value in step.headers.items()]
+    parts = [f"{name}: {format_truncated(value, _SHOWN)}" for name, value in step.headers.items()]
     if operation_of(step) != "publish":
         parts += [f"{name} {_format_value(name, value)}" for name, value in request_fields(step.json)]
         parts += [f"the body {shown(step.text)}"] if step.text else []
@@ -144,7 +148,7 @@ def _format_value(name: str, value: Json) -> str:
         return next(exact, f"{value} ns")
     if isinstance(value, str) and (moment := MOMENT.fullmatch(value)):
         return f"{_format_value('age', int(moment[1]) * 10**6)} after the start"
-    return short(value, _SHOWN) if value != "" else '""'
+    return format_truncated(value, _SHOWN) if value != "" else '""'
 
 
 def describe_steps(failure: Deviation) -> list[str]:
@@ -200,9 +204,9 @@ def describe_connection_step(step: Connect | Disconnect | Send | Upload) -> str:
     """Describe a step that opens or closes a connection, or sends raw data."""
     match step:
         case Connect():
-            return f"connect with {short(dict(step.options), _LONG)}" if step.options else "connect"
+            return f"connect with {format_truncated(dict(step.options), _LONG)}" if step.options else "connect"
         case Send():
-            return f"send `{short(step.text, _LONG)}`"
+            return f"send `{format_truncated(step.text, _LONG)}`"
         case _:
             return "upload the backup" if isinstance(step, Upload) else "close the connection"
 
@@ -255,13 +259,13 @@ def _describe_connection(step: vector.Step) -> str:
         case vector.Open():
             return f"open a TCP connection and read INFO{_connection_suffix(step.on)}"
         case vector.Connect() if step.options is not None or step.server or step.on != "c":
-            options = "" if step.options is None else f" with {short(dict(step.options), _LONG)}"
+            options = "" if step.options is None else f" with {format_truncated(dict(step.options), _LONG)}"
             options += " and without echo" if step.options is not None and "echo" not in step.options else ""
             return f"connect{f' to {step.server}' if step.server else ''}{options}{_connection_suffix(step.on)}"
         case vector.Close():
             return f"close the connection{_connection_suffix(step.on)}"
         case vector.Send():
-            data = f"`{short(step.text, _LONG)}`" if step.text else shown(step.base64 or step.json)
+            data = f"`{format_truncated(step.text, _LONG)}`" if step.text else shown(step.base64 or step.json)
             return f"send {data}{_connection_suffix(step.on)}"
         case vector.Unsub():
             return f"unsubscribe after {counted(step.max, 'message')}" if step.max else "unsubscribe"
@@ -282,7 +286,7 @@ def _describe_expectation(step: vector.Step) -> str:
             return f"expect {counted(len(step.messages), 'message')}"
         case vector.Silent():
             return "expect nothing more" + (f" for {step.wait}" if step.wait else "")
-        case vector.Wait() if vector.duration(step.time) >= _PAUSE * 10**6:
+        case vector.Wait() if vector.parse_duration(step.time) >= _PAUSE * 10**6:
             return f"wait {step.time}"
         case _:
             return ""
@@ -293,7 +297,7 @@ def _of_server(step: vector.Step) -> str:
         return ""
     name = f"server {step.server}" if step.server else "the server"
     config = getattr(step, "config", None)
-    settings = "" if config is None else f" with the configuration {short(config, 2 * _SHOWN)}"
+    settings = "" if config is None else f" with the configuration {format_truncated(config, 2 * _SHOWN)}"
     verb = type(step).__name__.lower()
     if getattr(step, "kill", False):
         verb = "kill and restart" if isinstance(step, vector.Restart) else "kill"

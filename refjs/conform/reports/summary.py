@@ -95,7 +95,7 @@ def _describe_cluster_failure(failure: Deviation, trace: ClusterTrace) -> str:
         return f"{when}, a server {'hung' if failure.log.startswith(HUNG) else 'crashed'}."
     view = f"{failure.lane} of {failure.title}" if failure.title else failure.lane or "the response"
     contrast = classify_deviation(failure)
-    expected, actual = (_only(each) for each in (contrast.expected, contrast.actual))
+    expected, actual = (_single_field_value(each) for each in (contrast.expected, contrast.actual))
     if contrast.members:
         return f"{when}, `{contrast.members[0]}` was {shown(actual)} in {view}. It should have been {shown(expected)}."
     did, should = (_describe_response(each) for each in (failure.came, failure.expected))
@@ -216,15 +216,17 @@ def _describe_field(failure: Deviation, step: Step | None, contrast: Contrast) -
         where, field = "INFO", field.removeprefix("info.")
     name = _PARTS.get(field) or (f"the header `{field[8:]}`" if field.startswith("headers.") else f"`{field}`")
     if contrast.kind is Kind.MISSING:
-        return f"{where} lacked {name}. It should have been {shown(_only(expected))}."
+        return f"{where} lacked {name}. It should have been {shown(_single_field_value(expected))}."
     if contrast.kind is Kind.FURTHER:
-        return f"{where} included {name} with the value {shown(_only(actual))}. It should have been absent."
+        return (
+            f"{where} included {name} with the value {shown(_single_field_value(actual))}. It should have been absent."
+        )
     return f"{name} was {shown(actual)} in {where}. It should have been {shown(expected)}."
 
 
 def _describe_stored_field(failure: Deviation, field: str, contrast: Contrast) -> str:
     has, lacks = _STORED[field]
-    expected, actual = _only(contrast.expected), _only(contrast.actual)
+    expected, actual = _single_field_value(contrast.expected), _single_field_value(contrast.actual)
     if failure.test is not None and contrast.kind is Kind.FURTHER:
         actual = try_decode_base64(actual)
     if isinstance(expected, str) and contrast.kind is Kind.MISSING:
@@ -292,6 +294,6 @@ def _show_json(text: Json) -> str:
     return text if isinstance(text, str) and not text.startswith("text matching ") else shown(text)
 
 
-def _only(value: Json) -> Json:
+def _single_field_value(value: Json) -> Json:
     """Return the value of the single field in a missing or unexpected difference."""
     return next(iter(value.values())) if isinstance(value, dict) and len(value) == 1 else value

@@ -110,7 +110,7 @@ class TraceBuilder:
         """Request the full stream info."""
         return self.ask(f"STREAM.INFO.{name}", dict(FULL_INFO), kind)
 
-    def rest(self, name: str = STREAM, ms: int = 30) -> None:
+    def request_info_when_idle(self, name: str = STREAM, ms: int = 30) -> None:
         """Request the stream info once the stream is idle.
 
         When the trace is played on refjs, the request is sent after ``ms`` milliseconds of virtual time. When the trace
@@ -140,7 +140,7 @@ class TraceBuilder:
         self.add(Subscribe(at=self.now, lane=lane, subject=subject, queue=queue))
         return lane
 
-    def listen(self, stream: str = STREAM) -> str:
+    def subscribe_to_advisories(self, stream: str = STREAM) -> str:
         """Subscribe to all consumer advisories and metrics of ``stream``, which may arrive in any order."""
         return self.subscribe(f"$JS.EVENT.*.CONSUMER.*.{stream}.*", lane=f"{UNORDERED} {self.lane('event')}")
 

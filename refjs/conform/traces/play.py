@@ -117,7 +117,7 @@ class _PlayerGroup:
         self._login = login
         self._players = players
         self._restart = restart
-        self._due = {name: player.due() for name, player in players.items()}
+        self._due = {name: player.next_step_time() for name, player in players.items()}
         self._queue = [(due, name) for name, due in self._due.items()]
         heapify(self._queue)
         self._held: dict[str, None] = {}
@@ -153,8 +153,8 @@ class _PlayerGroup:
         player = self._players[name]
         if player.finished:
             self._due.pop(name, None)  # A trace that lost its connection while waiting for a restart has no entry.
-        elif self._due.get(name) != player.due():
-            self._due[name] = player.due()
+        elif self._due.get(name) != player.next_step_time():
+            self._due[name] = player.next_step_time()
             heappush(self._queue, (self._due[name], name))
 
     def _restart_server(self) -> None:
@@ -207,13 +207,13 @@ def receive_for_players(link: Link, players: Mapping[str, Player], until: Nanos)
         heard[name] = None
         player = players[name]
         if arrival.data is None:
-            player.lost(LOST, key, link.now())
+            player.on_connection_lost(LOST, key, link.now())
             continue
         try:
-            answer = player.take(arrival.data, link.now(), key)
+            answer = player.receive_data(arrival.data, link.now(), key)
         except (ProtocolError, ValueError) as error:
             link.close(arrival.conn)
-            player.lost(str(error), key, link.now())
+            player.on_connection_lost(str(error), key, link.now())
             continue
         if answer:
             link.send(arrival.conn, answer)

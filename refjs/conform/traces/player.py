@@ -207,7 +207,7 @@ class Player:
 
     # -- sending --------------------------------------------------------------------------------------------------
 
-    def due(self) -> Nanos:
+    def next_step_time(self) -> Nanos:
         """Return when the next step is due, which is later than scheduled if a response is still outstanding."""
         timeout = _TIMEOUT if self.pending_pongs else self._timeout if self._awaited else self._min_step_interval()
         if self._timeouts_left <= 0 and timeout == _TIMEOUT:
@@ -467,7 +467,7 @@ class Player:
 
     # -- receiving ------------------------------------------------------------------------------------------------
 
-    def take(self, data: bytes, now: Nanos, key: str = "") -> bytes:
+    def receive_data(self, data: bytes, now: Nanos, key: str = "") -> bytes:
         """Record the data received from the server and return the bytes to send in reply."""
         answer, connection = b"", self._connections[key]
         for event in connection.parser.feed(data):
@@ -562,7 +562,7 @@ class Player:
         step = self._trace.steps[self._next - 1]
         return isinstance(step, Request) and step.subject.endswith(f".{name}")
 
-    def lost(self, reason: str = LOST, key: str = "", now: Nanos = 0) -> None:
+    def on_connection_lost(self, reason: str = LOST, key: str = "", now: Nanos = 0) -> None:
         """Record that a connection was lost. The loss of a main connection ends the trace."""
         connection = self._connections.get(key)
         if connection is not None and connection.lane:

@@ -8,7 +8,7 @@ from refjs.api_json import answers
 from refjs.engine.engine import Engine
 from refjs.jetstream.account_quota import tier_name
 from refjs.jetstream.api.account_streams import AccountStreams
-from refjs.jetstream.api.leader_info import USAGE, AccountUsage, gather, read_usage
+from refjs.jetstream.api.leader_info import USAGE, AccountUsage, query_stream_leaders, read_usage
 from refjs.jetstream.api.request import ApiRequest
 from refjs.types.config import StorageKind, StreamConfig
 from refjs.types.records import AccountInfo
@@ -25,7 +25,7 @@ class AccountApi:
     def info(self, request: ApiRequest) -> None:
         """Collect the usage of each stream from its leader, and then reply with the account info."""
         streams = self._streams
-        gather(
+        query_stream_leaders(
             self._engine, streams, USAGE, list(streams.configs), lambda known: self._send_account_info(request, known)
         )
 
@@ -54,7 +54,7 @@ class AccountApi:
             for replicas in usage.small_consumers:  # A consumer's own replica count determines its tier.
                 if (own_tier := info.tiers.get(tier_name(replicas))) is not None:
                     own_tier.consumers += 1
-        request.answer(answers.account_info(info, self._engine.profile))
+        request.answer(answers.encode_account_info(info, self._engine.profile))
 
     def _last_usage(self, name: str) -> AccountUsage:
         """Return the usage that was last reported for a stream whose servers do not respond."""

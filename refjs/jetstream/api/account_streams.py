@@ -65,7 +65,7 @@ class AccountStreams:
         self.assignments[assignment.name] = self.by_group[assignment.group] = assignment
         self.quota.register_stream(config)
         if assignment.name in self.hosts:
-            self.hosted.put(config)
+            self.hosted.set_stream(config)
         if _mirror_origin_name(config):
             self._mirrors.setdefault(_mirror_origin_name(config), {})[assignment.name] = None
         for subject in config.subjects:
@@ -74,12 +74,12 @@ class AccountStreams:
     def add_host(self, host: StreamHost) -> None:
         """Record the local replica of an assigned stream."""
         self.hosts[host.name] = host
-        self.hosted.put(self.configs[host.name])
+        self.hosted.set_stream(self.configs[host.name])
         self.quota.mark_usage_stale(host.name)
 
     def drop_host(self, name: str) -> StreamHost | None:
         """Forget the local replica of a stream and return it, or return None if there is none."""
-        self.hosted.drop(name)
+        self.hosted.remove_stream(name)
         self.quota.mark_usage_stale(name)
         return self.hosts.pop(name, None)
 

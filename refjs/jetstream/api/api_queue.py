@@ -36,7 +36,7 @@ class ApiQueue(Worker):
         """
         return self._admit_request(waiting + self.late, self._engine.options.bounds.request_queue_limit)
 
-    def postpone(self, again: Callable[[], None], late: deque[Callable[[], None]], waiting: int) -> None:
+    def postpone_update(self, again: Callable[[], None], late: deque[Callable[[], None]], waiting: int) -> None:
         """Append a stream update to the queue ``late``, unless the API queue limit has been reached.
 
         A postponed stream update counts toward the API queue limit for as long as the update waits.
@@ -75,4 +75,4 @@ class ApiQueue(Worker):
             members.text("server", engine.options.server_id or engine.options.server_name)
             members.optional_text("domain", engine.options.domain)
             members.number("dropped", dropped)
-            engine.router.post(system, _SUBJECT, b"", 0, members.done().encode())
+            engine.router.post(system, _SUBJECT, b"", 0, members.to_json().encode())

@@ -110,7 +110,7 @@ _OF_KEEPERS: Final = (
 _OF_CLUSTERS: Final = (*_OF_LEADERS, *_OF_KEEPERS)
 """The endpoints that change a stream's leader or peer set, which a standalone server rejects."""
 _OF_OPERATORS: Final = (
-    _Endpoint("ACCOUNT.STREAM.MOVE", 2, "stream_update_response", lambda by: by.cluster.move),
+    _Endpoint("ACCOUNT.STREAM.MOVE", 2, "stream_update_response", lambda by: by.cluster.move_stream),
     _Endpoint(
         "ACCOUNT.STREAM.CANCEL_MOVE", 2, "stream_cancel_move_response", lambda by: by.cluster.cancel_move_for_account
     ),
@@ -210,7 +210,7 @@ class ApiService:
         subject = message.subject
         if not self._enabled and self._is_api_imported():
             return False
-        if self._streams.request_order.holds(
+        if self._streams.request_order.queue_if_client_waits(
             self._engine.router, message, partial(self._dispatch_request, decider=decider or ANY_LEADER)
         ):
             return True

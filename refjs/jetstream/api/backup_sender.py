@@ -84,11 +84,11 @@ class BackupSender(Worker):
             route = self._account.route(self._target)
             if any(subscription.subject == self._target for subscription in route.plain):
                 self._begun = True
-                self._send()
+                self._send_chunks()
         elif not self._account.has_interest(self._target):
-            self._end("408 No Interest")
+            self._end_with_status("408 No Interest")
         elif self._slots:
-            self._send()
+            self._send_chunks()
 
     def _on_chunk_ack(self, _message: Message) -> bool:
         self._slots += 1
@@ -104,19 +104,19 @@ class BackupSender(Worker):
         """Abort the transfer if the client has stopped acknowledging chunks, and otherwise send more chunks."""
         self._begun = True
         if self._slots == 0:
-            self._end("408 No Flow Response")
+            self._end_with_status("408 No Flow Response")
         else:
-            self._send()
+            self._send_chunks()
 
-    def _send(self) -> None:
+    def _send_chunks(self) -> None:
         if self._store.is_gone:
-            self._end("500 stream deleted")
+            self._end_with_status("500 stream deleted")
             return
         left = self._per_turn
         while self._slots and left > 0:
             self._fill_buffer()
             if self._read_all and len(self._buffer) < self._chunk:
-                self._finish()
+                self._send_final_chunk()
                 return
             if len(self._buffer) < self._chunk:
                 break
@@ -139,7 +139,7 @@ class BackupSender(Worker):
             self._buffer += piece
             self._read_all = not piece
 
-    def _finish(self) -> None:
+    def _send_final_chunk(self) -> None:
         """Send the final partial chunk, which needs no ack, followed by the end-of-backup message."""
         if self._buffer:
             self._send_message(b"", bytes(self._buffer))
@@ -152,7 +152,7 @@ class BackupSender(Worker):
         self._engine.log(Level.INFO, f"Completed snapshot of {size} for stream {self._label} in {took}")
         self._close_transfer("")
 
-    def _end(self, status: str) -> None:
+    def _end_with_status(self, status: str) -> None:
         self._send_status(status.encode())
         self._close_transfer(status.partition(" ")[2].lower())
 

@@ -115,7 +115,7 @@ class ClusterApi:
             entry.reply, entry.kind = request.reply, request.kind
             self._meta.propose(entry)
 
-    def move(self, request: ApiRequest) -> None:
+    def move_stream(self, request: ApiRequest) -> None:
         """Handle an account's request to move one of its own streams to another server (CLU-CHG-009)."""
         if request.tokens[0] == self._streams.account.name:
             asked = decode_stream_move(request.body, self._engine.profile)

@@ -69,7 +69,7 @@ class ConsumerApi:
         if stream is None:
             return
         if self._must_wait_for_commit(stream, asked.config):
-            stream.pending_changes.wait(lambda: self._create_consumer(request, durable=durable))
+            stream.pending_changes.defer_request(lambda: self._create_consumer(request, durable=durable))
             return
         refusal = self._adapt_sourcing_config(request, stream, asked.config)
         if refusal is not None:
@@ -128,7 +128,7 @@ class ConsumerApi:
 
     def _must_wait_for_commit(self, stream: StreamHost, config: ConsumerConfig) -> bool:
         """Return whether a request to create a consumer must wait for uncommitted consumer changes (CLU-CON-004)."""
-        if not stream.pending_changes.busy():
+        if not stream.pending_changes.has_pending_change():
             return False
         if stream.replica.stream.config.retention is Retention.WORK_QUEUE:  # The filters must not overlap.
             return True
@@ -227,7 +227,11 @@ class ConsumerApi:
         is_moved = known is not None and known.config.deliver_subject != config.deliver_subject
 
         def answer(_: GroupOutcome) -> None:
-            block = stream_identity.block(stream.assignment) if sourcing.is_sourcing_consumer(config) else b""
+            block = (
+                stream_identity.identity_header_block(stream.assignment)
+                if sourcing.is_sourcing_consumer(config)
+                else b""
+            )
             info = stream.consumers[name].info()
             # The response to an update that changes the deliver subject always has ``push_bound`` set to false
             # (CON-PSH-002).
@@ -285,7 +289,7 @@ class ConsumerApi:
         if stream is not None and stream.leading:
             request.answer(answers.consumer_list(page, [stream.consumers[name].info() for name in shown]))
         else:
-            infos = offline_consumers.describe(self._engine, self._streams, request.tokens[0], shown)
+            infos = offline_consumers.build_offline_infos(self._engine, self._streams, request.tokens[0], shown)
             request.answer(answers.consumer_list(page, infos, shown))
 
     def info(self, request: ApiRequest) -> None:
@@ -314,8 +318,8 @@ class ConsumerApi:
         stream = self._find_stream_as_leader(request)
         if stream is None:
             return
-        if stream.pending_changes.busy(request.tokens[1]):
-            stream.pending_changes.wait(lambda: self.pause(request))
+        if stream.pending_changes.has_pending_change(request.tokens[1]):
+            stream.pending_changes.defer_request(lambda: self.pause(request))
             return
         host = stream.consumers.get(request.tokens[1])
         if host is None:

@@ -69,7 +69,9 @@ class ConsumerControl:
         def answer(_: GroupOutcome) -> None:
             begin = host.consumer.delivered.stream_seq + 1
             block = (
-                stream_identity.block(stream.assignment) if stream_identity.has_identity_header(request.block) else b""
+                stream_identity.identity_header_block(stream.assignment)
+                if stream_identity.has_identity_header(request.block)
+                else b""
             )
             request.answer(answers.consumer_reset(host.info(), begin, self._engine.profile), block)
 

@@ -71,7 +71,7 @@ class JetStream(AccountWatcher):
         """A description of the disk error that shut JetStream down, or an empty string."""
         self.meta: Log[MetaEntry]
         self.meta, held = engine.logs.open_meta()
-        engine.accounts.watch(self)
+        engine.accounts.add_watcher(self)
         for _, entry in held:
             self._replay_entry(entry)
         self._keeper = MetadataCompaction(engine, self.meta, self.snapshot)
@@ -90,7 +90,7 @@ class JetStream(AccountWatcher):
         if account.config.jetstream is not None:
             self._enable_account(account)
         else:
-            self._refuse(account)
+            self._answer_as_not_enabled(account)
 
     def account_changed(self, account: Account) -> None:
         enabled = account.config.jetstream is not None and not self.ended
@@ -99,13 +99,13 @@ class JetStream(AccountWatcher):
             known.quota.refresh()
         elif known is not None:
             self._disable_account(account)
-            self._refuse(account)
+            self._answer_as_not_enabled(account)
         elif enabled:
             self._services.pop(account.name).close()
             self._enable_account(account)
         elif account.name in self._services and self._services[account.name].has_api_import_changed():
             self._services.pop(account.name).close()
-            self._refuse(account)
+            self._answer_as_not_enabled(account)
 
     def account_removed(self, account: Account) -> None:
         account.observers.remove(self._interest_changed)
@@ -140,7 +140,7 @@ class JetStream(AccountWatcher):
         """
         return list(dict.fromkeys([account for account, _ in self._dormant]))
 
-    def _refuse(self, account: Account) -> None:
+    def _answer_as_not_enabled(self, account: Account) -> None:
         """Reply to an account's API requests with a "JetStream not enabled" error (PRO-AUT-010)."""
         if not self.ended:
             self._services[account.name] = ApiService(
@@ -150,19 +150,19 @@ class JetStream(AccountWatcher):
     def _enable_account(self, account: Account) -> None:
         """Enable JetStream for an account and resume serving the account's stored streams."""
         streams = AccountStreams(account, self._quota)
-        self._quota.join(streams.quota)
+        self._quota.add_account(streams.quota)
         self.streams[account.name] = streams
         self._services[account.name] = ApiService(self._engine, self, streams)
         for name, stream in list(self._dormant):
             if name == account.name:
-                self._apply(self._dormant.pop((name, stream)))
+                self._apply_metadata_entry(self._dormant.pop((name, stream)))
         self._taken.pop(account.name, None)
 
     def _disable_account(self, account: Account) -> None:
         """Disable JetStream for an account, keeping its streams in case JetStream is enabled again."""
         streams = self.streams.pop(account.name)
         self.queue.late -= streams.discard_proposals()
-        self._quota.leave(streams.quota)
+        self._quota.remove_account(streams.quota)
         self._services.pop(account.name).close()
         for assignment in streams.assignments.values():
             self._engine.logs.count_assignment(assignment, -1)
@@ -181,7 +181,7 @@ class JetStream(AccountWatcher):
             entry.reply = b""
         if isinstance(entry, AssignStream) and decode_stream_config(entry.config).storage is StorageKind.MEMORY:
             return
-        self._apply(entry)
+        self._apply_metadata_entry(entry)
 
     # -- the metadata log ---------------------------------------------------------------------------------------
 
@@ -208,7 +208,7 @@ class JetStream(AccountWatcher):
                 self._waiting[index] = done
                 if isinstance(entry, AssignStream) and entry.account in self.streams:
                     if entry.name not in self.streams[entry.account].configs:
-                        self.streams[entry.account].quota.proposed.put(decode_stream_config(entry.config))
+                        self.streams[entry.account].quota.proposed.set_stream(decode_stream_config(entry.config))
                 elif isinstance(entry, ReassignStream) and entry.basis and entry.account in self.streams:
                     self.streams[entry.account].updates.setdefault(entry.name, deque())
             if index:
@@ -219,7 +219,7 @@ class JetStream(AccountWatcher):
 
     def postpone(self, again: Callable[[], None], late: deque[Callable[[], None]]) -> None:
         """Queue a stream update until an earlier change is applied, or drop the update if the API queue is full."""
-        self.queue.postpone(again, late, len(self._waiting))
+        self.queue.postpone_update(again, late, len(self._waiting))
 
     def follow_meta(self) -> None:
         """Apply the newly committed entries of the metadata log."""
@@ -233,11 +233,11 @@ class JetStream(AccountWatcher):
                 self.queue.late -= streams.discard_proposals()
         while committed:
             for index, entry in committed:
-                refused = self._apply(entry)
+                refused = self._apply_metadata_entry(entry)
                 account = self.streams.get(entry.account)
                 late = None if account is None else account.updates.pop(entry.name, None)
                 if account is not None:
-                    account.quota.proposed.drop(entry.name)
+                    account.quota.proposed.remove_stream(entry.name)
                 done = self._waiting.pop(index, None)
                 if done is not None:
                     done(refused)
@@ -261,7 +261,7 @@ class JetStream(AccountWatcher):
         for streams in self.streams.values():
             for known in list(streams.assignments.values()):
                 if known.group not in wanted:
-                    self._remove(RemoveStream(known.account, known.name))
+                    self._remove_stream(RemoveStream(known.account, known.name))
         for known in [each for each in self._dormant.values() if each.group not in wanted]:
             self._delete_dormant(known)
         # Also delete unserved replicas that have no entry in ``_dormant``. A replica lacks that entry if
@@ -296,7 +296,7 @@ class JetStream(AccountWatcher):
         host = self._groups.get(group)
         return None if host is None else host.replica.snapshot()
 
-    def _apply(self, entry: MetaEntry) -> ApiError | None:
+    def _apply_metadata_entry(self, entry: MetaEntry) -> ApiError | None:
         """Apply a committed metadata entry, or return an error if an earlier entry has made the entry invalid."""
         if entry.account not in self.streams:
             return self._apply_dormant_entry(entry)
@@ -308,7 +308,7 @@ class JetStream(AccountWatcher):
             case FinalizeStream():
                 return self._finish_assignment(entry)
             case RemoveStream():
-                return self._remove(entry)
+                return self._remove_stream(entry)
             case _:
                 assert_never(entry)
 
@@ -331,7 +331,7 @@ class JetStream(AccountWatcher):
                     self._make_dormant(entry.applied_to(known))
             case FinalizeStream():
                 if known is not None and entry.completes_move_of(known):
-                    self._dormant[key] = known.finalized(entry.term)
+                    self._dormant[key] = known.after_move(entry.term)
                     self._remove_dormant_replica(self._dormant[key])
             case RemoveStream():
                 removed = self._dormant.pop(key, None) if known is not None and entry.refers_to(known) else None
@@ -376,7 +376,7 @@ class JetStream(AccountWatcher):
         host = self._asleep.get(assignment.group)
         if host is not None and not self._engine.logs.keeps(assignment, host.replica.revision):
             del self._asleep[assignment.group]
-            host.leave()
+            host.remove_local_replica()
 
     def _forget_subjects(self, assignment: AssignStream) -> None:
         for subject in _subjects_of(assignment.config):
@@ -489,7 +489,7 @@ class JetStream(AccountWatcher):
         known = streams.assignments.get(entry.name)
         if known is None or not entry.completes_move_of(known):
             return table.STREAM_NOT_FOUND
-        final = known.finalized(entry.term)
+        final = known.after_move(entry.term)
         streams.record_assignment(final, streams.configs[entry.name])
         host = streams.hosts.get(entry.name)
         if host is not None:
@@ -505,7 +505,7 @@ class JetStream(AccountWatcher):
         streams.drop_host(host.name)
         del self._groups[host.assignment.group]
         streams.offline.pop(host.name, None)
-        host.leave()
+        host.remove_local_replica()
 
     def _replace_assignment(
         self, streams: AccountStreams, assignment: AssignStream, config: StreamConfig, reply: Subject, kind: str
@@ -528,7 +528,7 @@ class JetStream(AccountWatcher):
             host.assignment = assignment
             self._remove_moved_replica(streams, host)
 
-    def _remove(self, entry: RemoveStream) -> ApiError | None:
+    def _remove_stream(self, entry: RemoveStream) -> ApiError | None:
         streams = self.streams[entry.account]
         known = streams.assignments.get(entry.name)
         if known is None or not entry.refers_to(known):
@@ -562,7 +562,7 @@ class JetStream(AccountWatcher):
         led = [host for host in hosts if host.leading or (view.leaderless(host.assignment) and not is_joining(host))]
         from refjs.jetstream.api import leader_info
 
-        return [(host.name, leader_info.of(host, about)) for host in led]
+        return [(host.name, leader_info.answer_leader_query(host, about)) for host in led]
 
     def host_of(self, group: str) -> StreamHost | None:
         """Return the local replica for a Raft group name, or None if this server does not serve the group's stream."""

@@ -47,7 +47,7 @@ class AccountUsage:
         """The replica count of each consumer that has fewer replicas than the stream."""
 
 
-def of(host: StreamHost, about: str) -> bytes:
+def answer_leader_query(host: StreamHost, about: str) -> bytes:
     """Answer the metadata leader's query ``about`` for one stream, or return empty bytes if the query is unknown."""
     if about == ITEM:
         return answers.stream_list_item(host.info(), host.engine.profile)
@@ -70,7 +70,7 @@ def of(host: StreamHost, about: str) -> bytes:
     configs = [each.config for each in host.replica.consumers.values() if alone or not each.config.direct]
     writer.u64(len(configs))
     writer.u64s([count for count in [replica_count(each, stream) for each in configs] if count < stream.num_replicas])
-    return writer.done()
+    return writer.to_bytes()
 
 
 def read_usage(text: bytes) -> AccountUsage:
@@ -79,7 +79,9 @@ def read_usage(text: bytes) -> AccountUsage:
     return AccountUsage(reader.u64(), reader.u64(), [] if reader.at_end() else reader.u64s())
 
 
-def gather(engine: Engine, streams: AccountStreams, about: str, names: list[str], reported: ReplyCallback) -> None:
+def query_stream_leaders(
+    engine: Engine, streams: AccountStreams, about: str, names: list[str], reported: ReplyCallback
+) -> None:
     """Send a query to the leaders of the named streams, and call ``reported`` with the replies.
 
     A standalone server answers the query immediately. In a cluster, the query skips any stream whose replicas are all
@@ -87,7 +89,7 @@ def gather(engine: Engine, streams: AccountStreams, about: str, names: list[str]
     """
     cluster_view = engine.cluster_view
     if cluster_view.is_standalone:  # A standalone server also reports on streams that it cannot serve.
-        reported({name: of(streams.hosts[name], about) for name in names if name in streams.hosts})
+        reported({name: answer_leader_query(streams.hosts[name], about) for name in names if name in streams.hosts})
         return
     there = [name for name in names if not cluster_view.all_offline(streams.assignments[name])]
     cluster_view.ask(streams.account.name, about, there, reported)

@@ -63,7 +63,7 @@ class LocalRestore(RestoreTarget):
             return table.STREAM_NAME_EXIST_RESTORE_FAILED
         if fault:
             return table.STREAM_RESTORE.filled(fault)
-        refused = streams.quota.check_new(config)
+        refused = streams.quota.check_new_stream(config)
         if refused is None:
             chosen = self._engine.logs.choose(config, [])
             refused = chosen if isinstance(chosen, ApiError) else None

@@ -21,7 +21,7 @@ def known_consumer_names(engine: Engine, streams: AccountStreams, stream: str) -
     return None
 
 
-def describe(engine: Engine, streams: AccountStreams, stream: str, names: list[str]) -> list[ConsumerInfo]:
+def build_offline_infos(engine: Engine, streams: AccountStreams, stream: str, names: list[str]) -> list[ConsumerInfo]:
     """Return an info with an empty state for each consumer if the stream is offline, and otherwise an empty list."""
     view, known = engine.cluster_view, streams.assignments[stream]
     reported, group, nothing = view.last_consumers(known), view.describe(known), SequenceInfo(0, 0)

@@ -68,4 +68,4 @@ class ApiRequest:
     def _send(self, text: bytes, block: bytes = b"") -> None:
         if self.reply:
             self._router.post(self.account, self.reply, b"", len(block), block + text)
-        self._audit.answered(self.account, self.reply, text)
+        self._audit.publish_advisory(self.account, self.reply, text)

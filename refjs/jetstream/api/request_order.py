@@ -27,7 +27,7 @@ class RequestOrder:
         """Start queuing the API requests of ``client``."""
         self._waiting.setdefault(client, deque())
 
-    def holds(self, router: Router, message: Message, take: Callable[[Message], object]) -> bool:
+    def queue_if_client_waits(self, router: Router, message: Message, take: Callable[[Message], object]) -> bool:
         """Queue a request if its client is waiting for an earlier response, and return whether the request was queued.
 
         A queued request is later passed to ``take`` as if the client had just sent it.

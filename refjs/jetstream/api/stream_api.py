@@ -22,7 +22,7 @@ from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.jetstream.api.account_streams import AccountStreams
 from refjs.jetstream.api.info_details import InfoDetails
-from refjs.jetstream.api.leader_info import ITEM, beyond, gather
+from refjs.jetstream.api.leader_info import ITEM, beyond, query_stream_leaders
 from refjs.jetstream.api.metadata_log import MetadataLog
 from refjs.jetstream.api.paging import LIST_PAGE, NAMES_PAGE, page_of
 from refjs.jetstream.api.request import ApiRequest
@@ -73,7 +73,7 @@ class StreamApi:
     def _check_create(self, config: StreamConfig, known: AssignStream | None) -> ApiError | None:
         """Return why a stream cannot be created. A cluster checks the account's limits later (STR-CRT-004)."""
         quota, is_standalone = self._streams.quota, self._engine.cluster_view.is_standalone
-        limited = quota.check_new(config, with_proposed=True)
+        limited = quota.check_new_stream(config, with_proposed=True)
         refused = (self._check_peers(config) or limited) if is_standalone else quota.check_stream(config)
         if refused is not None:
             return refused
@@ -127,7 +127,9 @@ class StreamApi:
         def on_leader_reply(known: dict[str, bytes]) -> None:
             self.update(request, known.get(config.name, b""))
 
-        gather(self._engine, self._streams, beyond(config.consumer_limits), [config.name], on_leader_reply)
+        query_stream_leaders(
+            self._engine, self._streams, beyond(config.consumer_limits), [config.name], on_leader_reply
+        )
 
     def _read_create(self, request: ApiRequest) -> StreamConfig | ApiError:
         """Decode and validate the configuration in a STREAM.CREATE request (STR-CRT-001)."""
@@ -261,7 +263,7 @@ class StreamApi:
             ]
             request.answer(answers.stream_list(items, page, missing, offline))
 
-        gather(self._engine, self._streams, ITEM, names, on_leader_reply)
+        query_stream_leaders(self._engine, self._streams, ITEM, names, on_leader_reply)
 
     def _describe_offline(self, name: str) -> bytes:
         """Return the list item of a stream whose servers are all down (CLU-RD-004), and otherwise empty bytes."""

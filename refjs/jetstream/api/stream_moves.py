@@ -155,7 +155,7 @@ class StreamMoves:
             if refused is not None:
                 post(answers.refusal(kind, refused))
             else:
-                leader_info.gather(self._engine, streams, kind, [name], on_leader_reply)
+                leader_info.query_stream_leaders(self._engine, streams, kind, [name], on_leader_reply)
 
         def on_leader_reply(known: dict[str, bytes]) -> None:
             if name in known:

@@ -239,4 +239,4 @@ def _encode_consumer(name: str, backup: ConsumerBackup, store: MessageStore, mor
     consumer.ack_floor = floor
     writer = Writer()
     write_consumer(writer, consumer)
-    return writer.done()
+    return writer.to_bytes()

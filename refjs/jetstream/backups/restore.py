@@ -119,7 +119,7 @@ class Restore:
         self._refused: ApiError | None = None
         self._listening = False
         self._timer = Timer(self._give_up)
-        self._chunks = Subscription(subject.encode(), sink=self._receive)
+        self._chunks = Subscription(subject.encode(), sink=self._receive_chunk)
 
     def start(self) -> None:
         """Subscribe to the upload subject and wait for the first chunk."""
@@ -135,7 +135,7 @@ class Restore:
             self._engine.timers.drop(self._timer)
             self._account.unsubscribe(self._chunks)
 
-    def _receive(self, message: Message) -> bool:
+    def _receive_chunk(self, message: Message) -> bool:
         reply, body = message.reply, message.body
         if not reply:
             text = f"restore for stream {self._label} requires reply subject for each chunk"
@@ -161,7 +161,7 @@ class Restore:
         while part is not None:
             size = sum([len(each.subject) + len(each.body) + _OVERHEAD for each in part.messages])
             if not has_disk_space(self._engine, self._config.storage, size):
-                self._refuse(table.STORAGE_RESOURCES_EXCEEDED)
+                self._fail_restore(table.STORAGE_RESOURCES_EXCEEDED)
                 return
             self._engine.logs.disk.accepted += size
             self._open += 1
@@ -169,9 +169,9 @@ class Restore:
             part = self._backup.take_part(self._engine.now)
         if not self._quota.has_room(self._config, self._backup.bytes):
             in_memory = self._config.storage is StorageKind.MEMORY
-            self._refuse(table.MEMORY_RESOURCES_EXCEEDED if in_memory else table.STORAGE_RESOURCES_EXCEEDED)
+            self._fail_restore(table.MEMORY_RESOURCES_EXCEEDED if in_memory else table.STORAGE_RESOURCES_EXCEEDED)
 
-    def _refuse(self, error: ApiError) -> None:
+    def _fail_restore(self, error: ApiError) -> None:
         """Fail the restore, and release the part of the backup that is in memory."""
         self._refused = error
         self._backup = BackupReader(self._config, self._engine.profile)

@@ -89,7 +89,7 @@ class Advisories:
         members: list[Member] = [("stream", self._stream), ("consumer", consumer), ("action", action)]
         self._publish_advisory(f"CONSUMER.{word}.{self._stream}.{consumer}", "consumer_action", members)
 
-    def batch_abandoned(self, batch: str, reason: str) -> None:
+    def publish_batch_abandoned(self, batch: str, reason: str) -> None:
         """Announce that an atomic batch was abandoned (EVT-ADV-009)."""
         members: list[Member] = [("stream", self._stream), ("batch", batch), ("reason", reason)]
         self._publish_advisory(f"STREAM.BATCH_ABANDONED.{self._stream}", "stream_batch_abandoned", members)
@@ -109,7 +109,7 @@ class Advisories:
         members = [*self._priority_group_fields(consumer, group), ("pinned_id", pin)]
         self._publish_advisory(f"CONSUMER.PINNED.{self._stream}.{consumer}", "consumer_group_pinned", members)
 
-    def unpinned(self, consumer: str, group: str, reason: str) -> None:
+    def publish_unpinned(self, consumer: str, group: str, reason: str) -> None:
         """Announce that the pinned client was unpinned (EVT-ADV-008)."""
         members = [*self._priority_group_fields(consumer, group), ("reason", reason)]
         self._publish_advisory(f"CONSUMER.UNPINNED.{self._stream}.{consumer}", "consumer_group_unpinned", members)
@@ -144,7 +144,7 @@ class Advisories:
         reason = "Unacknowledged message was deleted"
         self.terminated(consumer, seq, consumer_seq, max(deliveries - 1, 1), reason)
 
-    def acknowledged(
+    def publish_ack_metric(
         self, consumer: str, seq: Seq, consumer_seq: Seq, deliveries: int, ack_time: Nanos, percent: int
     ) -> None:
         """Publish a metric event for an ack, sampling ``percent`` percent of the acks (CON-MET-001, EVT-MET-001)."""
@@ -184,7 +184,7 @@ class Advisories:
         for name, value in members:
             _add_field(event, name, value)
         event.optional_text("domain", self._engine.options.domain)
-        self._engine.router.post(self._account, target, b"", 0, event.done().encode())
+        self._engine.router.post(self._account, target, b"", 0, event.to_json().encode())
 
 
 def _add_field(event: Members, name: str, value: str | int | Raw) -> None:

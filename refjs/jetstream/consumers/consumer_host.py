@@ -41,7 +41,7 @@ from refjs.jetstream.consumers.reply_subjects import (
     FLOW,
     AckPosition,
     delivery_count_of,
-    is_whole,
+    has_all_ack_tokens,
     outgoing_prefix,
     parse_position,
     to_v1_subject,
@@ -77,7 +77,7 @@ class PendingChanges:
         self._in_flight: dict[str, int] = {}
         self._waiting: deque[Callable[[], None]] = deque()
 
-    def busy(self, name: str = "") -> bool:
+    def has_pending_change(self, name: str = "") -> bool:
         """Return whether the consumer ``name`` has an uncommitted change.
 
         If ``name`` is empty, all consumers are checked.
@@ -91,7 +91,7 @@ class PendingChanges:
         """
         return name in self._in_flight or len(self._waiting) > 0 or len(self._in_flight) >= room
 
-    def wait(self, request: Callable[[], None]) -> None:
+    def defer_request(self, request: Callable[[], None]) -> None:
         """Queue an API request to run after all proposed consumer changes have been applied."""
         self._waiting.append(request)
 
@@ -200,10 +200,10 @@ class ConsumerHost(Worker):
     def start_serving(self) -> None:
         """Start serving the consumer, or apply its updated configuration."""
         if not self._subscriptions:
-            self._listen()
+            self._subscribe_to_subjects()
             if self.consumer.config.replay_policy is ReplayPolicy.ORIGINAL:
                 self._pace = ReplayPace(replays=self.consumer.num_pending > 0)
-        self._watch(self.consumer.config.deliver_subject.encode())
+        self._watch_deliver_subject(self.consumer.config.deliver_subject.encode())
         if self._max_ack_pending != self.consumer.config.max_ack_pending:
             self._max_ack_pending = self.consumer.config.max_ack_pending
             self._changes.retry = True
@@ -218,7 +218,7 @@ class ConsumerHost(Worker):
         self._ack_prefix = outgoing_prefix(ACK, self.engine.options, self.account.name, self.group.name, self.name)
         self.service.update_reply_format(self.group.name)
 
-    def _listen(self) -> None:
+    def _subscribe_to_subjects(self) -> None:
         stream, name, options, account = self.group.name, self.name, self.engine.options, self.account.name
         self._subscriptions = [Subscription(pull_subject(stream, name), sink=self._receive_request)]
         if self.consumer.config.flow_control:
@@ -231,7 +231,7 @@ class ConsumerHost(Worker):
             self._subscriptions.append(Subscription(new + b">", sink=self._receive_v2_ack, defers=True))
         self.account.subscribe_all(self._subscriptions)
 
-    def _watch(self, target: Subject) -> None:
+    def _watch_deliver_subject(self, target: Subject) -> None:
         """Watch ``target`` for subscribers, and stop watching the previous deliver subject (CON-PSH-002)."""
         if target == self._watched:
             return
@@ -246,7 +246,7 @@ class ConsumerHost(Worker):
         for subscription in self._subscriptions:
             self.account.unsubscribe(subscription)
         self._subscriptions = []
-        self._watch(b"")
+        self._watch_deliver_subject(b"")
         decision, self._in_flight = self._in_flight, None
         # Requeue the pull requests whose deliveries are not committed, so that those requests also receive the final
         # status message.
@@ -281,7 +281,7 @@ class ConsumerHost(Worker):
     def _take_ack(self, subject: Subject, reply: Subject, payload: bytes) -> bool:
         index = parse_position(subject[self._numbers_at :])
         if index is None:
-            return is_whole(subject)
+            return has_all_ack_tokens(subject)
         self._idle.since = self.engine.now
         self._changes.anything = True
         if not reply and acks.is_plain_ack(payload) and self._can_batch_ack(index.seq):
@@ -296,7 +296,7 @@ class ConsumerHost(Worker):
         self._publish_ack_advisory(subject, index, payload)
         if self._is_undelivered(index.seq):
             if payload.startswith(acks.NEXT):
-                self._ask(reply, payload[len(acks.NEXT) :].strip())
+                self._handle_pull_request(reply, payload[len(acks.NEXT) :].strip())
             elif not acks.is_final_ack(payload):
                 self._confirm(reply)
             return True
@@ -306,7 +306,7 @@ class ConsumerHost(Worker):
         else:
             self._propose(ack.entry, acks.confirmation(self.engine.router, self.account, b"" if ack.next else reply))
         if ack.next:
-            self._ask(reply, payload[len(acks.NEXT) :].strip())
+            self._handle_pull_request(reply, payload[len(acks.NEXT) :].strip())
         self.wake()
         return True
 
@@ -363,7 +363,7 @@ class ConsumerHost(Worker):
             since = pending.deadline - self.consumer.ack_wait(self.consumer.deliveries.get(index.seq, 1))
             percent = int(config.sample_freq.removesuffix("%"))
             count = delivery_count_of(subject)
-            say.acknowledged(name, index.seq, index.consumer_seq, count, self.engine.now - since, percent)
+            say.publish_ack_metric(name, index.seq, index.consumer_seq, count, self.engine.now - since, percent)
 
     def _confirm(self, reply: Subject) -> None:
         if reply:
@@ -373,7 +373,7 @@ class ConsumerHost(Worker):
         if message.reply and message.header_size:
             self._handle_pull_with_headers(message)
         elif message.reply:
-            self._ask(message.reply, message.payload())
+            self._handle_pull_request(message.reply, message.payload())
         return True
 
     def _handle_pull_with_headers(self, message: Message) -> None:
@@ -381,17 +381,17 @@ class ConsumerHost(Worker):
         if isinstance(service, PullRequests) and requires_higher_level(message.headers(), self.engine.profile):
             self.engine.router.post(self.account, message.reply, b"", len(_API_LEVEL), _API_LEVEL)
             return
-        self._ask(message.reply, message.payload())
+        self._handle_pull_request(message.reply, message.payload())
         # The client has already waited for a part of the heartbeat interval, under the previous leader.
         if isinstance(service, PullRequests) and message.headers() == REPEATED and self._last_demand.idle_heartbeat:
             service.send_early_heartbeat(message.reply)
 
-    def _ask(self, reply: Subject, body: bytes) -> None:
+    def _handle_pull_request(self, reply: Subject, body: bytes) -> None:
         service = self.service
         if isinstance(service, PullRequests):
             if body != self._last_body:
                 self._last_body, self._last_demand = body, decode_pull_request(body)
-            if service.ask(reply, self._last_demand):
+            if service.add_request(reply, self._last_demand):
                 self._searches = True
             if service.last_valid_request == self.engine.now:
                 self._idle.since = self.engine.now
@@ -401,7 +401,7 @@ class ConsumerHost(Worker):
 
     def _receive_flow_reply(self, message: Message) -> bool:
         service = self.service
-        if isinstance(service, PushDelivery) and service.confirmed(message.subject):
+        if isinstance(service, PushDelivery) and service.handle_flow_control_reply(message.subject):
             index = acks.flow_control_position(message.headers())
             if index is not None and self.consumer.config.ack_policy is AckPolicy.FLOW_CONTROL:
                 self._propose(Acknowledge(index.seq, index.consumer_seq, self.group.timestamp()))
@@ -473,7 +473,7 @@ class ConsumerHost(Worker):
             seqs = [message.seq for message in decision.messages]
             self._propose(Deliver(seqs, self.group.timestamp(), self.consumer.revision))
         else:
-            self._finish(decision)
+            self._send_final_statuses(decision)
             self._skip_filtered_messages(order.scanned, dismissed=decision.dismissed)
         if decision.put_back:
             self._propose(Requeue(decision.put_back, self.group.timestamp()))
@@ -537,15 +537,15 @@ class ConsumerHost(Worker):
         for index, message in enumerate(decision.messages):
             if made < len(deliveries) and deliveries[made].seq == message.seq:
                 pin = decision.pins[index] if decision.pins else None
-                self._send(message, deliveries[made], decision.targets[index], pin)
+                self._send_message(message, deliveries[made], decision.targets[index], pin)
                 made += 1
             else:
                 self.service.give_back(decision, index)
         assert made == len(deliveries), "the committed deliveries must follow the planned order"
         self.service.on_batch_sent()
-        self._finish(decision)
+        self._send_final_statuses(decision)
 
-    def _send(self, message: StoredMessage, delivery: Delivery, target: Subject, pin: str | None) -> None:
+    def _send_message(self, message: StoredMessage, delivery: Delivery, target: Subject, pin: str | None) -> None:
         reply = b"%b%d.%d.%d.%d.%d" % (
             self._ack_prefix,
             delivery.deliveries,
@@ -565,7 +565,7 @@ class ConsumerHost(Worker):
         self.engine.router.post_message(self.account, outgoing)
         self.service.sent(message, target)
 
-    def _finish(self, decision: Decision) -> None:
+    def _send_final_statuses(self, decision: Decision) -> None:
         for target, block in decision.after:
             self.engine.router.post(self.account, target, b"", len(block), block)
 

@@ -37,7 +37,7 @@ class Inactivity:
         """Record that a message was queued for redelivery."""
         self._expected = now + self._consumer.ack_wait(1)
 
-    def _threshold(self) -> Nanos:
+    def _effective_threshold(self) -> Nanos:
         """Return the threshold in effect. A negative one comes from the stream's limits, and counts as unset."""
         config = self._consumer.config
         if config.inactive_threshold >= 0:
@@ -46,7 +46,7 @@ class Inactivity:
 
     def is_over(self, now: Nanos) -> bool:
         """Return whether the consumer has been idle for its ``inactive_threshold``."""
-        threshold = self._threshold()
+        threshold = self._effective_threshold()
         if not threshold or now - self.since < threshold:
             return False
         if not self._consumer.config.deliver_subject:
@@ -61,5 +61,5 @@ class Inactivity:
 
     def deadline(self) -> Nanos | None:
         """Return the time of the next inactivity check, or None if the consumer has no ``inactive_threshold``."""
-        threshold = self._threshold()
+        threshold = self._effective_threshold()
         return self.since + max(threshold, SHORTEST_WAIT_NS) if threshold else None

@@ -110,7 +110,7 @@ class PriorityGroups:
         pinned = self._pinned
         if pinned is None or pinned.pin or not head.priority_options.group or not self._has_pinned_policy():
             return None
-        pinned.choose(self._rng.token(_PIN_SIZE).decode())
+        pinned.pin_next_client(self._rng.token(_PIN_SIZE).decode())
         self._pin.name, self._pin.group, self._pin.since = pinned.pin, head.priority_options.group, now
         self._renew_pin(now)
         return PinnedClient(self._pin.group, pinned.pin, now)

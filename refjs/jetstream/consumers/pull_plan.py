@@ -83,7 +83,7 @@ class Waiting:
         while request is not None:
             due.append(request)
             if 0 < request.expires <= now:
-                self.queue.drop(request)
+                self.queue.remove_request(request)
             request = self.queue.take_due(now)
         return due
 
@@ -97,7 +97,7 @@ class Waiting:
         """Drop the requests whose inbox has no subscriber (CON-PUL-013)."""
         for request in self.queue.all():
             if not self.listens(request.reply):
-                self.queue.drop(request)
+                self.queue.remove_request(request)
 
 
 def plan(order: DeliveryOrder, waiting: Waiting, changes: Changes) -> Decision:
@@ -132,7 +132,7 @@ def _serve(decision: Decision, order: DeliveryOrder, waiting: Waiting) -> bool:
         heard = request
         size = _size(message, order, waiting) if request.bytes_left >= 0 else 0
         if 0 <= request.bytes_left < size:
-            queue.refuse(request)
+            queue.drop_over_byte_limit(request)
             decision.dismissed = True
             decision.after.append((request.reply, status(b"409 Message Size Exceeds MaxBytes", request)))
             continue
@@ -147,7 +147,7 @@ def _serve(decision: Decision, order: DeliveryOrder, waiting: Waiting) -> bool:
         if request.bytes_left > 0 and not request.waiting:
             decision.after.append((request.reply, status(b"409 Batch Completed", request)))  # CON-PUL-005
         elif request.bytes_left == 0 and request.waiting:
-            queue.drop(request)
+            queue.remove_request(request)
 
 
 def _next_live_request(
@@ -162,12 +162,12 @@ def _next_live_request(
         groups.update_backlog_counts(order)
     request = queue.head()
     while request is not None and request is not heard and not waiting.listens(request.reply):
-        queue.drop(request)
+        queue.remove_request(request)
         request = queue.head()
     if groups is not None:
         for unknown in groups.take_unpinned_requests():
             decision.dismissed = True
-            queue.drop(unknown)
+            queue.remove_request(unknown)
             decision.before.append((unknown.reply, status(b"423 Nats-Wrong-Pin-Id", unknown)))
     return request
 
@@ -211,7 +211,7 @@ def _end_no_wait_requests(decision: Decision, order: DeliveryOrder, waiting: Wai
     for request in impatient:
         if for_acks or (request.expires and not request.delivered):
             continue
-        waiting.queue.drop(request)
+        waiting.queue.remove_request(request)
         decision.after.append((request.reply, headers.build(b"404 No Messages", [])))
 
 

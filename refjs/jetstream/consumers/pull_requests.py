@@ -132,7 +132,7 @@ class PullRequests(DeliveryService):
 
     # -- accepting requests -------------------------------------------------------------------------------------
 
-    def ask(self, reply: Subject, demand: PullDemand) -> bool:
+    def add_request(self, reply: Subject, demand: PullDemand) -> bool:
         """Queue a pull request, or reject it with a status (CON-PUL-003).
 
         Return whether the request was queued and can wait for messages.
@@ -194,7 +194,7 @@ class PullRequests(DeliveryService):
         if decision.messages:
             self._last_move = self._engine.now
         if due:
-            self._beat(due)
+            self._send_heartbeats(due)
         return decision
 
     def _end_expired(self) -> list[PullRequest]:
@@ -206,15 +206,15 @@ class PullRequests(DeliveryService):
                 self._send_status(request.reply, status(b"408 Request Timeout", request))
         return due
 
-    def _beat(self, due: list[PullRequest]) -> None:
+    def _send_heartbeats(self, due: list[PullRequest]) -> None:
         """Send an idle heartbeat to each request in ``due`` that is still waiting (CON-PUL-010)."""
         for request in due:
             if request.waiting:
-                self._queue.beat(request, self._engine.now)
+                self._queue.schedule_heartbeat(request, self._engine.now)
                 self.send_early_heartbeat(request.reply)
 
     def sent(self, message: StoredMessage, target: Subject) -> None:
-        self._queue.heard(target, self._engine.now)
+        self._queue.postpone_heartbeats(target, self._engine.now)
 
     def give_back(self, decision: Decision, position: int) -> None:
         request = decision.requests[position]
@@ -240,7 +240,7 @@ class PullRequests(DeliveryService):
     def _unpin_client(self, group: str, reason: str) -> None:
         """Unpin the pinned client, and publish an advisory with the reason."""
         self._waiting.unpin()
-        self._advisories.unpinned(self._consumer.name, group, reason)
+        self._advisories.publish_unpinned(self._consumer.name, group, reason)
 
     def pinned(self) -> PinnedClient | None:
         groups = self._waiting.follow_policy()

@@ -98,7 +98,7 @@ class PushDelivery(DeliveryService):
         decision.targets = [target] * len(decision.messages)
         if not decision.messages:
             self._request_ack_for_burst()
-            self._beat(target)
+            self._send_heartbeat_if_idle(target)
         if self._more:
             self._sent += len(decision.messages)
             self._sent_bytes += size
@@ -143,7 +143,7 @@ class PushDelivery(DeliveryService):
                 self._send_flow_request()
                 self._last_sent = self._engine.now
 
-    def _beat(self, target: Subject) -> None:
+    def _send_heartbeat_if_idle(self, target: Subject) -> None:
         """Send an idle heartbeat if nothing has been sent for one heartbeat interval (CON-PSH-003)."""
         interval = self._consumer.config.idle_heartbeat
         if not interval or self._engine.now - self._last_sent < interval:
@@ -191,7 +191,7 @@ class PushDelivery(DeliveryService):
     def give_back(self, decision: Decision, position: int) -> None:
         """Do nothing, because a push consumer has no pull request whose batch count must be restored."""
 
-    def confirmed(self, subject: Subject) -> bool:
+    def handle_flow_control_reply(self, subject: Subject) -> bool:
         """Handle a flow control response, and return whether it matches the outstanding request."""
         return self._flow_control is not None and self._flow_control.confirmed(subject)
 

@@ -90,7 +90,7 @@ def to_v1_subject(subject: Subject) -> Subject:
     return b".".join([*tokens[:2], *tokens[4:_TOKENS_V2_MIN]])
 
 
-def is_whole(subject: Subject) -> bool:
+def has_all_ack_tokens(subject: Subject) -> bool:
     """Return whether an ack subject in the v1 format has the right number of tokens.
 
     If an ack subject has the wrong number of tokens, the server behaves as if the subject had no subscriber.
@@ -122,7 +122,7 @@ def parse_ack_subject(reply: Subject) -> Delivered | None:
     """Parse the reply subject of a delivered message, or return None if it is not a valid ack subject."""
     if not reply.startswith(_PREFIX):
         return None
-    tokens = (reply if is_whole(reply) else to_v1_subject(reply)).split(b".")
+    tokens = (reply if has_all_ack_tokens(reply) else to_v1_subject(reply)).split(b".")
     if len(tokens) != _TOKENS:
         return None
     seq, consumer_seq, ts, pending = tokens[_NUMBERS_AT + 1 :]

@@ -167,7 +167,7 @@ class AtomicBatches:
 
     def _abandon_batch(self, batch_id: bytes, reason: str) -> None:
         self._drop_batch(batch_id)
-        self._advisories.batch_abandoned(batch_id.decode(errors="replace"), reason)
+        self._advisories.publish_batch_abandoned(batch_id.decode(errors="replace"), reason)
 
     def _set_timer(self) -> None:
         """Set the timer to the earliest idle deadline of any open batch (STR-BAT-011)."""

@@ -89,7 +89,7 @@ class GroupRestore(RestoreTarget):
         text, reply = answers.stream_restore(self._upload.subject), self._upload.reply
         if reply:
             self._engine.router.post(self._account, reply, b"", 0, text)
-        self._engine.audit.answered(self._account, reply, text)
+        self._engine.audit.publish_advisory(self._account, reply, text)
         self._group.advisories.restore_create(self._upload.client)
 
     def stop(self) -> None:

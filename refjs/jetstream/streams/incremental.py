@@ -33,7 +33,7 @@ from refjs.jetstream.consumers.acks import Answer
 from refjs.jetstream.streams.group_restore import RestoringGroup
 from refjs.replica.entries import DeleteConsumer, GroupEntry, ReleaseForConsumer, RemoveUnneeded
 from refjs.replica.outcomes import GroupOutcome
-from refjs.replica.retention import is_change_to_interest, unneeded
+from refjs.replica.retention import find_unneeded_messages, is_change_to_interest
 from refjs.replica.start_position import start_seq
 from refjs.stream.entries import Purge, PurgeRange, Removed, TrimPerSubject, TrimRange
 from refjs.stream.incremental import count_step, end_of_step
@@ -203,7 +203,7 @@ def delete_consumer(stream: SweptStream, name: str, answer: Answer) -> None:
 
     is_shared = replica.stream.config.retention is Retention.INTEREST and len(replica.consumers) > 1
     may_be_large = stream.engine.incremental and is_shared and len(replica.stream.store) > FEW
-    if may_be_large and len(unneeded(replica.stream, replica.without(name), FEW)) > FEW:
+    if may_be_large and len(find_unneeded_messages(replica.stream, replica.without(name), FEW)) > FEW:
         Sweep(stream, make, lambda: len(replica.stream.store), finish).step(stream.engine.now)
     else:
         finish(0)
@@ -267,7 +267,10 @@ def _remove_unneeded_backlog(stream: SweptStream, config: StreamConfig, finish: 
     """Before a change to interest retention, incrementally remove a large backlog that no consumer needs."""
     replica, store = stream.replica, stream.replica.stream.store
     changes = is_change_to_interest(replica.stream.config.retention, config.retention)
-    if changes and len(unneeded(replica.stream, replica.interested, FEW, unwanted=not replica.consumers)) > FEW:
+    if (
+        changes
+        and len(find_unneeded_messages(replica.stream, replica.interested, FEW, unwanted=not replica.consumers)) > FEW
+    ):
         Sweep(stream, RemoveUnneeded, lambda: len(store), lambda _count: finish()).step(stream.engine.now)
     else:
         finish()

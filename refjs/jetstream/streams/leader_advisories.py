@@ -34,7 +34,7 @@ def publish_metadata_leader(engine: Engine, leader: str, replicas: list[PeerInfo
     members.raw("replicas", replicas_json(replicas))
     members.optional_text("cluster", engine.options.cluster_name)
     members.optional_text("domain", engine.options.domain)
-    engine.router.post(system, subject, b"", 0, members.done().encode())
+    engine.router.post(system, subject, b"", 0, members.to_json().encode())
 
 
 def publish_server_removed(engine: Engine, server: str, server_id: str) -> None:
@@ -47,7 +47,7 @@ def publish_server_removed(engine: Engine, server: str, server_id: str) -> None:
     members.text("server_id", server_id)
     members.optional_text("cluster", engine.options.cluster_name)
     members.optional_text("domain", engine.options.domain)
-    engine.router.post(system, subject, b"", 0, members.done().encode())
+    engine.router.post(system, subject, b"", 0, members.to_json().encode())
 
 
 def publish_meta_rescue(engine: Engine, before: int, quorum: int) -> None:
@@ -62,7 +62,7 @@ def publish_meta_rescue(engine: Engine, before: int, quorum: int) -> None:
     members.number("new_quorum", quorum)
     members.optional_text("cluster", options.cluster_name)
     members.optional_text("domain", options.domain)
-    engine.router.post(system, subject, b"", 0, members.done().encode())
+    engine.router.post(system, subject, b"", 0, members.to_json().encode())
 
 
 @final
@@ -126,4 +126,4 @@ class LeaderAdvisories:
             members.optional_text("leader", leader)
             members.raw("replicas", replicas_json(replicas))
             members.optional_text("domain", engine.options.domain)
-            engine.router.post(listener, subject, b"", 0, members.done().encode())
+            engine.router.post(listener, subject, b"", 0, members.to_json().encode())

@@ -46,7 +46,7 @@ class PendingAnswers:
             lambda: self._send_create_response(reply, did_create=self._engine.cluster_view.is_standalone)
         )
 
-    def updated(self, reply: Subject, kind: str) -> None:
+    def queue_update_response(self, reply: Subject, kind: str) -> None:
         """Queue the "modify" advisory and a response of type ``kind`` to the request that updated the stream."""
 
         def say() -> None:
@@ -71,4 +71,4 @@ class PendingAnswers:
     def _send_response(self, reply: Subject, text: bytes) -> None:
         if reply:
             self._engine.router.post(self._account, reply, b"", 0, text)
-        self._engine.audit.answered(self._account, reply, text)
+        self._engine.audit.publish_advisory(self._account, reply, text)

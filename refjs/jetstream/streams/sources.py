@@ -74,7 +74,7 @@ class SourcingGroup(StreamGroup):
     """The additional operations that a mirror or source needs from the stream that it copies messages into."""
 
     @abstractmethod
-    def stored_as(self, subject: Subject) -> Subject:
+    def transformed_subject(self, subject: Subject) -> Subject:
         """Return the subject under which a message is stored, after applying the stream's subject transform."""
 
     @abstractmethod
@@ -112,7 +112,7 @@ class SourceReader(Worker):
         self._name = f"JS_{self._kind}_{hashed}"
         self._level = max(_highest_level_index(engine.profile), 1 if key == MIRROR else 0)
         self._timer = Timer(self._on_timeout)
-        self._answering = Timer(self._confirm)
+        self._answering = Timer(self._reply_to_flow_control)
         self._phase = _Phase.NOTHING
         self._subscriptions: list[Subscription] = []
         self._unheard: Subject = b""
@@ -162,7 +162,7 @@ class SourceReader(Worker):
         self._engine.timers.set(self._answering, None)
         self._in_flight.clear()
         if for_good and self._made and self.source.consumer is None:
-            self._request(f"CONSUMER.DELETE.{self.source.name}.{self._made}", b"", b"", b"")
+            self._send_api_request(f"CONSUMER.DELETE.{self.source.name}.{self._made}", b"", b"", b"")
         self._made = ""
 
     def info(self) -> SourceInfo:
@@ -221,11 +221,11 @@ class SourceReader(Worker):
             case _Phase.ANSWER:
                 self._retry_with_backoff(self._error)
             case _Phase.MESSAGES:
-                self._watch()
+                self._check_origin_activity()
             case _Phase.NOTHING:
                 pass
 
-    def _watch(self) -> None:
+    def _check_origin_activity(self) -> None:
         """Request a new consumer if no message or heartbeat has arrived from the origin for too long."""
         heard = self._engine.now if self._heard is None else self._heard
         left = heard + _SILENCE_MAX - self._engine.now
@@ -257,7 +257,7 @@ class SourceReader(Worker):
             pairs.append((IDENTITY, position.identity if position is not None and not self._is_new_origin else b""))
         block = headers.build(b"", pairs) if pairs else b""
         if self.source.consumer is not None:
-            self._request(f"CONSUMER.RESET.{self.source.name}.{self.source.consumer.name}", inbox, block, b"")
+            self._send_api_request(f"CONSUMER.RESET.{self.source.name}.{self.source.consumer.name}", inbox, block, b"")
         else:
             request = self._copy_request(deliver)
             request.knows_sourcing = level != b""
@@ -265,7 +265,7 @@ class SourceReader(Worker):
             # the start position of an existing consumer.
             if not request.knows_sourcing:
                 request.name += f"-{self._engine.rng.token(_TOKEN).decode()}"
-            self._request(request.subject(), inbox, block, request.body())
+            self._send_api_request(request.subject(), inbox, block, request.body())
         is_first = self._heard is None and not self._failures and self.source.external is None
         may_be_electing = is_first and not self._engine.cluster_view.is_standalone
         self._wait_in_phase(_Phase.ANSWER, _FIRST_ANSWER_MAX if may_be_electing else _ANSWER_MAX)
@@ -287,7 +287,7 @@ class SourceReader(Worker):
         prefix = external.deliver.encode() if external is not None and external.deliver else b"$JS"
         return b"%b.%b.%b" % (prefix, self._kind[:1].encode(), self._engine.rng.token(_TOKEN))
 
-    def _request(self, tokens: str, reply: Subject, block: bytes, body: bytes) -> None:
+    def _send_api_request(self, tokens: str, reply: Subject, block: bytes, body: bytes) -> None:
         """Send a request to the JetStream API that serves the origin stream."""
         external = self.source.external
         prefix = external.api if external is not None and external.api else "$JS.API"
@@ -304,11 +304,13 @@ class SourceReader(Worker):
             return True
         answer = decode_copy_response(message.payload())
         if answer.error is not None:
-            self._refused(answer.error)
+            self._handle_api_error(answer.error)
             return True
         if self.source.consumer is not None and not answer.flow_control:
             mirrors = self.key == MIRROR
-            self._refused(table.MIRROR_CONSUMER_REQUIRES_ACK_FC if mirrors else table.SOURCE_CONSUMER_REQUIRES_ACK_FC)
+            self._handle_api_error(
+                table.MIRROR_CONSUMER_REQUIRES_ACK_FC if mirrors else table.SOURCE_CONSUMER_REQUIRES_ACK_FC
+            )
             return True
         self._made = answer.name
         if self._engine.profile.sources_report_origin:
@@ -316,10 +318,10 @@ class SourceReader(Worker):
         self._start_copying(answer)
         return True
 
-    def _refused(self, error: ApiError) -> None:
+    def _handle_api_error(self, error: ApiError) -> None:
         """Handle an error response from the origin stream by starting over, lowering the API level, or retrying."""
         if error.is_kind(table.CONSUMER_STREAM_IDENTITY_MISMATCH) and not self._is_new_origin:
-            text = f'JetStream source stream "{self.source.name}" for stream {self._label()} was recreated'
+            text = f'JetStream source stream "{self.source.name}" for stream {self._log_label()} was recreated'
             self._engine.log(Level.WARN, text)
             self._is_new_origin, self._identity = True, b""
             self._restart_after()
@@ -327,11 +329,13 @@ class SourceReader(Worker):
             self._level += 1
             self._restart_after()
         else:
-            text = f"JetStream cannot copy {self.source.name} into stream {self._label()}: {error.text} ({error.code})"
+            text = (
+                f"JetStream cannot copy {self.source.name} into stream {self._log_label()}: {error.text} ({error.code})"
+            )
             self._engine.log_rate_limited(Level.WARN, text)
             self._retry_with_backoff(error)
 
-    def _label(self) -> str:
+    def _log_label(self) -> str:
         return f"'{self._account.name} > {self._group.name}'"
 
     def _start_copying(self, answer: CopyAnswer) -> None:
@@ -376,14 +380,14 @@ class SourceReader(Worker):
         if self.key == MIRROR:
             if seq > LAST_COPIED:
                 self._close_subscriptions()
-                self._refused(table.STREAM_STORE_FAILED.filled(COPIED_TOO_FAR))
+                self._handle_api_error(table.STREAM_STORE_FAILED.filled(COPIED_TOO_FAR))
                 return
             header_size, body = without_origin_headers(header_size, body)
         else:
             ts = self._group.timestamp()
             reports_origin = subject if self._engine.profile.source_reports_subject else b""
             header_size, body = with_source_header(self.key, seq, reports_origin, self._identity, header_size, body)
-        message = Publish(self._group.stored_as(self._transform_subject(subject)), header_size, body, ts)
+        message = Publish(self._group.transformed_subject(self._transform_subject(subject)), header_size, body, ts)
         stream = self._group.replica.stream
         if stream.config.subject_delete_marker_ttl:
             message = stream.raise_ttl(message, parse_ttl(headers.get(body[:header_size], b"Nats-TTL")))
@@ -394,7 +398,7 @@ class SourceReader(Worker):
         self._in_flight.append(seq)
         entry = Copied(self.key, previous, seq, self._identity, message)
         entry.remembers_id = self.key == MIRROR and self._group.can_remember_mirrored_ids()
-        self._group.propose(entry, self._applied)
+        self._group.propose(entry, self._on_proposal_applied)
 
     def _transform_subject(self, subject: Subject) -> Subject:
         for transform in self._transforms:
@@ -405,13 +409,13 @@ class SourceReader(Worker):
 
     def _pause_copying(self, message: Publish, refused: ApiError) -> None:
         """Pause copying until the destination stream can store ``message`` (STR-SRC-010)."""
-        text = f"Stream {self._label()} cannot store what it copies from {self.source.name}: {refused.text}"
+        text = f"Stream {self._log_label()} cannot store what it copies from {self.source.name}: {refused.text}"
         self._engine.log_rate_limited(Level.WARN, text)
         self._held = message
         self._held_until = self._engine.now + _SILENCE_MAX
         self._restart_after(_RETRY_FIRST)
 
-    def _applied(self, outcome: GroupOutcome) -> None:
+    def _on_proposal_applied(self, outcome: GroupOutcome) -> None:
         """Handle the result of the oldest in-flight proposal, unless this reader has been stopped."""
         if not self._in_flight:
             return
@@ -434,7 +438,7 @@ class SourceReader(Worker):
         if not reply:  # A reply that waits for messages to be stored has not been lost.
             self._stalls = self._stalls + 1 if flow and not self._in_flight else 0
         if self._stalls == _STALLS_MAX:
-            text = f"JetStream stream {self._label()}: flow control replies do not reach {self.source.name}"
+            text = f"JetStream stream {self._log_label()}: flow control replies do not reach {self.source.name}"
             self._engine.log(Level.WARN, f"{text}; check that the account imports $JS.FC.>")
         if flow:
             self._flow = flow
@@ -449,7 +453,7 @@ class SourceReader(Worker):
         if self._flow and not self._in_flight:
             self._engine.timers.set(self._answering, self._engine.now)
 
-    def _confirm(self, _: Nanos) -> None:
+    def _reply_to_flow_control(self, _: Nanos) -> None:
         """Send a flow control reply, which acknowledges the copied messages to the origin stream (CON-PSH-007)."""
         flow, self._flow = self._flow, b""
         if not flow or self._in_flight:
@@ -508,7 +512,7 @@ class Sources:
             return []
         return direct_get_subscriptions(mirror.name, receive_where_current)
 
-    def show(self, info: StreamInfo) -> None:
+    def add_status_to_info(self, info: StreamInfo) -> None:
         """Add the status of the mirror or sources to a stream info.
 
         A follower does not copy messages from origin streams, so a follower reports default values for each mirror or

@@ -112,7 +112,7 @@ class StreamHost(SweptStream):
         self.leading = False
         self.restoring: GroupRestore | None = None
         """The restore that this replica is running as leader, or None if no restore is in progress."""
-        self._scheduler = Scheduler(engine, self.propose, self.timestamp, self.stored_as, self.lose)
+        self._scheduler = Scheduler(engine, self.propose, self.timestamp, self.transformed_subject, self.lose)
         self._expiry = ExpiryTimer(self)
         self._background = BackgroundWork(self)
         self._subscriptions: list[Subscription] = []
@@ -183,7 +183,7 @@ class StreamHost(SweptStream):
         keeps = is_interest and self._all_understand(Capability.STORE_FORMAT_7)
         for name in forgotten:
             self.propose(DeleteConsumer(name, keeps_messages=keeps))
-        self._listen()
+        self._subscribe_to_subjects()
         for consumer in self.replica.consumers.values():
             self._serve_consumer(consumer)
         self._scheduler.start_serving(self.replica.stream)
@@ -235,14 +235,14 @@ class StreamHost(SweptStream):
             self.advisories.stream_action("delete")
         self.consumers = {}
         self._sources.stop(for_good=True)
-        self.leave()
+        self.remove_local_replica()
 
-    def leave(self) -> None:
+    def remove_local_replica(self) -> None:
         """Stop serving the stream and remove the local replica, for example after the stream has moved."""
         self.stop_serving()
         self.discard()
 
-    def _listen(self) -> None:
+    def _subscribe_to_subjects(self) -> None:
         """Subscribe to the stream's configured subjects and direct get subjects."""
         config = self._listening_to = self.replica.stream.config
         self._mapping = make_subject_mapping(self.engine, self.account, config)
@@ -266,7 +266,7 @@ class StreamHost(SweptStream):
         """Handle a new assignment, which results from a stream update or a repeated create request (STR-CRT-003)."""
         self.assignment = assignment
         if kind:
-            self._pending_answers.updated(reply, kind)
+            self._pending_answers.queue_update_response(reply, kind)
         else:
             self._pending_answers.already_existed(reply)
         if self.leading and self.restoring is None:
@@ -301,7 +301,7 @@ class StreamHost(SweptStream):
                 router.propose_deferred()
             self._receive_unbatched(message, is_due=is_due)
         else:
-            subject = self.stored_as(message.subject)
+            subject = self.transformed_subject(message.subject)
             self._buffer.add(Publish(subject, 0, message.body, self.timestamp()), reply)
         return True
 
@@ -333,7 +333,7 @@ class StreamHost(SweptStream):
                 self._scheduler.without_unknown_zone(block), is_traced=self.engine.router.trace is not None
             )
             published = published if kept == block else published.with_headers(kept)
-        subject, reply = self.stored_as(published.subject), published.reply
+        subject, reply = self.transformed_subject(published.subject), published.reply
         trace = self.engine.router.trace
         if trace is not None and trace.only:
             trace.stored(self.name, subject, interest=self.replica.is_wanted(subject))
@@ -348,11 +348,11 @@ class StreamHost(SweptStream):
         if is_fast and (refused is None or self._can_report_in_batch(refused)):
             self.fast_batches.receive(config, message, reply, control, refused)
         elif refused is not None:
-            self._refuse(reply, refused)
+            self._refuse_publish(reply, refused)
         elif is_atomic and self.engine.profile.atomic_batches:
             self._batches.receive(config, message, b"" if config.no_ack else reply)
         elif needs_care and (refused := check_without_interest(self.replica, message)) is not None:
-            self._refuse(reply, refused)
+            self._refuse_publish(reply, refused)
         else:
             self._propose_messages(message, [reply])
 
@@ -364,9 +364,9 @@ class StreamHost(SweptStream):
         is_of_account = error.is_kind(table.ACCOUNT_RESOURCES_EXCEEDED)
         return is_of_account and self.engine.profile.fast_batch_reports_quota and not self._answers
 
-    def _refuse(self, reply: Subject, error: ApiError) -> None:
+    def _refuse_publish(self, reply: Subject, error: ApiError) -> None:
         if reply and not self.replica.stream.config.no_ack:
-            self._acks.refuse(reply, error)
+            self._acks.send_error(reply, error)
 
     def _check_storage_limits(self, messages: list[Publish], *, is_atomic: bool = False) -> ApiError | None:
         """Return an error if storing the messages would exceed the account's or the server's storage limit."""
@@ -381,7 +381,7 @@ class StreamHost(SweptStream):
             return check_server_storage(self.engine, self.quota, config.storage, size)
         return check_storage_quota(self.engine, self.account, self.quota, config, size)
 
-    def stored_as(self, subject: Subject) -> Subject:
+    def transformed_subject(self, subject: Subject) -> Subject:
         return subject if self._mapping is None else self._mapping.stored_as(subject)
 
     def check_can_store(self, message: Publish) -> ApiError | None:
@@ -390,7 +390,7 @@ class StreamHost(SweptStream):
             self.replica.stream,
         )
         over = due and self._check_storage_limits([message])
-        return over or copying.refusal(stream, message, mirrored=stream.config.mirror is not None)
+        return over or copying.check_can_store_copy(stream, message, mirrored=stream.config.mirror is not None)
 
     def can_remember_mirrored_ids(self) -> bool:
         return self.replica.stream.config.duplicate_window > 0 and self._all_understand(Capability.STORE_FORMAT_8)
@@ -435,7 +435,7 @@ class StreamHost(SweptStream):
             # The replica gets an updated configuration only through a leader, so the metadata may have a newer one.
             config = decode_stream_config(self.assignment.config)
         info = StreamInfo(config, self.replica.stream.created, state, self.engine.now, cluster=self.cluster_info())
-        self._sources.show(info)
+        self._sources.add_status_to_info(info)
         return info
 
     def cluster_info(self) -> GroupInfo | None:
@@ -470,7 +470,7 @@ class StreamHost(SweptStream):
                 if self.log.has_journal:
                     self.log.record_applied(index, before, self.replica.stream.store.last_seq)
                 if self.leading:
-                    self._applied(index, entry, outcome)
+                    self._on_entry_applied(index, entry, outcome)
                 else:
                     self.replica.terminated.clear()  # Only the leader publishes advisories for terminated deliveries.
                     self._acks.resolve(index, outcome, is_counter=self.replica.stream.config.allow_msg_counter)
@@ -493,7 +493,7 @@ class StreamHost(SweptStream):
         """
         self.replica.check_invariants()
         assert self.leading or not (
-            self._expiry.is_proposed or self._answers or self.pending_changes.busy() or self.consumers
+            self._expiry.is_proposed or self._answers or self.pending_changes.has_pending_change() or self.consumers
         )
 
     def is_counting_pending(self) -> bool:
@@ -513,7 +513,7 @@ class StreamHost(SweptStream):
         elif entry.revision >= self.assignment.revision:
             self._pending_answers.flush(leading=self.leading)
 
-    def _applied(self, index: int, entry: GroupEntry, outcome: GroupOutcome) -> None:
+    def _on_entry_applied(self, index: int, entry: GroupEntry, outcome: GroupOutcome) -> None:
         if isinstance(entry, Publish):
             self._on_outcomes(index, [outcome])
         elif isinstance(entry, Publishes):
@@ -546,7 +546,7 @@ class StreamHost(SweptStream):
                 assert isinstance(outcome, ConsumerMade)
                 self._consumer_created(outcome.consumer)
             case DeleteConsumer():
-                self._consumer_deleted(entry.name)
+                self._on_consumer_deleted(entry.name)
             case ReleaseForConsumer():
                 pass
             case Expire():
@@ -580,7 +580,7 @@ class StreamHost(SweptStream):
             self.advisories.consumer_action(consumer.name, "create")
         self._serve_consumer(consumer)
 
-    def _consumer_deleted(self, name: str) -> None:
+    def _on_consumer_deleted(self, name: str) -> None:
         gone = self.consumers.pop(name, None)
         if gone is not None:
             gone.stop_serving("Consumer Deleted")
@@ -588,7 +588,7 @@ class StreamHost(SweptStream):
 
     def _on_outcomes(self, index: int, outcomes: Sequence[GroupOutcome]) -> None:
         """Send the publish acks for a log entry, and pass each stored message to ``_on_message_stored``."""
-        publishers = self._acks.take(index)
+        publishers = self._acks.pop_reply_subjects(index)
         is_counter = self.replica.stream.config.allow_msg_counter
         for number, outcome in enumerate(outcomes):
             if publishers and publishers[number]:
@@ -631,7 +631,7 @@ class StreamHost(SweptStream):
         if isinstance(decided, PublishBatch):
             self.propose(decided, partial(self._acks.reply_to_batch_commit, reply, batch_id) if reply else None)
         elif reply:
-            self._acks.refuse(reply, decided)
+            self._acks.send_error(reply, decided)
 
     def _all_understand(self, capability: Capability) -> bool:
         return self.engine.cluster_view.all_understand(capability, self.assignment.group)
@@ -650,7 +650,7 @@ class StreamHost(SweptStream):
         if isinstance(entry, Configure | Adopt):
             self._expiry.note_expiry_check()
         if self.replica.stream.config != self._listening_to:
-            self._listen()
+            self._subscribe_to_subjects()
             self._sources.follow(self._listening_to)
             if not self._listening_to.allow_atomic:
                 self._batches.close()
@@ -726,7 +726,7 @@ class PubAcks:
         """Discard all pending publish acks, because another server is now the leader."""
         self._awaited.clear()
 
-    def take(self, index: int) -> list[Subject] | None:
+    def pop_reply_subjects(self, index: int) -> list[Subject] | None:
         """Remove and return the reply subjects for the log entry at ``index``, or return None if there are none."""
         publishers = self._awaited.get(index)
         if publishers is not None:
@@ -738,7 +738,7 @@ class PubAcks:
         if not self._awaited:
             return
         outcomes = outcome.outcomes if isinstance(outcome, PublishOutcomes) else [outcome]
-        for reply, each in zip(self.take(index) or (), outcomes, strict=False):
+        for reply, each in zip(self.pop_reply_subjects(index) or (), outcomes, strict=False):
             if reply:
                 self.send(reply, each, is_counter=is_counter)
 
@@ -749,20 +749,20 @@ class PubAcks:
             total = b',"val":"%b"' % (counter.value_from_message(message) or b"") if is_counter else b""
             self.post(reply, b"%b%d%b}" % (self._prefix, message.seq, total))
         elif isinstance(outcome, Refused):
-            self.refuse(reply, outcome.error)
+            self.send_error(reply, outcome.error)
         elif isinstance(outcome, Duplicate):
             self.post(reply, b'%b%d,"duplicate": true}' % (self._prefix, outcome.seq))
         elif isinstance(outcome, Skipped):
             self.post(reply, b"%b%d}" % (self._prefix, outcome.seq))
 
-    def refuse(self, reply: Subject, error: ApiError) -> None:
+    def send_error(self, reply: Subject, error: ApiError) -> None:
         """Send a publisher the error that explains why its message was not stored."""
         self.post(reply, answers.pub_ack_error(self._name, error))
 
     def reply_to_batch_commit(self, reply: Subject, batch_id: bytes, outcome: GroupOutcome) -> None:
         """Reply to the publisher that committed an atomic batch (STR-BAT-003)."""
         if isinstance(outcome, Refused):
-            self.refuse(reply, outcome.error)
+            self.send_error(reply, outcome.error)
         elif isinstance(outcome, BatchStored):
             self.acknowledge_batch(reply, batch_id, outcome.last_seq, outcome.count)
 

@@ -21,7 +21,7 @@ def has_identity_header(block: bytes) -> bool:
     return headers.has(block, _HEADER)
 
 
-def block(assignment: AssignStream) -> bytes:
+def identity_header_block(assignment: AssignStream) -> bytes:
     """Build a header block that contains the stream's identity."""
     return headers.build(b"", [(_HEADER, identity_of(assignment))])
 

@@ -13,7 +13,7 @@ from refjs.server.layers import tls
 from refjs.server.options import ClusterConfig, NotServed, ServerOptions, TlsConfig
 from refjs.server.ports import ANY_HOST, DEFAULT_ROUTE_PORT, RANDOM_PORT
 from refjs.server.settings import top, unsupported
-from refjs.server.settings.urls import read_url, redacted
+from refjs.server.settings.urls import read_url, redact_url
 from refjs.types.quoting import go_quote
 
 _NO_CERTIFICATE: Final = "TLS Server certificate must be present and valid"
@@ -110,19 +110,19 @@ def _apply_listen_url(config: ClusterConfig, url: str) -> ClusterConfig:
     """Return ``config`` with the listen address and the credentials taken from ``url``."""
     if "://" not in url:
         why = "missing protocol scheme" if url.startswith(":") else "first path segment in URL cannot contain colon"
-        raise ConfigError(f"parse {go_quote(redacted(url).replace(f':{RANDOM_PORT}', ':0'))}: {why}")
+        raise ConfigError(f"parse {go_quote(redact_url(url).replace(f':{RANDOM_PORT}', ':0'))}: {why}")
     # An unescaped ``/``, ``?`` or ``#`` in a password ends the host part of the URL early. Reject the URL here, so that
     # an "invalid port" error cannot reveal part of the password.
     if re.search("[/?#].*@", url.partition("://")[2]):
-        raise ConfigError(f"parse {go_quote(redacted(url))}: invalid URL")
+        raise ConfigError(f"parse {go_quote(redact_url(url))}: invalid URL")
     host, _, port = re.split("[/?#]", url.partition("://")[2], maxsplit=1)[0].rpartition("@")[2].rpartition(":")
     if not port or not host:
         raise ConfigError(f"address {port}: missing port in address" if port else "missing port in address")
     if port != str(RANDOM_PORT) and re.fullmatch("[0-9]+", port) is None:
-        raise ConfigError(f"parse {go_quote(redacted(url))}: invalid port {go_quote(':' + port)} after host")
+        raise ConfigError(f"parse {go_quote(redact_url(url))}: invalid port {go_quote(':' + port)} after host")
     parsed = read_url(url.replace(f":{RANDOM_PORT}", ":0"))
     if parsed is None:
-        raise ConfigError(f"parse {go_quote(redacted(url))}: invalid URL")
+        raise ConfigError(f"parse {go_quote(redact_url(url))}: invalid URL")
     return replace(
         config,
         host=parsed.host or ANY_HOST,

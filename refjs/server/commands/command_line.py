@@ -72,7 +72,7 @@ class Refuse(NamedTuple):
 Verdict: TypeAlias = Run | ShowUsage | ShowTlsHelp | ShowVersion | SendSignal | Approve | Refuse
 
 
-def parse(arguments: list[str], prepare: Prepare = lambda _: None) -> Verdict:
+def parse_command_line(arguments: list[str], prepare: Prepare = lambda _: None) -> Verdict:
     """Return the action that the command line requests. Invalid arguments never raise an exception.
 
     If the action is to start a server, ``prepare`` is called before the settings are checked. It returns the parsed

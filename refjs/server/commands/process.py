@@ -20,7 +20,7 @@ from refjs.server.commands.command_line import (
     ShowTlsHelp,
     ShowUsage,
     ShowVersion,
-    parse,
+    parse_command_line,
 )
 from refjs.server.commands.early_ports import EarlyPorts
 
@@ -41,7 +41,7 @@ def main(arguments: list[str], testing: Callable[[ServerOptions, Values], int]) 
     ``testing`` runs the server if the flag ``--testing`` is given.
     """
     early = EarlyPorts()
-    verdict = parse(arguments, early.open)
+    verdict = parse_command_line(arguments, early.open)
     match verdict:
         case Run():
             if verdict.options.config_warnings:

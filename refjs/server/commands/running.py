@@ -225,7 +225,7 @@ class _Signals:
             self._retiring = self._loop.create_task(self._enter_lame_duck_mode())
 
     async def _enter_lame_duck_mode(self) -> None:
-        await self._server.retire()
+        await self._server.enter_lame_duck_mode()
         self._set_exit_code(CLEAN)
 
     def _terminate(self) -> None:

@@ -11,7 +11,15 @@ import re
 from enum import Enum, unique
 from typing import Final, final
 
-from refjs.server.conf.scalars import EndError, FaultError, block, check_unterminated, number, quoted, read_string_value
+from refjs.server.conf.scalars import (
+    EndError,
+    FaultError,
+    check_unterminated,
+    number,
+    quoted,
+    read_block_string,
+    read_string_value,
+)
 from refjs.server.conf.tokens import BLANKS, END, NEWLINES, SPACES, Kind, Text, Token, shown
 
 _SEPARATORS: Final = ":="
@@ -123,7 +131,7 @@ class _Lexer:
     def _handle_eof(self) -> None:
         if self._stack[-1] is _In.MAP:
             raise FaultError("Unexpected EOF processing map.")
-        if not self._text.ended:
+        if not self._text.is_at_end:
             raise FaultError("Unexpected EOF.")
         self._emit_token(Kind.END)
 
@@ -174,8 +182,8 @@ class _Lexer:
 
     def _read_bare_key(self) -> None:
         text = self._text
-        text.take(_PLAIN_KEY)
-        if text.taken().lower() == "include" and not text.ended and text.peek() in SPACES:
+        text.consume_match(_PLAIN_KEY)
+        if text.taken().lower() == "include" and not text.is_at_end and text.peek() in SPACES:
             self._read_include()
             return
         if text.peek() == END and self._stack[-1] is _In.MAP:
@@ -236,7 +244,7 @@ class _Lexer:
         if first == "'":
             self._tokens.append(quoted(text))
         elif first == "(":
-            self._tokens.append(block(text))
+            self._tokens.append(read_block_string(text))
         elif first == "," and self._stack[-1] is _In.MAP:
             raise FaultError('Unexpected map value terminator ",".')
         elif first == ".":

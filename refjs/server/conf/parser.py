@@ -103,14 +103,14 @@ class _Parser:
                 raise ConfigError(f"Parse error on line {token.line}: '{token.text}'")
             if token.kind is Kind.END and open_key:
                 raise ConfigError(f"config is invalid ({self._token_location(token)})")
-            self._take(token)
+            self._handle_token(token)
             open_key = token.kind is Kind.KEY and token.text != "}"
         return self._top
 
     def _token_location(self, token: Token) -> Location:
         return Location(self._path, token.line, token.column)
 
-    def _take(self, token: Token) -> None:
+    def _handle_token(self, token: Token) -> None:
         match token.kind:
             case Kind.KEY:
                 self._keys.append(token)
@@ -121,15 +121,15 @@ class _Parser:
             case Kind.ARRAY_START:
                 self._inside.append([])
             case Kind.MAP_END | Kind.ARRAY_END:
-                self._put(self._inside.pop(), token)
+                self._add_value(self._inside.pop(), token)
             case Kind.VARIABLE:
-                self._put(self._resolve_variable(token), token)
+                self._add_value(self._resolve_variable(token), token)
             case Kind.END | Kind.FAULT:
                 pass
             case _:
-                self._put(_parse_scalar(token), token)
+                self._add_value(_parse_scalar(token), token)
 
-    def _put(self, content: Content, token: Token) -> None:
+    def _add_value(self, content: Content, token: Token) -> None:
         inside = self._inside[-1]
         if isinstance(inside, list):
             inside.append(Value(content, self._token_location(token)))

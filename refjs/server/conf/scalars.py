@@ -46,7 +46,7 @@ def check_unterminated(text: Text, since: int, escaped: int = 0) -> None:
     ``since`` is the position just after the opening quote or the last escape sequence.
     """
     if text.peek() == END:
-        if text.ended and text.position == since:
+        if text.is_at_end and text.position == since:
             raise EndError(escaped)
         raise FaultError("Unexpected EOF.")
 
@@ -64,7 +64,7 @@ def quoted(text: Text) -> Token:
     return token
 
 
-def block(text: Text) -> Token:
+def read_block_string(text: Text) -> Token:
     """Read a block string in parentheses. The closing parenthesis must be on a line of its own."""
     text.next()
     text.begin()
@@ -91,7 +91,7 @@ def _read_rest_of_string(text: Text, *, in_quotes: bool) -> Token:
     escaped = 0
     plain = _PLAIN_IN_QUOTES if in_quotes else _PLAIN
     while True:
-        parts.append(text.take(plain))
+        parts.append(text.consume_match(plain))
         character = text.peek()
         if in_quotes:
             if character == '"':

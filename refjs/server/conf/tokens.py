@@ -93,7 +93,7 @@ class Text:
         return self._text.startswith(word, self.position)
 
     @property
-    def ended(self) -> bool:
+    def is_at_end(self) -> bool:
         """Whether the cursor is at the end of the file."""
         return self.position >= len(self._text)
 
@@ -102,7 +102,7 @@ class Text:
         self._start = self.position
         self._start_of_its_line = self._line_start
 
-    def take(self, pattern: re.Pattern[str]) -> str:
+    def consume_match(self, pattern: re.Pattern[str]) -> str:
         """Consume and return the text that ``pattern`` matches at the cursor. The pattern must not match newlines."""
         found = pattern.match(self._text, self.position)
         if found is None:
@@ -117,7 +117,7 @@ class Text:
 
     def skip_line(self) -> None:
         """Skip to the end of the current line without consuming the newline."""
-        self.take(_REST_OF_LINE)
+        self.consume_match(_REST_OF_LINE)
 
     def taken(self) -> str:
         """Return the characters that have been consumed since the start of the current token."""

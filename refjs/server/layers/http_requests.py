@@ -61,7 +61,7 @@ class RequestReader:
         """Whether the client is waiting for ``100 Continue`` before it sends the request body."""
         return self._connection.they_are_waiting_for_100_continue
 
-    def rest(self) -> bytes:
+    def remaining_bytes(self) -> bytes:
         """Return the bytes that were received after the end of the request."""
         return self._connection.trailing_data[0]
 

@@ -61,7 +61,7 @@ class TlsClientLayer(Layer):
         if self.state is not None and self._session is not None:
             with contextlib.suppress(ssl.SSLError):  # Do not wait for the peer's close_notify alert.
                 self._session.unwrap()
-            self._pump()
+            self._write_pending_output()
         self.lower.close()
 
     # -- reading and writing ---------------------------------------------------------------------------------------
@@ -81,22 +81,22 @@ class TlsClientLayer(Layer):
     def write(self, data: bytes) -> None:
         """Write ``data``, encrypting it if a TLS session exists."""
         if self._session is None:
-            self.put(data)
+            self.write_raw(data)
         else:
             self._session.write(data)
-            self._pump()
+            self._write_pending_output()
 
     def _handshake(self, session: ssl.SSLObject, handshake_done: asyncio.Future[None]) -> None:
         try:
             session.do_handshake()
         except ssl.SSLWantReadError:
-            self._pump()
+            self._write_pending_output()
         except ssl.SSLError as error:
-            self._pump()  # Send the TLS alert to the server.
+            self._write_pending_output()  # Send the TLS alert to the server.
             if not handshake_done.done():
                 handshake_done.set_exception(error)
         else:
-            self._pump()
+            self._write_pending_output()
             self.state = describe(session)
             if not handshake_done.done():
                 handshake_done.set_result(None)
@@ -113,13 +113,13 @@ class TlsClientLayer(Layer):
         except ssl.SSLError as error:
             self.failure = failure_text(error)
             ended = True
-        self._pump()
+        self._write_pending_output()
         if parts:
             self._upper.data_received(b"".join(parts))
         if ended:
             self._upper.close("Client Closed")
 
-    def _pump(self) -> None:
+    def _write_pending_output(self) -> None:
         """Write OpenSSL's pending output to the socket."""
         if self._outgoing.pending:
-            self.put(self._outgoing.read())
+            self.write_raw(self._outgoing.read())

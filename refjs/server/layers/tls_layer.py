@@ -90,10 +90,10 @@ class TlsLayer(Layer):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Notify the protocol above this layer that the connection is closed, and fail any unfinished handshake."""
-        self._disarm()
+        self._cancel_timer()
         if self._state is _State.HANDSHAKE:
             ended = "unexpected EOF" if self._begun else "EOF"
-            self._fail(str(exc) if exc is not None else ended, Level.ERROR)
+            self._fail_handshake(str(exc) if exc is not None else ended, Level.ERROR)
         self._state = _State.CLOSED
         self._upper.connection_lost(exc)
 
@@ -102,9 +102,9 @@ class TlsLayer(Layer):
         if self._state is _State.SECURED:
             with contextlib.suppress(ssl.SSLError):  # Do not wait for the peer's close_notify alert.
                 self._session.unwrap()
-            self._pump()
+            self._write_pending_output()
         self._state = _State.CLOSED
-        self._disarm()
+        self._cancel_timer()
         self.lower.close()
 
     # -- reading and writing ---------------------------------------------------------------------------------------
@@ -134,11 +134,11 @@ class TlsLayer(Layer):
             case _State.SECURED:
                 with contextlib.suppress(ssl.SSLError):
                     self._session.write(data)
-                self._pump()
+                self._write_pending_output()
             case _State.HANDSHAKE:
                 self._held.append(data)
             case _State.UNDECIDED | _State.PLAIN:
-                self.put(data)
+                self.write_raw(data)
             case _State.CLOSED:
                 pass
 
@@ -154,16 +154,16 @@ class TlsLayer(Layer):
         except ssl.SSLError as error:
             self._upper.log(Level.DEBUG, f"TLS error: {tls.failure_text(error)}")
             ended = True
-        self._pump()
+        self._write_pending_output()
         if parts:
             self._upper.data_received(b"".join(parts))
         if ended and self._state is _State.SECURED:
             self._upper.close("Client Closed")
 
-    def _pump(self) -> None:
+    def _write_pending_output(self) -> None:
         """Write OpenSSL's pending output to the socket."""
         if self._outgoing.pending:
-            self.put(self._outgoing.read())
+            self.write_raw(self._outgoing.read())
 
     # -- the handshake ------------------------------------------------------------------------------------------
 
@@ -203,39 +203,39 @@ class TlsLayer(Layer):
         try:
             self._session.do_handshake()
         except ssl.SSLWantReadError:
-            self._pump()
+            self._write_pending_output()
         except ssl.SSLError as error:
-            self._pump()  # Send the TLS alert to the client.
-            self._fail(tls.failure_text(error), Level.ERROR)
+            self._write_pending_output()  # Send the TLS alert to the client.
+            self._fail_handshake(tls.failure_text(error), Level.ERROR)
         else:
             self._finish_handshake()
 
     def _refuse_plain(self, data: bytes) -> None:
         if self._http and data.startswith(_HTTP_METHODS):
-            self.put(_HTTP_MISTAKE)
-            self._fail("client sent an HTTP request to an HTTPS server", Level.ERROR)
+            self.write_raw(_HTTP_MISTAKE)
+            self._fail_handshake("client sent an HTTP request to an HTTPS server", Level.ERROR)
         else:
-            self._fail(_NO_HANDSHAKE, Level.DEBUG)
+            self._fail_handshake(_NO_HANDSHAKE, Level.DEBUG)
 
     def _finish_handshake(self) -> None:
-        self._disarm()
+        self._cancel_timer()
         try:
             state = tls.describe(self._session)
         except Exception as error:  # noqa: BLE001 - a bad certificate can raise many exception types
-            self._fail(f"tls: failed to parse certificate: {error}", Level.ERROR)
+            self._fail_handshake(f"tls: failed to parse certificate: {error}", Level.ERROR)
             return
         pins = self._settings.config.pinned_certs
         if pins:
             pin = certificates.key_pin(state.certificates[0]) if state.certificates else ""
             if pin not in pins:
-                self._pump()
+                self._write_pending_output()
                 self._upper.log(Level.DEBUG, f"Failed pinned cert test for key id: {pin}")
-                self._fail("certificate not pinned", Level.ERROR)
+                self._fail_handshake("certificate not pinned", Level.ERROR)
                 return
         self._upper.log(Level.DEBUG, "TLS handshake complete")
         self._upper.log(Level.DEBUG, f"TLS version {state.version}, cipher suite {state.cipher}")
         self._state = _State.SECURED
-        self._pump()
+        self._write_pending_output()
         if self._greeted:
             self._upper.secured(state)
         else:
@@ -248,10 +248,10 @@ class TlsLayer(Layer):
     def _on_handshake_timeout(self) -> None:
         (host, port), (peer, peer_port) = self._address("sockname"), self._address("peername")
         self._upper.log(Level.DEBUG, "TLS handshake timeout")
-        self._fail(f"read tcp {host}:{port}->{peer}:{peer_port}: i/o timeout", Level.DEBUG)
+        self._fail_handshake(f"read tcp {host}:{port}->{peer}:{peer_port}: i/o timeout", Level.DEBUG)
 
-    def _fail(self, text: str, level: Level) -> None:
-        self._disarm()
+    def _fail_handshake(self, text: str, level: Level) -> None:
+        self._cancel_timer()
         self._state = _State.CLOSED
         self._upper.log(level, f"TLS handshake error: {text}")
         self._upper.close(_FAILED)
@@ -263,10 +263,10 @@ class TlsLayer(Layer):
         return host, port
 
     def _set_timer(self, seconds: float, action: Callable[[], None]) -> None:
-        self._disarm()
+        self._cancel_timer()
         self._timer = asyncio.get_running_loop().call_later(seconds, action)
 
-    def _disarm(self) -> None:
+    def _cancel_timer(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None

@@ -121,7 +121,7 @@ class Layer(asyncio.Protocol):
         """Close the connection immediately."""
         self.lower.abort()
 
-    def put(self, data: bytes) -> None:
+    def write_raw(self, data: bytes) -> None:
         """Write ``data`` to the underlying transport without encoding it."""
         self.lower.write(data)
         self._put += len(data)

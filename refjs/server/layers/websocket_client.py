@@ -47,7 +47,7 @@ class WebSocketClientLayer(Layer):
 
     def greet(self, tls: TlsState | None) -> None:
         """Send the WebSocket upgrade request."""
-        self.put(self._socket.send(Request(host=self._host, target=_PATH, extensions=self._extensions)))
+        self.write_raw(self._socket.send(Request(host=self._host, target=_PATH, extensions=self._extensions)))
 
     def secured(self, tls: TlsState) -> None:
         """Do nothing, because a WebSocket client starts TLS itself and need not be notified of the handshake."""
@@ -77,14 +77,14 @@ class WebSocketClientLayer(Layer):
         elif isinstance(event, TextMessage):
             self._upper.data_received(event.data.encode())
         elif isinstance(event, Ping):
-            self.put(self._socket.send(event.response()))
+            self.write_raw(self._socket.send(event.response()))
         elif isinstance(event, CloseConnection | RejectConnection):
             self._upper.close("Client Closed")
 
     def write(self, data: bytes) -> None:
         """Write ``data`` as one WebSocket message."""
         if self._accepted:
-            self.put(self._socket.send(BytesMessage(data)))
+            self.write_raw(self._socket.send(BytesMessage(data)))
 
     def close(self, reason: str = "") -> None:
         """Close the connection after the write buffer is flushed."""
@@ -94,6 +94,6 @@ class WebSocketClientLayer(Layer):
         """Send a close frame if the WebSocket upgrade has completed."""
         if self._accepted:
             try:
-                self.put(self._socket.send(CloseConnection(1000, reason)))
+                self.write_raw(self._socket.send(CloseConnection(1000, reason)))
             except LocalProtocolError:
                 return  # The hub has already sent its own WebSocket close frame.

@@ -110,7 +110,7 @@ class Frames:
             return _protocol_error_reply(error)
         return None
 
-    def frame(self, data: bytes) -> bytes:
+    def encode_message(self, data: bytes) -> bytes:
         """Encode ``data`` as one binary WebSocket message.
 
         If compression was negotiated, all but very small messages are compressed.

@@ -94,7 +94,7 @@ class WebSocketLayer(Layer):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Notify the upper layer that the connection is closed."""
-        self._disarm()
+        self._cancel_timer()
         self._closed = True
         if self._upper is not None:
             self._upper.connection_lost(exc)
@@ -104,12 +104,12 @@ class WebSocketLayer(Layer):
         if self._frames is not None and not self._closed:
             close_reply = self._frames.close_frame(reason)
             if close_reply:
-                self.put(close_reply)
+                self.write_raw(close_reply)
             self._closed = True
 
     def close(self, reason: str = "") -> None:
         """Close the connection after the write buffer is flushed."""
-        self._disarm()
+        self._cancel_timer()
         self._closed = True
         self.lower.close()
 
@@ -132,13 +132,13 @@ class WebSocketLayer(Layer):
     def write(self, data: bytes) -> None:
         """Write ``data`` as one WebSocket message."""
         if self._frames is not None and not self._closed:
-            self.put(self._frames.frame(data))
+            self.write_raw(self._frames.encode_message(data))
 
     def _read_frames(self, frames: Frames, data: bytes) -> None:
         assert self._upper is not None, "frames are read only after the upgrade has completed"
         received = frames.receive(data)
         if received.answer:
-            self.put(received.answer)
+            self.write_raw(received.answer)
         if received.data:
             self._upper.data_received(received.data)
         if received.ended and not self._closed:
@@ -164,7 +164,7 @@ class WebSocketLayer(Layer):
                 return
             if reader.head is None or not reader.is_whole:
                 return
-            data, self._http = reader.rest(), RequestReader()
+            data, self._http = reader.remaining_bytes(), RequestReader()
             if self._answer_request(reader.head, data):
                 return
 
@@ -173,12 +173,12 @@ class WebSocketLayer(Layer):
         verdict = check_upgrade(request, self._config)
         match verdict:
             case Rejected():
-                self._fail(verdict.reason)
-                self.put(rejection_response(verdict.status, head=request.method == b"HEAD"))
+                self._fail_handshake(verdict.reason)
+                self.write_raw(rejection_response(verdict.status, head=request.method == b"HEAD"))
                 return False
             case Upgraded():
                 if early:
-                    self._fail("client sent data before handshake is complete")
+                    self._fail_handshake("client sent data before handshake is complete")
                     self.close()
                 else:
                     self._complete_upgrade(verdict)
@@ -187,8 +187,8 @@ class WebSocketLayer(Layer):
                 assert_never(verdict)
 
     def _complete_upgrade(self, upgraded: Upgraded) -> None:
-        self._disarm()
-        self.put(upgraded.response)
+        self._cancel_timer()
+        self.write_raw(upgraded.response)
         upper = self._welcome(leaf=upgraded.leaf, cookies=upgraded.cookies)
         if upper is None:
             self._log.write(Level.ERROR, "Not configured to accept leaf node connections")
@@ -201,23 +201,23 @@ class WebSocketLayer(Layer):
 
     def _refuse_malformed(self, error: h11.RemoteProtocolError) -> None:
         if error.error_status_hint == TOO_LARGE:
-            self.put(malformed_request_response(HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE))
+            self.write_raw(malformed_request_response(HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE))
         elif str(error) == _NO_HOST:
-            self.put(malformed_request_response(HTTPStatus.BAD_REQUEST, ": missing required Host header"))
+            self.write_raw(malformed_request_response(HTTPStatus.BAD_REQUEST, ": missing required Host header"))
         else:
-            self.put(malformed_request_response(HTTPStatus.BAD_REQUEST))
+            self.write_raw(malformed_request_response(HTTPStatus.BAD_REQUEST))
         self.close()
 
     # -- helpers ------------------------------------------------------------------------------------------------
 
-    def _fail(self, reason: str) -> None:
+    def _fail_handshake(self, reason: str) -> None:
         self._log.write(Level.ERROR, f"{self._peer_address()} - websocket handshake error: {reason}")
 
     def _peer_address(self) -> str:
         host, port = self.lower.get_extra_info("peername", ("", 0))[:2]
         return at(host, port)
 
-    def _disarm(self) -> None:
+    def _cancel_timer(self) -> None:
         self._waiting.discard(self)
         if self._timer is not None:
             self._timer.cancel()

@@ -114,7 +114,7 @@ class _Headers:
         """Return the value of the first header named ``name``, or an empty string if the header is missing."""
         return next(self.all(name), "")
 
-    def lists(self, name: str, word: str) -> bool:
+    def contains_token(self, name: str, word: str) -> bool:
         """Return whether ``word`` is one of the comma-separated values of the header ``name``."""
         return any(word == part.strip().lower() for value in self.all(name) for part in value.split(","))
 
@@ -123,14 +123,14 @@ def _check_upgrade_headers(headers: _Headers) -> str:
     """Return an error message if the headers are not a valid WebSocket upgrade, and an empty string otherwise."""
     if not headers.first("host"):
         return "'Host' missing in request"
-    if not headers.lists("upgrade", "websocket"):
+    if not headers.contains_token("upgrade", "websocket"):
         return "invalid value for header 'Upgrade'"
-    if not headers.lists("connection", "upgrade"):
+    if not headers.contains_token("connection", "upgrade"):
         return "invalid value for header 'Connection'"
     key = headers.first("sec-websocket-key")
     if not key:
         return "key missing"
-    if not headers.lists("sec-websocket-version", _VERSION):
+    if not headers.contains_token("sec-websocket-version", _VERSION):
         return "invalid version"
     return "" if _is_key(key) else "invalid websocket key"
 

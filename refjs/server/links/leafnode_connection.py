@@ -69,7 +69,7 @@ class HubConnection(SocketConnection):
     def secured(self, tls: TlsState) -> None:
         """Do nothing, because the leaf node starts TLS itself and need not be notified of the handshake."""
 
-    def join(self, remote: LeafRemoteOptions, info: LeafInfo, tls: TlsState | None) -> None:
+    def register_with_broker(self, remote: LeafRemoteOptions, info: LeafInfo, tls: TlsState | None) -> None:
         """Report the connection to the broker, which replies to the hub's INFO. ``tls`` is None without TLS."""
         self._joined = True
         self._host.turn(HubReached(self._conn, *self._peer, remote, info, tls))

@@ -12,7 +12,7 @@ from typing import Final, TypeAlias
 from refjs.account.config import GLOBAL
 from refjs.server.log.go_text import go_bool, go_seconds
 from refjs.server.options import LeafConfig, LeafRemote, TlsConfig
-from refjs.server.settings.urls import redacted
+from refjs.server.settings.urls import redact_url
 from refjs.types.time_text import format_duration
 
 _UNSUPPORTED: Final = "config reload not supported for LeafNode:"
@@ -112,6 +112,6 @@ def changes(old: LeafConfig | None, new: LeafConfig | None) -> Iterator[str]:
 
 
 def _describe_remote(remote: LeafRemote) -> str:
-    urls = " ".join(f'"{redacted(url)}"' for url in remote.urls)
+    urls = " ".join(f'"{redact_url(url)}"' for url in remote.urls)
     credentials = f', credentials="{remote.credentials}"' if remote.credentials else ""
     return f'Remote urls=[{urls}], account="{remote.account or GLOBAL}"{credentials}'

@@ -28,7 +28,7 @@ from refjs.server.links.leafnode_connection import HubConnection
 from refjs.server.listen import StartError, at, split_address
 from refjs.server.options import LeafRemote, TlsConfig
 from refjs.server.ports import DEFAULT_LEAF_PORT
-from refjs.server.settings.urls import Url, read_server_url, redacted
+from refjs.server.settings.urls import Url, read_server_url, redact_url
 from refjs.types.log_line import Level
 from refjs.types.saved_text import as_utf8
 from refjs.types.units import SECOND, Nanos
@@ -55,7 +55,7 @@ class Credentials:
     def __init__(self, remote: LeafRemote) -> None:
         self._remote = remote
 
-    def sign(self, url: Url, nonce: str) -> LeafRemoteOptions:
+    def signed_connect_options(self, url: Url, nonce: str) -> LeafRemoteOptions:
         """Return the CONNECT options for the hub at ``url``, signing the hub's ``nonce`` if a key is configured."""
         remote = self._remote
         user, password = url.user, url.password or ""
@@ -149,7 +149,7 @@ def _parse_hub_url(text: str) -> Url:
     """Parse the URL of a hub. Any scheme except ``ws`` and ``wss`` selects TCP instead of WebSocket."""
     url = read_server_url(text)
     if url is None:
-        raise StartError(f'error parsing leafnode url ["{redacted(text)}"]')
+        raise StartError(f'error parsing leafnode url ["{redact_url(text)}"]')
     return url
 
 
@@ -178,20 +178,20 @@ class HubRemote:
 
     def start(self) -> None:
         """Start connecting to the hub."""
-        self._task = asyncio.create_task(self._run())
+        self._task = asyncio.create_task(self._reconnect_forever())
 
     def reload(self, remote: LeafRemote) -> None:
         """Use the TLS settings of ``remote`` for the next connection."""
         self._remote = remote
 
-    def rest(self) -> None:
+    def stop_reconnecting(self) -> None:
         """Stop reconnecting to the hub, but keep the current connection open."""
         if self._task is not None:
             self._task.cancel()
 
     def stop(self) -> None:
         """Stop reconnecting to the hub and close the current connection."""
-        self.rest()
+        self.stop_reconnecting()
         if self._connection is not None:
             self._connection.close("Client Closed")
 
@@ -201,7 +201,7 @@ class HubRemote:
         urls = tuple(_PASSWORD.sub("//\\1:xxxxx@", url) for url in self._remote.urls)
         return RemoteView(self._remote.account or GLOBAL, urls, is_connected)
 
-    async def _run(self) -> None:
+    async def _reconnect_forever(self) -> None:
         """Connect to the hub in an endless loop, waiting after each failure or disconnect."""
         while True:
             url = self._urls.next()
@@ -244,13 +244,13 @@ class HubRemote:
     ) -> None:
         """Wait for the hub's INFO, upgrade to TLS if required, and hand the connection to the broker."""
         info = await asyncio.wait_for(connection.greeting, self._remote.first_info_timeout / SECOND)
-        options = self._credentials.sign(url, info.nonce)
+        options = self._credentials.signed_connect_options(url, info.nonce)
         if layer.state is None and self._wants_tls(url, info):
             await self._upgrade_to_tls(layer, tls_name)
         self._attempts = 0
         self._urls.update_from_info(info)
         connection.learn = self._urls.update_from_info
-        connection.join(options, info, layer.state)
+        connection.register_with_broker(options, info, layer.state)
 
     async def _upgrade_to_tls(self, layer: TlsClientLayer, tls_name: str) -> None:
         config = self._remote.tls if self._remote.tls is not None else TlsConfig()

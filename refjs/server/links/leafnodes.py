@@ -42,7 +42,7 @@ class LeafNodes:
         self.check(server)
         if config.port:
             try:
-                self._socket = sockets.take(config.host, config.port)
+                self._socket = sockets.get_listening_socket(config.host, config.port)
             except ListenError as error:
                 raise StartError(f"Error listening on leafnode port: {config.port} - {error}") from error
             self.port = bound_port(self._socket)
@@ -127,7 +127,7 @@ class LeafNodes:
     def close(self) -> None:
         """Stop accepting and dialing connections. Existing connections stay open."""
         for remote in self._running.values():
-            remote.rest()
+            remote.stop_reconnecting()
         if self._server is not None:
             self._server.close()
         elif self._socket is not None:

@@ -95,7 +95,7 @@ class RouteConnection(SocketConnection):
         return self._conn
 
     @property
-    def is_over(self) -> bool:
+    def is_closing(self) -> bool:
         """Whether the connection is closing or closed."""
         return bool(self._closing)
 
@@ -132,12 +132,12 @@ class RouteConnection(SocketConnection):
         for operation in self._parser.feed(data):
             if self._closing:
                 return
-            self._take(operation, messages)
+            self._handle_operation(operation, messages)
         if messages and self.joined and not self._closing:  # Ignore messages until the route is accepted.
             self.active = self.heard
             self._cluster.on_messages(self, messages)
 
-    def _take(self, operation: Operation, messages: list[PeerMessage]) -> None:
+    def _handle_operation(self, operation: Operation, messages: list[PeerMessage]) -> None:
         match operation:
             case MessageBatch():
                 self._receive_batch(operation, messages)
@@ -153,7 +153,7 @@ class RouteConnection(SocketConnection):
                 self.handle_handshake(operation)
             case RouteRefused():
                 self._log_error(f"Route Error '{operation.reason}'")
-                self.refused(operation.reason)
+                self.on_rejected(operation.reason)
                 self.close("Client Closed")
             case RouteViolation():
                 self.close_for_violation(operation.reason)
@@ -178,7 +178,7 @@ class RouteConnection(SocketConnection):
     def handle_handshake(self, operation: Greeted | Answered | Welcomed) -> None:
         """Handle a message of the route handshake."""
 
-    def refused(self, reason: str) -> None:
+    def on_rejected(self, reason: str) -> None:
         """Handle the peer's rejection of this route."""
 
     def close_for_violation(self, reason: str) -> None:
@@ -209,9 +209,9 @@ class RouteConnection(SocketConnection):
                 return info[_RETRANSMITS:] == b"\0"
         return False
 
-    def cut(self, reason: str) -> None:
+    def abort_connection(self, reason: str) -> None:
         """Abort the connection without flushing the write buffer."""
-        self._end(reason)
+        self._mark_closing(reason)
         self._transport.abort()
 
     def _check_backlog(self, waiting: int) -> None:
@@ -298,7 +298,7 @@ class DialedRoute(RouteConnection):
         self.theirs = theirs
         self.send(frames.answer(ours))
 
-    def refused(self, reason: str) -> None:
+    def on_rejected(self, reason: str) -> None:
         if not self.welcome.done():
             self.welcome.set_result(reason)
 

@@ -16,7 +16,7 @@ from refjs.server.links.route_connection import DUPLICATE, DialedRoute, RouteClu
 from refjs.server.listen import at
 from refjs.server.options import ClusterConfig, TlsConfig
 from refjs.server.ports import DEFAULT_ROUTE_PORT
-from refjs.server.settings.urls import Url, read_server_url, redacted
+from refjs.server.settings.urls import Url, read_server_url, redact_url
 from refjs.types.log_line import Level
 from refjs.types.units import SECOND, Nanos
 
@@ -50,7 +50,7 @@ class RouteKeeper(RouteCluster, Protocol):
 
 def parse_route_url(text: str) -> Url:
     """Parse a route URL or an address advertised by a peer. Invalid text yields a URL that cannot be dialed."""
-    return read_server_url(text) or Url("", redacted(text))
+    return read_server_url(text) or Url("", redact_url(text))
 
 
 def host_port_of(url: Url) -> str:
@@ -83,14 +83,14 @@ class RouteRemote:
 
     def start(self) -> None:
         """Start connecting to the address."""
-        self._task = asyncio.create_task(self._run())
+        self._task = asyncio.create_task(self._reconnect_forever())
 
     def stop(self) -> None:
         """Stop reconnecting, but keep the current connection open."""
         if self._task is not None:
             self._task.cancel()
 
-    async def _run(self) -> None:
+    async def _reconnect_forever(self) -> None:
         """Connect to the route address whenever this server has no route to the peer at that address.
 
         An address that has led back to this server is tried again while the server has no route, because it may be

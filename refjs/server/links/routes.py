@@ -98,7 +98,7 @@ class Routes:
         self.port = 0
         if config.port:
             try:
-                self._socket = sockets.take(config.host, config.port)
+                self._socket = sockets.get_listening_socket(config.host, config.port)
             except ListenError as error:
                 raise StartError(f"Error listening on router port: {config.port} - {error}") from error
             self.port = bound_port(self._socket)
@@ -186,7 +186,7 @@ class Routes:
         self._refresh_cluster_state()
 
     def _close_if_unauthorized(self, route: AcceptedRoute, *, matches: bool) -> None:
-        if not matches and not route.is_over:
+        if not matches and not route.is_closing:
             route.refuse("Authorization Violation")
 
     def _route_limits(self) -> Limits:
@@ -249,7 +249,7 @@ class Routes:
                 route.send_to_peers(outgoing)
         return here
 
-    def retire(self) -> Endpoints:
+    def stop_advertising(self) -> Endpoints:
         """Stop advertising this server and creating routes, and return the remaining URLs. Routes stay open."""
         self._hello = replace(self._hello, connect_urls=(), ws_connect_urls=(), leafnode_urls=())
         for remote in self._remotes.values():
@@ -258,7 +258,7 @@ class Routes:
             self._server.close()
         for route in self._links.values():
             route.send(frames.encode_hello_update(self._hello))
-        self._announced = self._endpoints()
+        self._announced = self._announce_endpoints()
         return self._announced
 
     def monitoring_views(self) -> list[RouteView]:
@@ -376,7 +376,7 @@ class Routes:
     def _accept_or_refuse_route(self, route: AcceptedRoute, theirs: Hello, *, matches: bool) -> None:
         # Do not register a route that closed during the password check, because no later event would unregister the
         # route.
-        if route.is_over:
+        if route.is_closing:
             return
         if self._closed or not matches:
             route.refuse("Server Shutdown" if self._closed else "Authorization Violation")
@@ -413,7 +413,7 @@ class Routes:
     def _should_use_route(self, route: RouteConnection, theirs: Hello) -> bool:
         """Return whether a new route should be used, given any existing route to the same peer."""
         known = self._links.get(theirs.name)
-        if known is None or known.theirs is None or known.is_over or self.now() - known.heard > _ALIVE:
+        if known is None or known.theirs is None or known.is_closing or self.now() - known.heard > _ALIVE:
             return True
         if known.theirs.server_id != theirs.server_id:
             return False
@@ -490,13 +490,13 @@ class Routes:
             routes=tuple(sorted(each.route for each in theirs if each.route)),
         )
         self._send_hello_update(hello)
-        said = self._endpoints()
+        said = self._announce_endpoints()
         if said != self._announced:
             self._announced = said
             self.announce(said)
         self.attempted()
 
-    def _endpoints(self) -> Endpoints:
+    def _announce_endpoints(self) -> Endpoints:
         hello, before = self._hello, self._announced
         theirs = [route.theirs for route in self._links.values() if route.theirs is not None]
         return Endpoints(
@@ -529,7 +529,7 @@ class Routes:
             silence = self.now() - route.heard
             if silence > allowed and not (is_default and silence <= _STANDSTILL_MAX and route.is_peer_acking_tcp()):
                 route.log(Level.INFO, "Stale Client Connection - Closing")
-                route.cut("Stale Connection")
+                route.abort_connection("Stale Connection")
             else:
                 route.ping()
         self._refresh_cluster_state()

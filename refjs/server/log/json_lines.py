@@ -49,7 +49,7 @@ def json_line(level: Level, text: str, *, now: Nanos, pid: int) -> str:
         members.optional_text("client", client or "")
         members.optional_text("user", user or "")
         members.text("message", message)
-    line = members.done()
+    line = members.to_json()
     if not line.isprintable():  # JSON encoding leaves DEL and the C1 control characters unescaped.
         line = "".join([char if char.isprintable() else json.dumps(char)[1:-1] for char in line])
     return line + "\n"

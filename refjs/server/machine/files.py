@@ -24,10 +24,10 @@ from refjs.server.machine.syncs import (
     UNSYNCED,
     PendingSync,
     StoreSyncs,
+    as_disk_errors,
     copy_file,
     open_file,
     replacement_file,
-    reported,
     write_all,
 )
 from refjs.storage.disk import DiskError, NotAllowed
@@ -129,7 +129,7 @@ class FileDisk:
 
     def _append_slow_path(self, name: str, data: bytes) -> None:
         path = self._resolve_path(name)
-        with reported("write", path):
+        with as_disk_errors("write", path):
             descriptor = self._append_descriptor(name, path)
             size = os.fstat(descriptor).st_size
             self._unsynced.add(name)
@@ -148,7 +148,7 @@ class FileDisk:
     def read(self, name: str) -> bytes:
         """Return the contents of the file ``name``, or empty bytes if the file does not exist."""
         path = self._resolve_path(name)
-        with reported("read", path):
+        with as_disk_errors("read", path):
             try:
                 return path.read_bytes()
             except FileNotFoundError:
@@ -157,7 +157,7 @@ class FileDisk:
     def read_part(self, name: str, at: int, size: int) -> bytes:
         """Read up to ``size`` bytes from the file ``name``, starting at offset ``at``."""
         path = self._resolve_path(name)
-        with reported("read", path):
+        with as_disk_errors("read", path):
             try:
                 descriptor = self._read_descriptor(name, path)
             except FileNotFoundError:
@@ -170,7 +170,7 @@ class FileDisk:
     def overwrite(self, name: str, at: int, data: bytes) -> None:
         """Overwrite the bytes at offset ``at`` of the file ``name`` with ``data``."""
         path = self._resolve_path(name)
-        with reported("write", path):
+        with as_disk_errors("write", path):
             descriptor = self._open_descriptor(path, os.O_WRONLY)
             try:
                 self._unsynced.add(name)
@@ -182,7 +182,7 @@ class FileDisk:
     def truncate(self, name: str, size: int) -> None:
         """Truncate the file ``name`` to ``size`` bytes."""
         path = self._resolve_path(name)
-        with reported("truncate", path):
+        with as_disk_errors("truncate", path):
             os.ftruncate(self._append_descriptor(name, path), size)
             self._unsynced.add(name)
 
@@ -194,7 +194,7 @@ class FileDisk:
         """
         path = self._resolve_path(name)
         self._close_descriptors(name)
-        with reported("write", path), replacement_file(path) as temporary:
+        with as_disk_errors("write", path), replacement_file(path) as temporary:
             self._make_directory(path.parent)
             descriptor = self._open_descriptor(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
             try:
@@ -214,7 +214,7 @@ class FileDisk:
         """
         path, target = self._resolve_path(name), self._resolve_path(other)
         self._close_descriptors(other)
-        with reported("link", target):
+        with as_disk_errors("link", target):
             self._make_directory(target.parent)
             target.unlink(missing_ok=True)
             if not _hard_link(path, target):
@@ -227,7 +227,7 @@ class FileDisk:
         """Delete the file ``name`` if it exists."""
         path = self._resolve_path(name)
         self._close_descriptors(name)
-        with reported("remove", path):
+        with as_disk_errors("remove", path):
             with ExitStack() as after:
                 if POSIX:
                     with suppress(OSError):  # If the file is inaccessible, the ``unlink`` call below reports the error.
@@ -261,7 +261,7 @@ class FileDisk:
                 raise error
 
         beginning, names = prefix.rpartition("/")[2], list[str]()
-        with reported("list", start):
+        with as_disk_errors("list", start):
             for directory, folders, files in os.walk(start, onerror=unseen):
                 if beginning and Path(directory) == start:
                     folders[:] = [folder for folder in folders if folder.startswith(beginning)]
@@ -280,7 +280,7 @@ class FileDisk:
         later: list[Path] = []
         for name in sorted(self._unsynced):
             path = self._resolve_path(name)
-            with reported("sync", path):
+            with as_disk_errors("sync", path):
                 opened = self._reopen_for_sync(name, path) if len(descriptors) < _OPEN_SYNCS_MAX else None
             if opened is None:  # Let the fsync thread open the file, to stay within the file descriptor limit.
                 later.append(path)
@@ -403,7 +403,7 @@ class FileDisk:
 
     def _take_lock(self) -> int:
         path = self.root / _LOCK
-        with reported("lock", path):
+        with as_disk_errors("lock", path):
             descriptor = open_file(path, os.O_RDWR | os.O_CREAT)
             if not POSIX:
                 self.is_locked = False

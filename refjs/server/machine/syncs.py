@@ -49,7 +49,7 @@ refjs does not treat an unsupported directory fsync as a failure.
 
 
 @contextmanager
-def reported(verb: str, path: Path) -> Iterator[None]:
+def as_disk_errors(verb: str, path: Path) -> Iterator[None]:
     """Convert an ``OSError`` into a ``DiskError`` with a one-line message for the log."""
     try:
         yield
@@ -177,7 +177,7 @@ class StoreSyncs:
         with self._lock:
             if self._are_remains_durable:
                 return
-            with reported("sync", self.root):
+            with as_disk_errors("sync", self.root):
                 for directory, _, files in os.walk(self.root):
                     for path in (Path(directory), *(Path(directory) / file for file in files)):
                         self.sync_path(path)
@@ -189,7 +189,7 @@ class StoreSyncs:
         """Fsync a file that this process has written. Raise ``DiskError`` if the file can no longer be opened."""
         if not POSIX and path.is_dir():
             return
-        with reported("sync", path):
+        with as_disk_errors("sync", path):
             try:
                 descriptor = _open_for_sync(path)
             except FileNotFoundError:
@@ -292,7 +292,7 @@ def _rewrite_failed_files(root: Path) -> None:
         names = note.read_bytes().split(b"\0")
     except FileNotFoundError:
         return
-    with reported("sync", root):
+    with as_disk_errors("sync", root):
         for name in sorted(set(names[:-1])):
             path = root / os.fsdecode(name)
             paths = [path] if path.is_file() else sorted(path.iterdir()) if path.is_dir() else []
@@ -324,5 +324,5 @@ def _rewrite_file(path: Path) -> None:
 
 
 def _read_chunk(file: BinaryIO) -> bytes:
-    with reported("read", Path(file.name)):
+    with as_disk_errors("read", Path(file.name)):
         return file.read(_CHUNK)

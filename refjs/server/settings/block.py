@@ -246,7 +246,7 @@ class Block:
             case _:
                 assert_never(value.content)
 
-    def texts(self, *names: str, of: str) -> tuple[str, ...] | None:
+    def take_strings(self, *names: str, of: str) -> tuple[str, ...] | None:
         """Return a field that holds a string or a list of strings, or ``None`` if the field is missing.
 
         The argument ``of`` is the description of the field that appears in error messages.

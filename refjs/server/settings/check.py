@@ -8,7 +8,7 @@ from typing import Final
 from refjs.account.config import GLOBAL, SYSTEM, SecurityConfig
 from refjs.server.conf.values import ConfigError
 from refjs.server.options import ClusterConfig, LeafConfig, LeafRemote, ResolverKind, ServerOptions, WebSocketConfig
-from refjs.server.settings.urls import read_url, redacted
+from refjs.server.settings.urls import read_url, redact_url
 from refjs.subject.account_hash import OWN, REMOTE, AccountHashError, with_hashes
 from refjs.subject.grammar import is_valid_config_subject
 from refjs.types.quoting import go_quote
@@ -145,7 +145,7 @@ def _find_leafnode_errors(config: LeafConfig, security: SecurityConfig, *, opera
             yield f"cannot find local account {go_quote(remote.account)} specified in leafnode remote"
         kinds = {_url_scheme(url) in _WEBSOCKET for url in remote.urls}
         if len(kinds) > 1:
-            listed = " ".join(go_quote(redacted(url)) for url in remote.urls)
+            listed = " ".join(go_quote(redact_url(url)) for url in remote.urls)
             mix = "cannot have a mix of websocket and non-websocket urls"
             yield f"remote leaf node configuration {mix}: [{listed}]"
         yield from _find_deny_list_errors(remote)
@@ -156,7 +156,7 @@ def _find_leafnode_errors(config: LeafConfig, security: SecurityConfig, *, opera
 
 def _find_deny_list_errors(remote: LeafRemote) -> Iterator[str]:
     """Yield an error for each invalid ``{{...}}`` function in a leaf node remote's deny lists (PRO-ACC-017)."""
-    listed = " ".join(go_quote(redacted(url)) for url in remote.urls)
+    listed = " ".join(go_quote(redact_url(url)) for url in remote.urls)
     about = f'for remote urls=[{listed}], account="{remote.account or GLOBAL}"'
     for key, subjects in (("deny_imports", remote.deny_imports), ("deny_exports", remote.deny_exports)):
         for subject in subjects:

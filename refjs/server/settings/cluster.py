@@ -13,7 +13,7 @@ from refjs.server.settings.authorization import Authorization, authorization
 from refjs.server.settings.block import Block, Notes, entries, go_type
 from refjs.server.settings.rights import permissions
 from refjs.server.settings.tls import tls
-from refjs.server.settings.urls import read_url, redacted
+from refjs.server.settings.urls import read_url, redact_url
 
 _POOL_SIZE: Final = 3
 _WRITE_TIMEOUTS: Final = ("default", "close", "retry")
@@ -32,7 +32,7 @@ def cluster(value: Value | None, notes: Notes) -> ClusterConfig | None:
     routes = block.texts_with_locations("routes") or ()
     for url, location in routes:
         if read_url(url) is None:
-            notes.add(location, f'error parsing route url ["{redacted(url)}"]')
+            notes.add(location, f'error parsing route url ["{redact_url(url)}"]')
     write_timeout(block)
     config = ClusterConfig(
         name=_parse_cluster_name(block),
@@ -48,7 +48,7 @@ def cluster(value: Value | None, notes: Notes) -> ClusterConfig | None:
         connect_retries=block.integer("connect_retries"),
         connect_backoff=block.flag("connect_backoff"),
         pool_size=block.integer("pool_size", default=_POOL_SIZE),
-        accounts=block.texts("accounts", of="accounts") or (),
+        accounts=block.take_strings("accounts", of="accounts") or (),
         permissions=_parse_route_permissions(rights, notes),
         compression=compression(block),
         ping_interval=block.duration("ping_interval"),

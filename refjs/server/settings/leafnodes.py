@@ -17,7 +17,7 @@ from refjs.server.settings.block import MAP, Block, Notes, go_type, go_value, wr
 from refjs.server.settings.cluster import compression, write_timeout
 from refjs.server.settings.rights import subjects
 from refjs.server.settings.tls import tls
-from refjs.server.settings.urls import read_url, redacted
+from refjs.server.settings.urls import read_url, redact_url
 from refjs.types.quoting import go_quote
 from refjs.types.units import SECOND, Nanos
 
@@ -202,7 +202,7 @@ def _parse_urls(block: Block) -> tuple[str, ...]:
             block.note(value, f"Expected remote leafnode url to be an array or string, got {shown}")
     for url, location in urls:
         if read_url(url) is None:
-            block.notes.add(location, f'error parsing leafnode url ["{redacted(url)}"]')
+            block.notes.add(location, f'error parsing leafnode url ["{redact_url(url)}"]')
     return tuple(url for url, _ in urls)
 
 

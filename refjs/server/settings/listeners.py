@@ -53,7 +53,7 @@ def websocket(value: Value | None, notes: Notes) -> tuple[WebSocketConfig | None
         advertise=block.text("advertise"),
         tls=tls(block.take("tls"), notes),
         same_origin=block.flag("same_origin"),
-        allowed_origins=block.texts(*_ORIGINS, of="allowed origins") or (),
+        allowed_origins=block.take_strings(*_ORIGINS, of="allowed origins") or (),
         compression=block.flag("compression", "compress"),
         handshake_timeout=_parse_handshake_timeout(block),
         headers=_parse_headers(block),

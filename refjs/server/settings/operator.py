@@ -32,7 +32,7 @@ _NO_RESOLVER: Final = (
 def operator_mode(block: Block) -> ResolverConfig:
     """Parse the top-level operator mode settings, including the ``resolver`` block."""
     config = _parse_resolver(block)
-    pinned = block.texts("resolver_pinned_accounts", of="resolver_pinned_accounts")
+    pinned = block.take_strings("resolver_pinned_accounts", of="resolver_pinned_accounts")
     return replace(
         config,
         operators=_parse_operators(block),
@@ -47,7 +47,7 @@ def operator_mode(block: Block) -> ResolverConfig:
 def allowed_algorithms(block: Block) -> tuple[str, ...]:
     """Parse ``allowed_algorithms`` (PRO-AUT-022). The result has the names in nats-server's spelling."""
     location = block.location_of("allowed_algorithms")
-    names = block.texts("allowed_algorithms", of="allowed_algorithms")
+    names = block.take_strings("allowed_algorithms", of="allowed_algorithms")
     if names is None:
         return ()
     found = [name if name == _POST_QUANTUM else name.lower() for name in names]
@@ -91,7 +91,7 @@ def _parse_trusted_keys(block: Block) -> tuple[str, ...]:
     found: list[str] = []
     for name in names:
         location = block.last_element_location(name)
-        for key in block.texts(name, of="trusted") or ():
+        for key in block.take_strings(name, of="trusted") or ():
             if not is_public_key(key, Role.OPERATOR):
                 block.notes.add(location, f"trust key {go_quote(key)} required to be a valid public operator nkey")
             found.append(key)

@@ -58,7 +58,7 @@ def read_server_url(text: str) -> Url | None:
     return read_url(text if "://" in text else f"nats://{text}")
 
 
-def redacted(text: str) -> str:
+def redact_url(text: str) -> str:
     """Return a URL, even a malformed one, with ``xxxxx`` in place of its password or token."""
     credentials, at, address = text.rpartition("@")
     if not at:

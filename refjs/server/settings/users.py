@@ -67,7 +67,7 @@ def connection_types(block: Block) -> frozenset[ConnectionType]:
     """Parse the connection types that a user is allowed to use (PRO-AUT-009)."""
     aliases = ("allowed_connection_types", "connection_types", "clients")
     location = block.location_of(*aliases)
-    names = [name.upper() for name in block.texts(*aliases, of="allowed connection types") or ()]
+    names = [name.upper() for name in block.take_strings(*aliases, of="allowed connection types") or ()]
     unknown = [name for name in names if name not in _TYPES]
     if unknown:
         listed = " ".join(f'"{name}"' for name in unknown)

@@ -96,11 +96,11 @@ class _ConsumerModel:
                 self.unacked.clear()
                 self._revision, self._highest = self._revision + 1, 0
             case Reconfigure():
-                self.change(decode_consumer_config(entry.config))
+                self.apply_config(decode_consumer_config(entry.config))
             case _:
                 pass
 
-    def change(self, config: ConsumerConfig) -> None:
+    def apply_config(self, config: ConsumerConfig) -> None:
         """Apply a new consumer configuration, and mark the redelivery deadlines of unacked messages as unknown."""
         self._config = config
         self._revision += 1
@@ -151,13 +151,13 @@ class Ledger:
     def is_ack_missing(self, name: str, seq: Seq) -> bool:
         """Return whether the log lacks an ack of sequence ``seq`` for the consumer ``name``."""
         while self._committed:
-            self._read(self._committed.popleft())
+            self._read_entry(self._committed.popleft())
         return self._is_whole and name in self._acked and seq not in self._acked[name]
 
     def differences(self, index: int, replica: Replica) -> Iterator[Difference]:
         """Yield the differences between the consumer model and a replica that has applied the log up to ``index``."""
         while self._committed and self._committed[0].index <= index:
-            self._read(self._committed.popleft())
+            self._read_entry(self._committed.popleft())
         if not self._is_whole or self.index != index:
             return
         store, config = replica.stream.store, replica.stream.config
@@ -176,7 +176,7 @@ class Ledger:
                 yield f"set of unacknowledged messages of {name} that the stream has removed", "none", gone
             yield from _compare_consumer(consumer, stored)
 
-    def _read(self, entry: Entry) -> None:
+    def _read_entry(self, entry: Entry) -> None:
         self.index = entry.index
         if entry.kind is not EntryKind.NORMAL:
             return
@@ -191,7 +191,7 @@ class Ledger:
                 config = decode_consumer_config(created.config)
                 self._is_copied = self._is_copied or config.sourcing or config.direct
                 if created.name in self._models:
-                    self._models[created.name].change(config)
+                    self._models[created.name].apply_config(config)
                 elif created.name not in self._restored:
                     self._models[created.name] = _ConsumerModel(config)
             case DeleteConsumer() as deleted:

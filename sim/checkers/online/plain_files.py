@@ -115,7 +115,7 @@ def _expand_block(name: str, start: int, block: bytes, ciphers: list[Cipher]) ->
         method = reader.u64s()[1]
     except (CorruptData, IndexError):
         return b""
-    stored = reader.rest()
+    stored = reader.read_remaining()
     stored = _decrypt(stored, [f"{name}@{start}".encode()], ciphers) or stored
     return _inflate(stored) if method == _DEFLATE else stored
 
@@ -140,5 +140,5 @@ def _join_block_contents(blocks: list[bytes]) -> bytes:
             count = reader.count()
             reader.column(count)
             reader.column(count)
-            pieces.append(reader.rest())
+            pieces.append(reader.read_remaining())
     return b"".join(pieces)

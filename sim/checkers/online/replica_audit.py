@@ -147,7 +147,7 @@ class Auditor:
                     Unlogged(self._history.now, settled.client, settled.consumer, settled.seq, settled.at)
                 )
 
-    def step(self, server: str, group: str, replica: Replica) -> None:
+    def check_periodically(self, server: str, group: str, replica: Replica) -> None:
         """Check a replica's invariants periodically.
 
         Small replicas are checked more often, to catch errors that last only a short time.

@@ -10,7 +10,7 @@ import pytest
 from refjs.cli.main import main
 from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import Target
-from refjs.conform.hunting.trace_command import describe
+from refjs.conform.hunting.trace_command import describe_finding
 from refjs.conform.matching import Json
 from refjs.testing.peer import RealServer
 from refjs.types.units import MILLISECOND
@@ -110,7 +110,7 @@ def test_consumer_state_after_a_restart_matches_nats_server(nats_server_binary: 
     traces = {write.__name__: write().trace() for write in (in_memory, pending, pushed, pinned, paused)}
     with RealServer("-n", "one", binary=nats_server_binary) as server:
         found = check(Target(server.url, restart=lambda _: server.restart()), traces)
-    assert not found, "\n".join(map(describe, found.values()))
+    assert not found, "\n".join(map(describe_finding, found.values()))
 
 
 @pytest.mark.peer

@@ -10,7 +10,7 @@ import pytest
 
 from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import Target
-from refjs.conform.hunting.trace_command import describe
+from refjs.conform.hunting.trace_command import describe_finding
 from refjs.conform.traces.run import Finding, play_on_refjs
 from refjs.testing.peer import RealServer
 from tests.differential.consumers.consumer_cases import CASES, Case
@@ -49,4 +49,4 @@ def test_no_script_causes_a_protocol_error() -> None:
 def test_consumer_script_matches_nats_server(case: Case, findings: Mapping[str, Finding]) -> None:
     """Both servers answer, deliver and count alike, at the same times."""
     if case.name in findings:
-        pytest.fail(describe(findings[case.name]), pytrace=False)
+        pytest.fail(describe_finding(findings[case.name]), pytrace=False)

@@ -71,7 +71,7 @@ class ForkedServer(ServerProcess):
 
     def launch(self) -> None:
         self._log_path.write_bytes(b"")
-        request = {"home": str(self.home), "log": str(self._log_path), "arguments": self._flags()}
+        request = {"home": str(self.home), "log": str(self._log_path), "arguments": self._command_line_flags()}
         with _LOCK:
             parent = _fork_server()
             assert parent.stdout is not None

@@ -15,7 +15,7 @@ import pytest
 from refjs.conform.generator.generate import ANY_SERVER, random_trace
 from refjs.conform.hunting.check import check, shrink_findings
 from refjs.conform.hunting.comparisons import UNSTRETCHED, Target
-from refjs.conform.hunting.trace_command import describe
+from refjs.conform.hunting.trace_command import describe_finding
 from refjs.conform.traces import trace
 from refjs.conform.traces.run import play_on_refjs
 from refjs.conform.traces.trace import Trace
@@ -38,7 +38,7 @@ def _assert_same(target: Target, traces: Mapping[str, Trace]) -> None:
     confirmed = {name: finding for name, finding in findings.items() if not finding.inconclusive}
     if confirmed:
         (smallest,) = shrink_findings(target, [min(confirmed.values(), key=lambda each: len(each.trace.steps))])
-        pytest.fail(f"These traces differ: {', '.join(confirmed)}\n{describe(smallest)}", pytrace=False)
+        pytest.fail(f"These traces differ: {', '.join(confirmed)}\n{describe_finding(smallest)}", pytrace=False)
     if len(findings) >= len(traces) / 2:
         pytest.skip(f"this machine is too busy: {len(findings)} of {len(traces)} traces were inconclusive")
 

@@ -163,7 +163,7 @@ class Requests:
         """Drop many requests before their turn."""
         left = self.rng.sample(self.line, len(self.line) * self.rng.choice([0, 5, 9]) // 10)
         for asked in left:
-            self.queue.drop(asked.request)
+            self.queue.remove_request(asked.request)
         self.line = [asked for asked in self.line if asked not in left]
 
     def serve(self) -> None:
@@ -185,7 +185,7 @@ class Requests:
     def hear(self) -> None:
         """Note a message to an inbox, which postpones the heartbeats for that inbox."""
         reply = self.rng.choice([b"a", b"b", b"c"])
-        self.queue.heard(reply, self.now)
+        self.queue.postpone_heartbeats(reply, self.now)
         for asked in self.line:
             if asked.request.reply == reply:
                 asked.beat_at = self.now + asked.heartbeat
@@ -198,10 +198,10 @@ class Requests:
             assert asked.deadline() == min(each.deadline() for each in self.line if each.deadline())
             if asked.expires and asked.expires <= self.now:
                 self.line.remove(asked)
-                self.queue.drop(request)
+                self.queue.remove_request(request)
             else:
                 asked.beat_at = self.now + asked.heartbeat
-                self.queue.beat(request, self.now)
+                self.queue.schedule_heartbeat(request, self.now)
         assert all(not asked.deadline() or asked.deadline() > self.now for asked in self.line)
 
     def agree(self) -> None:
@@ -236,7 +236,7 @@ def test_pull_queue_memory_stays_bounded_as_requests_come_and_go() -> None:
 
     first = ask()
     for _ in range(10_000):
-        queue.drop(ask())
+        queue.remove_request(ask())
         assert queue._turns.slots() + len(queue._deadlines) < 100
     assert queue.head() is first
 
@@ -305,7 +305,7 @@ class Group:
         """Drop many requests before their turn."""
         left = self.rng.sample(self.line, len(self.line) * self.rng.choice([5, 9, 10, 10]) // 10)
         for request in left:
-            self.queue.drop(request)
+            self.queue.remove_request(request)
         gone = {id(request) for request in left}
         self.line = [request for request in self.line if id(request) not in gone]
 
@@ -332,7 +332,7 @@ class Group:
         head = self.next()
         assert self.queue.head() is head
         if head is not None:
-            self.queue.refuse(head)
+            self.queue.drop_over_byte_limit(head)
             passed, after = self.around(head)
             goes_last = isinstance(self.turns, Overflow) and not after
             self.line = passed[1:] + passed[:1] if goes_last else passed + after

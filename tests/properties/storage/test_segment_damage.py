@@ -31,11 +31,13 @@ def test_each_hole_reports_the_missing_entries(drawn: list[tuple[bool, int, bool
     """Entries and other records around the damage are read, and a hole ends at the first readable record."""
     disk = MemoryDisk()
     segments = Segments(disk, "s")
-    segments.roll(b"")
+    segments.roll_segment(b"")
     written: list[tuple[int, int, bytes, bool]] = []
     for number, (is_entry, size, is_damaged) in enumerate(drawn, 1):
         index, piece = segments.next_index if is_entry else 0, bytes([number]) * size
-        written.append((index, segments.append(index, piece) if is_entry else segments.put(piece), piece, is_damaged))
+        written.append(
+            (index, segments.append(index, piece) if is_entry else segments.buffer_record(piece), piece, is_damaged)
+        )
     segments.flush()
     name = segments.name(1)
     for _, position, piece, is_damaged in written:
@@ -74,9 +76,9 @@ def older_files() -> tuple[MemoryDisk, Segments, dict[int, int]]:
     disk = MemoryDisk()
     segments = Segments(disk, "s")
     for state in (b"", b"state", b"another"):
-        segments.roll(state)
+        segments.roll_segment(state)
         for data in (b"one", b"", b"three"):
-            segments.usage.claim(segments.put(data), 1)
+            segments.usage.add_used_bytes(segments.buffer_record(data), 1)
     segments.flush()
     return disk, segments, dict(segments.usage.live_segments())
 
@@ -146,7 +148,7 @@ def test_encrypted_log_is_readable_only_with_its_cipher() -> None:
     segments.open()
     positions = {}
     for state in (b"", b"a state"):
-        segments.roll(state)
+        segments.roll_segment(state)
         positions[segments.append(segments.next_index, b"an entry")] = b"an entry"
         positions.update(dict.fromkeys(segments.put_all([b"a piece"] * 2), b"a piece"))
     segments.flush()

@@ -44,7 +44,7 @@ class FilesAreInUse(RuleBasedStateMachine):
     def put(self, sizes: list[int]) -> None:
         """Add records to the newest file."""
         for size in sizes:
-            self.usage.claim((self.newest << SEGMENT_SHIFT) | self.written, size)
+            self.usage.add_used_bytes((self.newest << SEGMENT_SHIFT) | self.written, size)
             self.files.setdefault(self.newest, File()).pieces.append(size)
             self.written += size
 
@@ -112,8 +112,8 @@ class FilesAreInUse(RuleBasedStateMachine):
         writer = Writer()
         self.usage.write(writer)
         self.usage = SegmentUsage()
-        self.usage.claim(99 << SEGMENT_SHIFT, 1)
-        self.usage.read(Reader(writer.done()))
+        self.usage.add_used_bytes(99 << SEGMENT_SHIFT, 1)
+        self.usage.read(Reader(writer.to_bytes()))
         self.gone = []
 
     @invariant()
@@ -135,7 +135,7 @@ TestFiles = FilesAreInUse.TestCase
 def test_a_segment_that_is_marked_for_deletion_keeps_its_number() -> None:
     """A checkpoint can list a segment whose file is gone. Its deletion must not hit a new file with the same number."""
     usage = SegmentUsage()
-    usage.complete(1, 100)
+    usage.set_final_size(1, 100)
     usage.mark_unused_dead(kept=0)
     assert usage.dead_segments() == [1]
-    assert SegmentNames("d").allocate(usage) == 2
+    assert SegmentNames("d").allocate_number(usage) == 2

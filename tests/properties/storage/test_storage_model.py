@@ -57,7 +57,7 @@ FOUND: Final = (
 """The failures that a search has found. ``_RECORDED`` holds the steps and the schedule of each one."""
 _RECORDED: Final = Path(__file__).with_name("recorded_cases.zip")
 _BURSTS_AND_DELETES: Final = {
-    **{each.feature: each.perform in (publish, publish_burst, delete_message) for each in OPERATIONS},
+    **{each.feature_name: each.perform in (publish, publish_burst, delete_message) for each in OPERATIONS},
     **dict.fromkeys((Option.HEADERS, "full stream"), False),
 }
 
@@ -108,7 +108,7 @@ def keep_index_copies_together(monkeypatch: pytest.MonkeyPatch) -> None:
     def save_twice(store: MessageStore) -> None:
         paging.spill_to_disk(store)
         assert store.pages is not None
-        store.pages._put([page for page in store.pages._loaded.values() if page.changes], twice=True)
+        store.pages._write_pages([page for page in store.pages._loaded.values() if page.changes], twice=True)
 
     monkeypatch.setattr(paging, "save_all", save_twice)
     monkeypatch.setattr(message_index, "_SEPARATED_MAX", 0)

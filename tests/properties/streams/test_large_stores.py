@@ -41,7 +41,7 @@ class Stores:
         self.disk = MemoryDisk()
         self.segments = Segments(self.disk, "s")
         self.segments.open()
-        self.segments.roll(b"")
+        self.segments.roll_segment(b"")
         self.bodies = StreamBodies(self.segments) if kind is StorageKind.FILE else None
         self.store = MessageStore(kind, 1, self.bodies)
         self.held: dict[int, Kept] = {}
@@ -95,7 +95,7 @@ class Stores:
         """Write messages to disk, and compact sparsely used files."""
         paging.spill_to_disk(self.store, self.rng.choice([0, 2, 500]))
         if self.bodies is not None:
-            self.segments.roll(b"")
+            self.segments.roll_segment(b"")
             sparse = self.segments.usage.next_sparse_segment()
             if sparse:
                 compaction.empty_segment(self.store, sparse)
@@ -107,7 +107,7 @@ class Stores:
             writer = Writer()
             paging.write_index(self.store, writer)
             self.store = MessageStore(self.kind, 0, self.bodies)
-            paging.read_index(self.store, Reader(writer.done()))
+            paging.read_index(self.store, Reader(writer.to_bytes()))
             assert self.store.lost == []
 
     def agree(self) -> None:
@@ -157,7 +157,7 @@ class Stores:
         assert [chain.subject for chain in store.subject_chains_between(start, end)] == [
             subjects[seq] for seq in inside
         ]
-        between = store.between(start, end, wanted.__contains__)
+        between = store.messages_between(start, end, wanted.__contains__)
         assert [each.seq for each in between] == [seq for seq in inside if subjects[seq] in wanted]
         assert store.count_from(start) == len(after)
         chains = [chain for subject in sorted(wanted) if (chain := store.subjects.get(subject)) is not None]
@@ -193,7 +193,7 @@ def test_lost_index_pages_are_rebuilt_from_the_messages(seed: int) -> None:
         run.append()
     writer = Writer()
     paging.write_index(run.store, writer)
-    run.segments.roll(b"")
+    run.segments.roll_segment(b"")
     assert run.store.pages is not None
     pages = run.store.pages._pages
     lost = sorted(run.rng.sample([*pages], 2))
@@ -202,7 +202,7 @@ def test_lost_index_pages_are_rebuilt_from_the_messages(seed: int) -> None:
             name, at = run.segments.name(position >> SEGMENT_SHIFT), (position & ((1 << SEGMENT_SHIFT) - 1)) + 30
             run.disk.overwrite(name, at, bytes([run.disk.read(name)[at] ^ 1]))
     run.store = MessageStore(run.kind, 0, run.bodies)
-    paging.read_index(run.store, Reader(writer.done()))
+    paging.read_index(run.store, Reader(writer.to_bytes()))
     assert (run.store.lost, run.store.rebuilt) == ([], len(lost))
     for step in (run.agree, run.append, run.agree, run.remove, run.agree):
         step()
@@ -267,12 +267,12 @@ def test_compacted_segment_file_is_deleted() -> None:
     while len(run.held) < 3_000:
         run.append()
     paging.write_index(run.store, Writer())
-    run.segments.roll(b"")
+    run.segments.roll_segment(b"")
     while compaction.empty_segment(run.store, 1, most=500):
         pass
     for _ in range(3):
         paging.write_index(run.store, Writer())
-        run.segments.roll(b"")
+        run.segments.roll_segment(b"")
         run.segments.remove_dead()
     assert run.segments.name(1) not in run.disk.list("s/")
     run.agree()
@@ -287,6 +287,6 @@ def test_segment_file_is_deleted_with_its_last_message() -> None:
     for seq in run.held:
         run.store.remove(run.store.must_get(seq))
     for _ in range(3):
-        run.segments.roll(b"")
+        run.segments.roll_segment(b"")
         run.segments.remove_dead()
     assert run.segments.name(1) not in run.disk.list("s/")

@@ -29,7 +29,7 @@ def test_written_values_round_trip(
     writer.u64s(numbers)
     writer.blobs(blobs)
     writer.texts(texts)
-    reader = Reader(writer.done())
+    reader = Reader(writer.to_bytes())
     assert (reader.u64(), reader.i64(), reader.flag(), reader.blob(), reader.text()) == scalars
     assert (reader.u64s(), reader.blobs(), reader.texts()) == (numbers, blobs, texts)
     reader.end()
@@ -50,7 +50,7 @@ def test_arbitrary_bytes_are_refused_or_canonical(data: bytes) -> None:
     writer.u64s(values[3])
     writer.blobs(values[4])
     writer.texts(values[5])
-    assert writer.done() == data
+    assert writer.to_bytes() == data
 
 
 @pytest.mark.parametrize("data", [b"", b"\x80", b"\x80\x00", b"\xff" * 10, b"\xff" * 9 + b"\x02", b"\x80" * 11])
@@ -64,7 +64,7 @@ def test_length_prefix_beyond_the_data_is_refused() -> None:
     """A list or blob longer than the data is refused without reserving memory for it."""
     writer = Writer()
     writer.u64(U64_MAX)
-    for read in (Reader(writer.done()).blob, Reader(writer.done()).u64s, Reader(writer.done()).texts):
+    for read in (Reader(writer.to_bytes()).blob, Reader(writer.to_bytes()).u64s, Reader(writer.to_bytes()).texts):
         with pytest.raises(CorruptData):
             read()
 
@@ -80,7 +80,7 @@ def test_number_column_round_trips_and_checks_its_length(numbers: list[int]) -> 
     """Long columns of numbers survive, and a column of another length is refused."""
     writer = Writer()
     writer.column(numbers)
-    data = writer.done()
+    data = writer.to_bytes()
     reader = Reader(data)
     assert reader.column(len(numbers)) == numbers
     reader.end()

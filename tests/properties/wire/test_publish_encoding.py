@@ -25,7 +25,7 @@ def test_publishes_in_a_row_are_encoded_canonically(entries: list[Publish]) -> N
     for entry in entries:
         writer = Writer()
         write_stream_entry(writer, entry)
-        assert encoder.encode(entry) == b"p" + writer.done()
+        assert encoder.encode(entry) == b"p" + writer.to_bytes()
 
 
 @given(st.integers(0, 20_000) | st.integers(0, U64_MAX))
@@ -33,4 +33,4 @@ def test_cached_varint_matches_the_writer(value: int) -> None:
     """``varint`` matches the writer, including at the boundaries of its cache."""
     writer = Writer()
     writer.u64(value)
-    assert varint(value) == writer.done()
+    assert varint(value) == writer.to_bytes()

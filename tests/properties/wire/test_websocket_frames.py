@@ -56,7 +56,7 @@ def test_data_survives_any_framing_compression_and_chunking(message: tuple[bytes
 @given(st.binary(max_size=2000), st.booleans())
 def test_outgoing_frame_is_compressed_only_if_negotiated(body: bytes, compressed: bool) -> None:  # noqa: FBT001 (Hypothesis passes it)
     """An outgoing frame carries the given payload, and is compressed only if compression was negotiated."""
-    ((first, payload),) = frames(Frames(compressed=compressed, max_payload=lambda: 1 << 20).frame(body))
+    ((first, payload),) = frames(Frames(compressed=compressed, max_payload=lambda: 1 << 20).encode_message(body))
     assert payload == body
     assert first == (0xC2 if compressed and len(body) > 64 else 0x82)
 

@@ -10,7 +10,7 @@ import pytest
 
 import sim
 from sim.checkers.catalogue import PROPERTY_IDS
-from sim.checkers.verdict import Kind, conclude
+from sim.checkers.verdict import Kind, verdict_from_findings
 from sim.histories.records import Failed, Mark, Marked
 from sim.scenarios.run_checks import check_run
 from tests.sim.checkers.test_each_checker import CASES, given
@@ -37,7 +37,7 @@ def test_each_checker_explains_its_violation(property_id: str) -> None:
 
 def test_finding_without_expected_and_actual_counts_as_unexplained() -> None:
     """The check that the other tests rely on can fail."""
-    bare = conclude("P1", "", ["the script leaves its text at some step"], examined=1)  # type: ignore[list-item]
+    bare = verdict_from_findings("P1", "", ["the script leaves its text at some step"], examined=1)  # type: ignore[list-item]
 
     assert unexplained(bare) == list(bare.findings)
 

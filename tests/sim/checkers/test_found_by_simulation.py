@@ -142,7 +142,7 @@ class Watched(Net):
 
     def take(self, name: ServerId) -> None:
         if name not in self.seen:
-            self.seen[name] = self.witness.join(name, "g")
+            self.seen[name] = self.witness.observe_new_member(name, "g")
         self.witness.record_changes(self.seen[name], self.rafts[name])
         if self.sync:
             self.witness.syncing(name, lambda: None)()

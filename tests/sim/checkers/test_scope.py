@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from sim.checkers.catalogue import PROPERTY_IDS, check_history
-from sim.checkers.scope import WITHOUT_EVIDENCE, summary, unchecked_properties
-from sim.checkers.verdict import CheckResult, Kind, conclude
+from sim.checkers.scope import WITHOUT_EVIDENCE, summarise_checks, unchecked_properties
+from sim.checkers.verdict import CheckResult, Kind, verdict_from_findings
 from sim.histories.records import Ended
 from sim.wording import format_count
 from tests.sim.histories import acked, history, holds
@@ -15,7 +15,10 @@ def test_empty_history_gives_a_reason_for_each_unchecked_property() -> None:
     result = check_history(history(Ended(1, 1, 1)))
 
     assert WITHOUT_EVIDENCE.keys() == PROPERTY_IDS.keys()
-    assert (unchecked_properties(result).keys(), summary(result)) == (PROPERTY_IDS.keys(), "no property was checked")
+    assert (unchecked_properties(result).keys(), summarise_checks(result)) == (
+        PROPERTY_IDS.keys(),
+        "no property was checked",
+    )
 
 
 def test_summary_counts_only_checked_properties_as_holding() -> None:
@@ -24,16 +27,18 @@ def test_summary_counts_only_checked_properties_as_holding() -> None:
         history(acked(1, 1, 1, 2), holds("n1", (1, "v1")), Ended(5, 1, 1)), properties=["P3", "P4", "P10"]
     )
 
-    assert summary(result) == f"all 2 checked properties hold; {len(PROPERTY_IDS) - 2} were not checked"
+    assert summarise_checks(result) == f"all 2 checked properties hold; {len(PROPERTY_IDS) - 2} were not checked"
     assert unchecked_properties(result)["P10"] == "no atomic batch was published"
     assert unchecked_properties(result)["P1"] == "not guaranteed in this run"
 
 
 def test_aborted_run_leaves_all_properties_unchecked() -> None:
     """An aborted run reports only the abort."""
-    result = CheckResult((conclude("time", "time goes on", ["it stood still"], examined=1, kind=Kind.STUCK),))
+    result = CheckResult(
+        (verdict_from_findings("time", "time goes on", ["it stood still"], examined=1, kind=Kind.STUCK),)
+    )
 
-    assert summary(result) == f"1 of 1 checked property is violated; {len(PROPERTY_IDS)} were not checked"
+    assert summarise_checks(result) == f"1 of 1 checked property is violated; {len(PROPERTY_IDS)} were not checked"
     assert set(unchecked_properties(result).values()) == {"the run was aborted"}
 
 

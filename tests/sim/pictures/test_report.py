@@ -18,7 +18,7 @@ from sim.histories.records import Ended, Mark, Marked
 from sim.plans.plan import Plan
 from sim.report import page
 from sim.report.content import Content, ServerLane, content
-from sim.report.page import render
+from sim.report.page import render_html
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import run
 from tests.sim.histories import acked, history, holds, led, unknown
@@ -102,7 +102,7 @@ def test_duplicated_and_lost_packets_each_get_a_row() -> None:
 
 def test_page_is_self_contained_and_escapes_markup() -> None:
     """The page loads no resources, and text from the run cannot become markup."""
-    markup = render(msgspec.structs.replace(filmed(), scenario="<script>alert(1)</script>"))
+    markup = render_html(msgspec.structs.replace(filmed(), scenario="<script>alert(1)</script>"))
 
     assert "http" not in markup
     assert "<script>alert" not in markup
@@ -134,7 +134,7 @@ def view(reader: Browser) -> tuple[float, float]:
 def test_page_supports_links_zoom_and_hover_in_a_browser(tmp_path: Path) -> None:
     """A reader can see verdicts, jump to an operation, zoom, filter, and get a hint for what is under the pointer."""
     file = tmp_path / "run.html"
-    file.write_text(render(filmed()), "utf-8")
+    file.write_text(render_html(filmed()), "utf-8")
     with browser(tmp_path / "home") as reader:
         reader.open(file)
         reader.frame()
@@ -180,7 +180,7 @@ def test_page_summarises_100k_events_until_zoomed_in(tmp_path: Path) -> None:
     times = range(0, 40 * SECOND, 40 * SECOND // 100_000)
     rows = [(at, at + SECOND // 1000, *shown.messages[at % len(shown.messages)][2:]) for at in times]
     file = tmp_path / "long.html"
-    file.write_text(render(msgspec.structs.replace(shown, messages=rows)), "utf-8")
+    file.write_text(render_html(msgspec.structs.replace(shown, messages=rows)), "utf-8")
     with browser(tmp_path / "home") as reader:
         reader.open(file)
         reader.frame()

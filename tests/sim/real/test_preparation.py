@@ -103,7 +103,7 @@ def test_only_tuning_settings_are_taken_from_a_production_config(tmp_path: Path)
     with closing(Supervisor()) as supervisor:
         host = RealHost(supervisor, "n1", tmp_path, (), str)
         text = render_server_config(
-            host, tuning.syncing("always"), ServerSettings(tags=("a",)), {"n1": 7, "n2": 8}, accounts=False
+            host, tuning.with_sync_interval("always"), ServerSettings(tags=("a",)), {"n1": 7, "n2": 8}, accounts=False
         )
 
     config = json.loads(text)

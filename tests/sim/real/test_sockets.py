@@ -96,7 +96,7 @@ class TestProcesses:
     def test_the_port_of_a_stopped_server_stays_reserved(self) -> None:
         """A server can listen on its port, and an unrelated socket cannot take the port."""
         with closing(Supervisor()) as supervisor:
-            port = supervisor.reserve().client
+            port = supervisor.reserve_ports().client
             socket.create_server((LOOPBACK, port)).close()
             with socket.socket() as other, pytest.raises(OSError, match="in use"):
                 other.bind((LOOPBACK, port))

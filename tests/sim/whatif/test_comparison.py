@@ -8,7 +8,7 @@ from benchmarks.generated import put
 from benchmarks.whatif import COMPARED, PAGE, load, predict, table
 from sim.whatif.failures import FAILURES
 from sim.whatif.report import COMPARED_VERSION
-from sim.whatif.trials import size, summarise
+from sim.whatif.trials import size, summarise_impacts
 from tests.support.manual import sections
 
 
@@ -36,7 +36,7 @@ def test_stored_predictions_still_match_the_model(number: int) -> None:
     """Any change to the core shifts the random delays, so the medians only have to be close."""
     row = load().rows[number]
 
-    stored, fresh = summarise(row.simulated), summarise(predict(row, len(row.simulated)).simulated)
+    stored, fresh = summarise_impacts(row.simulated), summarise_impacts(predict(row, len(row.simulated)).simulated)
 
     assert size(fresh.stall_seconds.median) == pytest.approx(size(stored.stall_seconds.median), abs=2.1)
     assert size(fresh.duplicates.median) == pytest.approx(size(stored.duplicates.median), abs=2)

@@ -16,7 +16,7 @@ from sim.whatif.failures import FAILURES, plan_of_failure
 from sim.whatif.impact import Impact, impact_of
 from sim.whatif.report import Study
 from sim.whatif.settings import Consumer, Load, Provenance, Settings
-from sim.whatif.trials import Case, Spread, run_trial, summarise
+from sim.whatif.trials import Case, Spread, run_trial, summarise_impacts
 from sim.world.releases import Release
 
 NATS: Final = Release.NATS_2_15
@@ -40,7 +40,7 @@ def test_stall_lasts_until_the_next_acknowledgement() -> None:
 
 def test_unbounded_loss_ranks_as_the_worst() -> None:
     """None sorts after every number."""
-    summary = summarise([Impact(lost, 0.0, 1.0, 0, 0) for lost in (None, 3, 7)])
+    summary = summarise_impacts([Impact(lost, 0.0, 1.0, 0, 0) for lost in (None, 3, 7)])
 
     assert summary.lost == Spread(7, None)
 

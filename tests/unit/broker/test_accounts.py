@@ -49,15 +49,15 @@ def test_global_account_has_jetstream_unless_another_enables_it() -> None:
 def test_watcher_is_notified_once_of_each_account_change() -> None:
     """A watcher is notified of the existing accounts, and then of each addition, change and removal."""
     accounts, notes = Accounts(SecurityConfig(accounts=(AccountConfig("A"),))), Notes()
-    accounts.watch(notes)
+    accounts.add_watcher(notes)
     assert notes.told == [("added", GLOBAL), ("added", "A"), ("added", "$SYS")]
     notes.told.clear()
-    first = accounts.put(AccountConfig("B"))
-    accounts.put(AccountConfig("B"))
-    accounts.put(AccountConfig("B", jetstream=JetStreamLimits()))
+    first = accounts.add_or_update(AccountConfig("B"))
+    accounts.add_or_update(AccountConfig("B"))
+    accounts.add_or_update(AccountConfig("B", jetstream=JetStreamLimits()))
     accounts.remove("B")
     assert accounts.get("B") is None
-    assert accounts.put(AccountConfig("B")) is first, "what it stored is in there"
+    assert accounts.add_or_update(AccountConfig("B")) is first, "what it stored is in there"
     assert notes.told == [("added", "B"), ("changed", "B"), ("removed", "B"), ("added", "B")]
 
 

@@ -108,7 +108,7 @@ def test_streams_survive_disabling_and_enabling_jetstream() -> None:
     client.send(b"SUB in 1\r\nPUB $JS.API.STREAM.CREATE.S in %d\r\n%b\r\nPUB s 1\r\n!\r\n" % (len(create), create))
     client.receive()
     for limits in (None, JetStreamLimits()):
-        server.broker.accounts.put(AccountConfig("A", users=(UserConfig("a", "1"),), jetstream=limits))
+        server.broker.accounts.add_or_update(AccountConfig("A", users=(UserConfig("a", "1"),), jetstream=limits))
         client.send(b"PUB $JS.API.STREAM.INFO.S in 0\r\n\r\n")
         assert (b'"messages":1' in client.receive()) is (limits is not None)
 

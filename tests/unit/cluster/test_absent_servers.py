@@ -25,7 +25,7 @@ def stocked(replicas: int, size: int = 3) -> tuple[ClusterNet, list[str], list[s
     client.api("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"durable_name": "C", "max_deliver": 7}})
     assert [client.store("S", b"x")["seq"] for _ in range(3)] == [1, 2, 3]
     net.run(12 * SECOND)
-    holders = sorted(net.groups(STREAM), key=lambda name: name != net.leader(STREAM))
+    holders = sorted(net.find_raft_groups(STREAM), key=lambda name: name != net.leader(STREAM))
     others = [name for name in net.names if name not in holders]
     net.crown((others or holders)[0])
     return net, holders, others
@@ -230,7 +230,7 @@ def test_the_empty_target_of_a_move_does_not_describe_an_offline_stream() -> Non
     assert client.api("STREAM.PEER.REMOVE.S", {"peer": holder})["success"]
     net.run(30 * SECOND)
     assert code_of(client.api("STREAM.INFO.S")) == 10118
-    net.rejoin(holder)
+    net.start_and_connect(holder)
     net.run(10 * SECOND)
     assert messages(client) == 3
 
@@ -250,9 +250,9 @@ def test_r2_stream_continues_after_its_lost_replica_is_removed(lost: int, change
         assert client.api("STREAM.UPDATE.S", {"name": "S", "num_replicas": 1})["config"]["num_replicas"] == 1
     net.run(5 * SECOND)
     assert client.store("S", b"x")["seq"] == 4
-    net.rejoin(gone)
+    net.start_and_connect(gone)
     net.run(10 * SECOND)
-    assert set(net.groups(STREAM)) == {*holders, *[other] * (change == "peer removal")}
+    assert set(net.find_raft_groups(STREAM)) == {*holders, *[other] * (change == "peer removal")}
     assert len(set(net.digests("S"))) == 1
 
 
@@ -261,10 +261,10 @@ def test_a_replica_with_an_empty_disk_does_not_continue_alone() -> None:
     """The only copy of the messages is on the server that is down."""
     net, (gone, wiped), (other,) = stocked(2)
     net.stop(wiped)
-    net.wipe(wiped)
+    net.wipe_disk(wiped)
     net.stop(gone)
-    net.rejoin(wiped)
-    net.rejoin(gone)
+    net.start_and_connect(wiped)
+    net.start_and_connect(gone)
     net.loses = lambda source, target, message: STREAM in getattr(message, "group", "") and gone in (source, target)
     net.run(30 * SECOND)
     assert net.connect(other).api("STREAM.PEER.REMOVE.S", {"peer": gone})["success"]

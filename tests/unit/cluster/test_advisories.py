@@ -134,7 +134,7 @@ def test_no_quorum_lost_advisory_while_a_quorum_remains() -> None:
     client = net.connect("n1", "a")
     _create(client)
     _create(client, "O", replicas=1)
-    gone = next(name for name in net.names[1:] if name not in net.groups("/O-"))
+    gone = next(name for name in net.names[1:] if name not in net.find_raft_groups("/O-"))
     net.kill(gone)
     listeners = Listeners(net, "n1", "*.QUORUM_LOST.>")
     net.run(60 * SECOND)

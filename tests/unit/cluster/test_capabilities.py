@@ -74,7 +74,7 @@ def test_capability_check_covers_only_the_groups_members() -> None:
     net = cluster()
     net.connect("n1").api("STREAM.CREATE.S", {"name": "S", "num_replicas": 2})
     leader = net.elect("/S")
-    group, view = net.groups("/S")[leader], _view(net, leader)
+    group, view = net.find_raft_groups("/S")[leader], _view(net, leader)
     (outsider,) = set(net.names) - set(group.raft.peers)
     net.step(leader, PeerFound(ServerId(outsider), frozenset()))
     assert view.all_understand(FORMAT, group.name)

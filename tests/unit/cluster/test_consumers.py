@@ -197,8 +197,8 @@ def test_waiting_pull_gets_409_when_the_leader_steps_down(net: ClusterNet, clien
     client.pub(NEXT, json.dumps({"batch": 1, "expires": 60 * SECOND}).encode(), "waiting")
     net.run(TRAVEL)
 
-    net.groups(STREAM)[leader].raft.step_down(net.now)
-    net.groups(STREAM)[leader].touch()
+    net.find_raft_groups(STREAM)[leader].raft.step_down(net.now)
+    net.find_raft_groups(STREAM)[leader].touch()
     net.step(leader, DeadlineReached())
     net.run(TRAVEL)
 

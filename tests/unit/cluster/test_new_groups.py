@@ -53,21 +53,21 @@ def asked(source: str, term: int = 1) -> RequestVote:
 def test_only_each_servers_latest_early_vote_request_is_kept() -> None:
     """Each server's newest vote request is returned once, and other messages are not kept."""
     early_votes = EarlyVotes()
-    early_votes.leave("g", asked("a"))
-    early_votes.leave("g", asked("b"))
-    early_votes.leave("g", asked("a", term=2))
-    early_votes.leave("g", VoteReply(ServerId("b"), ServerId("c"), 1, granted=True, pre=True, empty=True))
-    assert [(each.source, each.term) for each in early_votes.take("g")] == [("a", 2), ("b", 1)]
-    assert early_votes.take("g") == []
+    early_votes.buffer_vote_request("g", asked("a"))
+    early_votes.buffer_vote_request("g", asked("b"))
+    early_votes.buffer_vote_request("g", asked("a", term=2))
+    early_votes.buffer_vote_request("g", VoteReply(ServerId("b"), ServerId("c"), 1, granted=True, pre=True, empty=True))
+    assert [(each.source, each.term) for each in early_votes.pop_vote_requests("g")] == [("a", 2), ("b", 1)]
+    assert early_votes.pop_vote_requests("g") == []
 
 
 def test_early_votes_of_the_oldest_group_are_evicted_at_the_limit() -> None:
     """Requests are kept for at most ``GROUPS_MAX`` groups, and the oldest group is evicted first."""
     early_votes = EarlyVotes()
     for number in range(GROUPS_MAX + 1):
-        early_votes.leave(f"g{number}", asked("a"))
-    assert early_votes.take("g0") == []
-    assert len(early_votes.take("g1")) == 1
+        early_votes.buffer_vote_request(f"g{number}", asked("a"))
+    assert early_votes.pop_vote_requests("g0") == []
+    assert len(early_votes.pop_vote_requests("g1")) == 1
 
 
 @pytest.mark.req("CLU-REC-002")

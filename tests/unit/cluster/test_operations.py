@@ -189,16 +189,16 @@ def test_removed_dead_server_can_rejoin_after_five_minutes() -> None:
     assert admin.api("SERVER.REMOVE", {"peer": dead})["success"]
     settle(net, client, 3, 0)
     assert dead not in members(client)
-    net.wipe(dead)
+    net.wipe_disk(dead)
     net.start(dead)
     net.run(MINUTE)
-    assert dead not in net.groups(META)[net.leader()].raft.peers
+    assert dead not in net.find_raft_groups(META)[net.leader()].raft.peers
     removed = f"JetStream cluster server {dead} was removed; it can rejoin in 5m0s"
     assert {name for name, line in net.lines if line.text == removed} == {*net.names} - {dead}
     warned = [name for name, line in net.lines if "contact with a meta leader" in line.text]
     assert warned == [dead], "it says why nobody hears of it"
     net.run(4 * MINUTE + 20 * SECOND)
-    assert dead in net.groups(META)[net.leader()].raft.peers
+    assert dead in net.find_raft_groups(META)[net.leader()].raft.peers
 
 
 @pytest.mark.req("EVT-ADV-012", "EVT-ADV-018", "EVT-GEN-004")
@@ -295,7 +295,7 @@ def test_evacuation_moves_replicas_except_those_pinned_by_tags(tenants: ClusterN
     assert (len(members(client)), len(members(other))) == (3, 4)
     assert gone not in members(client) + members(other)
     assert client.api("STREAM.INFO.O")["cluster"]["leader"] == gone
-    assert gone in tenants.groups(META)[tenants.leader()].raft.peers
+    assert gone in tenants.find_raft_groups(META)[tenants.leader()].raft.peers
 
 
 @pytest.mark.req("STR-INF-014")
@@ -331,11 +331,11 @@ def test_a_leader_that_missed_an_update_does_not_undo_it() -> None:
     net.run(30 * SECOND)
     lost.remove(STREAM)
     net.run(5 * SECOND)
-    net.groups(STREAM)[net.leader(STREAM)].raft.transfer(ServerId("n1"), net.now)
+    net.find_raft_groups(STREAM)[net.leader(STREAM)].raft.transfer(ServerId("n1"), net.now)
     net.run(5 * SECOND)
     lost.clear()
     net.run(30 * SECOND)
-    assert {tuple(group.raft.peers) for group in net.groups(STREAM).values()} == {("n1", "n2", "n3")}
+    assert {tuple(group.raft.peers) for group in net.find_raft_groups(STREAM).values()} == {("n1", "n2", "n3")}
     assert len(net.digests("S")) == 3
 
 
@@ -358,7 +358,7 @@ def test_removed_leader_hands_over_despite_a_fenced_follower(net: ClusterNet, cl
     """A member that has lost its vote and cannot lead does not stop another member from taking over."""
     create(client, num_replicas=3, placement={"tags": ["!only-n1"]})
     sick, _, leader = members(client)
-    hard_state = f"{net.groups(STREAM)[sick].name}/ballot."
+    hard_state = f"{net.find_raft_groups(STREAM)[sick].name}/ballot."
     net.kill(sick)
     for copy in "ab":
         net.disks[sick].replace(hard_state + copy, b"?")
@@ -409,7 +409,7 @@ def test_each_pipelined_update_takes_one_metadata_entry() -> None:
     net = cluster()
     client = net.connect(net.leader())
     create(client)
-    metadata = net.groups(META)[net.leader()].raft
+    metadata = net.find_raft_groups(META)[net.leader()].raft
     before = metadata.last_index
     asked = [hurry(client, max_msgs=number) for number in range(1, 21)]
     assert net.run_until(lambda: client.answer(asked[-1]) is not None)
@@ -469,7 +469,7 @@ def test_isolated_leader_does_not_confirm_a_server_removal() -> None:
     net.run(30 * SECOND)
     net.heal()
     net.run(20 * SECOND)
-    assert net.groups(META)[net.leader()].raft.peers == ("n1", "n2", "n3", "n4", "n5")
+    assert net.find_raft_groups(META)[net.leader()].raft.peers == ("n1", "n2", "n3", "n4", "n5")
 
 
 @pytest.mark.req("CLU-MET-009")
@@ -484,11 +484,11 @@ def test_stream_regains_its_replica_despite_a_meta_leader_restart(later: Nanos) 
     net.connect(net.leader(), "s").api("SERVER.REMOVE", {"peer": gone})
     net.run(6 * MINUTE)
     net.start(gone)
-    assert net.run_until(lambda: gone in net.groups(META)[net.leader()].raft.members.everybody())
+    assert net.run_until(lambda: gone in net.find_raft_groups(META)[net.leader()].raft.members.everybody())
     net.run(later)
     net.restart(net.leader())
     net.run(3 * MINUTE)
-    assert len(net.groups(STREAM)) == 3
+    assert len(net.find_raft_groups(STREAM)) == 3
 
 
 @pytest.mark.req("CLU-PUB-004")
@@ -548,6 +548,6 @@ def test_a_stream_accepts_publishes_soon_after_all_servers_restart(seed: int) ->
     for name in net.names:
         net.kill(name)
     for name in net.names:
-        net.rejoin(name)
+        net.start_and_connect(name)
     net.run(3_600 * MILLISECOND)
     assert net.connect("n1").store("s.x", timeout=100 * MILLISECOND)["seq"] == 1

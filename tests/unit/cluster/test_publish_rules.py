@@ -79,7 +79,7 @@ def test_rejected_publish_takes_a_log_entry_but_no_sequence() -> None:
     """A rejected publish is committed like any other, and the next message gets the next sequence."""
     publisher = Publisher()
     assert publisher.store("s.a") == 1
-    groups = publisher.net.groups("/S-").values()
+    groups = publisher.net.find_raft_groups("/S-").values()
     agreed = [group.raft.commit for group in groups]
     for _ in range(3):
         assert publisher.store("s.a", Nats_Expected_Last_Sequence="7") == "10071 wrong last sequence: 1"

@@ -224,7 +224,7 @@ def test_leader_loss_during_the_upload_aborts_the_restore(net: ClusterNet, clien
     if replicas == 1:  # no other server has a replica
         net.start(lost)
         net.run(10 * SECOND)
-    assert net.run_until(lambda: not net.groups(STREAM))
+    assert net.run_until(lambda: not net.find_raft_groups(STREAM))
     net.run(5 * SECOND)  # until the lost server's interest has expired
     answer = asker.request(target, backup[len(backup) // 2 :][:CHUNK])
     assert answer is not None

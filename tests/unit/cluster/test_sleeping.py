@@ -55,7 +55,7 @@ def settles(net: ClusterNet, client: Client) -> bool:
 @pytest.mark.req("CLU-PUB-002", "CFG-RLD-002")
 def test_leader_hands_over_when_its_account_loses_jetstream(net: ClusterNet, client: Client) -> None:
     """A server that may not serve a stream hands it over, and later applies the changes that it missed."""
-    first = next(name for name in net.groups(STREAM) if name != "n4")
+    first = next(name for name in net.find_raft_groups(STREAM) if name != "n4")
     net.crown(first, STREAM)
     sleep(net, first)
     net.run(10 * SECOND)
@@ -70,18 +70,18 @@ def test_leader_hands_over_when_its_account_loses_jetstream(net: ClusterNet, cli
 @pytest.mark.req("CLU-CHG-005", "STR-DEL-001")
 def test_moved_stream_is_removed_where_jetstream_is_disabled(net: ClusterNet, client: Client) -> None:
     """A stream that moves off a server on which its account has no JetStream is deleted there."""
-    gone = next(name for name in net.groups(STREAM) if name != "n4")
+    gone = next(name for name in net.find_raft_groups(STREAM) if name != "n4")
     sleep(net, gone)
     client.api("STREAM.PEER.REMOVE.S", {"peer": gone})
     assert settles(net, client)
-    assert (gone in net.groups(STREAM), net.disks[gone].list("A/")) == (False, [])
+    assert (gone in net.find_raft_groups(STREAM), net.disks[gone].list("A/")) == (False, [])
 
 
 @pytest.mark.req("CLU-CHG-001", "CFG-RLD-002")
 @pytest.mark.long
 def test_stream_scales_if_the_meta_leader_has_the_account_disabled(net: ClusterNet, client: Client) -> None:
     """The meta leader manages all streams, whether or not it may serve them."""
-    other = net.connect(next(name for name in net.groups(STREAM) if name != "n4"), "a")
+    other = net.connect(next(name for name in net.find_raft_groups(STREAM) if name != "n4"), "a")
     client.api("STREAM.UPDATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 1})
     sleep(net, "n4")
     assert settles(net, other)
@@ -95,7 +95,7 @@ def test_healthy_server_leads_if_others_are_disabled_or_damaged() -> None:
     client = net.connect("n3", "a")
     client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 3})
     net.crown("n1", STREAM)
-    net.nodes["n2"]._logs.mark_damaged(net.groups(STREAM)["n2"], "its index is damaged", ReplicaHealth.BROKEN)
+    net.nodes["n2"]._logs.mark_damaged(net.find_raft_groups(STREAM)["n2"], "its index is damaged", ReplicaHealth.BROKEN)
     sleep(net, "n1")
     net.run(30 * SECOND)
     assert net.leader(STREAM) == "n3"

@@ -31,7 +31,7 @@ def publish(net: ClusterNet, client: Client, count: int, size: int) -> None:
 
 def snapshots(net: ClusterNet, name: str) -> int:
     """Return the index of a server's latest snapshot of the stream's group, or 0."""
-    snapshot = net.groups("/S-")[name].raft.state.snapshot
+    snapshot = net.find_raft_groups("/S-")[name].raft.state.snapshot
     return 0 if snapshot is None else snapshot.index
 
 
@@ -76,7 +76,7 @@ def _filled(bodies: GroupBodies, first: bytes = b"x") -> Replica:
     for number in range(_MANY):
         replica.apply(Publish(b"s", 0, b"x" * 64 if number else first, 1))
         paging.make_room(replica.stream.store)
-    bodies.save(replica)
+    bodies.save_index_snapshot(replica)
     for seq in range(1, _MANY):
         if seq % 10 != 1:
             replica.apply(DeleteMessage(seq, 2))
@@ -94,7 +94,7 @@ def test_snapshot_is_prepared_incrementally() -> None:
         parts += 1
         assert replica.snapshot() == whole
     assert parts > 3
-    state = bodies.save(replica)
+    state = bodies.save_index_snapshot(replica)
     bodies.delete_unused_files()
     assert GroupBodies(disk, "g/shelf", None).restore(state, DEFAULT).snapshot() == whole
 
@@ -110,7 +110,7 @@ def test_snapshot_preparation_ends_under_sustained_publishing() -> None:
             replica.apply(Publish(b"s", 0, b"x", 3))
     assert parts < 100
     whole = replica.snapshot()
-    assert bodies.restore(bodies.save(replica), DEFAULT).snapshot() == whole
+    assert bodies.restore(bodies.save_index_snapshot(replica), DEFAULT).snapshot() == whole
 
 
 def test_secure_delete_erases_both_copies_of_a_relocated_message() -> None:
@@ -125,7 +125,7 @@ def test_secure_delete_erases_both_copies_of_a_relocated_message() -> None:
     replica.apply(DeleteMessage(1, 2, erases=True))
     bodies.mark_for_erasure(replica.erased)
     bodies.prepare_erasure(store)
-    bodies.save(replica)
+    bodies.save_index_snapshot(replica)
     bodies.finish_erasure(store)
     assert not [name for name in disk.list("") if b"secret" in disk.read(name)]
 

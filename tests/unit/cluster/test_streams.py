@@ -81,7 +81,7 @@ def test_a_stream_is_created_at_any_server_and_answered_once(net: ClusterNet, cl
         answer = create(client, name=name, subjects=[f"{name}.>"])
 
         assert answer["did_create"]
-        assert len(net.groups(f"/{name}-")) == 3
+        assert len(net.find_raft_groups(f"/{name}-")) == 3
     net.run(20 * SECOND)
     advisories = [each for payload in clients[0].take() if "action" in (each := json.loads(payload))]
     assert sorted((each["action"], each["stream"]) for each in advisories) == [("create", f"S{n}") for n in range(3)]
@@ -106,7 +106,7 @@ def test_concurrent_identical_creates_all_succeed(net: ClusterNet, clients: list
 
     answers = [got(client, inbox) for client, inbox in zip(clients, inboxes, strict=True)]
     assert all(answer is not None and "error" not in answer for answer in answers)
-    assert len({group.name for group in net.groups(STREAM).values()}) == 1
+    assert len({group.name for group in net.find_raft_groups(STREAM).values()}) == 1
 
 
 @pytest.mark.parametrize(
@@ -205,12 +205,12 @@ def test_a_deleted_stream_leaves_nothing_behind(net: ClusterNet, clients: list[C
     """After a delete, no server has the stream's group, its files or interest in its subjects."""
     create(clients[0])
     clients[0].store("s.a", b"x")
-    group = net.groups(STREAM)["n1"].name
+    group = net.find_raft_groups(STREAM)["n1"].name
 
     assert clients[2].api("STREAM.DELETE.S")["success"]
     net.run(3 * SECOND)
 
-    assert net.groups(STREAM) == {}
+    assert net.find_raft_groups(STREAM) == {}
     assert [disk.list(group) for disk in net.disks.values()] == [[], [], []]
     answer = clients[1].request("s.a", b"y")
     assert answer is not None
@@ -221,13 +221,13 @@ def test_recreated_stream_is_empty(net: ClusterNet, clients: list[Client]) -> No
     """A stream that reuses the name of a deleted stream has none of the old data on any replica."""
     create(clients[0])
     clients[0].store("s.a", b"old")
-    old = net.groups(STREAM)["n1"].name
+    old = net.find_raft_groups(STREAM)["n1"].name
     clients[0].api("STREAM.DELETE.S")
     create(clients[1])
 
     assert clients[2].store("s.a", b"new")["seq"] == 1
     agree(net)
-    assert {group.name for group in net.groups(STREAM).values()} != {old}
+    assert {group.name for group in net.find_raft_groups(STREAM).values()} != {old}
     assert stored(net) == [{1: b"new"}] * 3
 
 
@@ -241,7 +241,7 @@ def test_create_racing_a_delete_does_not_revive_the_stream(net: ClusterNet, clie
 
     assert got(clients[0], gone)["success"]
     assert code(got(clients[0], again)) == CODES["missing"]
-    assert net.groups(STREAM) == {}
+    assert net.find_raft_groups(STREAM) == {}
 
 
 def test_a_server_that_was_away_learns_of_a_deletion(net: ClusterNet, clients: list[Client]) -> None:
@@ -346,7 +346,7 @@ def test_deposed_leaders_uncommitted_publishes_are_never_acked(net: ClusterNet, 
     net.isolate(leader)
     lost = [cut_off.ask("s.a", b"lost %d" % number) for number in range(5)]
     gone = ask(cut_off, "STREAM.PURGE.S", {})
-    assert net.run_until(lambda: any(net.groups(STREAM)[c.server].raft.leads() for c in others), 40 * SECOND)
+    assert net.run_until(lambda: any(net.find_raft_groups(STREAM)[c.server].raft.leads() for c in others), 40 * SECOND)
     net.run(SECOND)
     kept = [others[0].store("s.a", b"kept %d" % number)["seq"] for number in range(7)]
 
@@ -415,7 +415,7 @@ def test_single_replica_stream_is_usable_from_every_server(net: ClusterNet, clie
     """A stream on one server can be created, published to, read and deleted through any server."""
     answer = create(clients[0], num_replicas=1)
     assert answer["did_create"]
-    (home,) = net.groups(STREAM)
+    (home,) = net.find_raft_groups(STREAM)
 
     assert [client.store("s.a", b"x")["seq"] for client in clients] == [1, 2, 3]
     infos = [client.api("STREAM.INFO.S") for client in clients]
@@ -427,7 +427,7 @@ def test_single_replica_stream_is_usable_from_every_server(net: ClusterNet, clie
     assert elsewhere.store("s.a", b"x")["seq"] == 4
     assert elsewhere.api("STREAM.DELETE.S")["success"]
     net.run(SECOND)
-    assert net.groups(STREAM) == {}
+    assert net.find_raft_groups(STREAM) == {}
 
 
 def test_streams_are_spread_over_the_servers(net: ClusterNet, clients: list[Client]) -> None:

@@ -43,5 +43,5 @@ def test_follower_acks_several_completed_syncs_in_one_turn() -> None:
     reported = [effect.message for effect in node.step(SyncsDone(tickets), net.now) if isinstance(effect, SendPeer)]
     answers = [message.message for message in reported if isinstance(message, GroupMessage)]
     accepted = [answer.match for answer in answers if isinstance(answer, AppendAccepted)]
-    last = net.groups("/S-")[follower].raft.last_index
+    last = net.find_raft_groups("/S-")[follower].raft.last_index
     assert accepted == [last - 1, last]

@@ -66,7 +66,7 @@ def test_a_restored_mirror_serves_direct_gets_if_its_origin_does() -> None:
     trace.ask("STREAM.CREATE.%C", mirror)
     archive = trace.subscribe("b%", lane=trace.lane(ARCHIVE))
     trace.ask("STREAM.SNAPSHOT.%C", {"deliver_subject": "b%"})
-    trace.rest("%C")
+    trace.request_info_when_idle("%C")
     trace.ask("STREAM.DELETE.%C")
     restore = trace.ask("STREAM.RESTORE.%C", {"config": mirror, "state": {}})
     trace.add(Upload(at=trace.now, lane=trace.lane("upload"), archive=archive, restore=restore))

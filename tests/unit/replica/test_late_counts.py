@@ -67,7 +67,7 @@ def test_new_leader_has_the_full_num_pending_when_it_starts_serving() -> None:
     net, client = _filled("memory")
     net.run(2 * SECOND)
     hosts = [_host(net, name) for name in net.followers("/S-")]
-    group = net.groups("/S-")[net.followers("/S-")[0]]
+    group = net.find_raft_groups("/S-")[net.followers("/S-")[0]]
     size = group.raft.state.store.entries_size
     _create(client)
     assert net.run_until(lambda: group.raft.state.store.entries_size > size, SECOND)

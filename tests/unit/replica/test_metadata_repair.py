@@ -202,7 +202,7 @@ def test_stream_of_an_unknown_account_is_recovered_once_it_is_configured() -> No
     [segment] = store.disk.list("streams/$G/B-")
     source = segment.rpartition("/")[0]
     copy = Segments(store.disk, source.replace("$G", "a_b"))
-    copy.roll(b"")
+    copy.roll_segment(b"")
     for index, data, _ in Segments(store.disk, source).open().entries:
         copy.append(index, data)
     copy.flush()
@@ -213,7 +213,7 @@ def test_stream_of_an_unknown_account_is_recovered_once_it_is_configured() -> No
     security = SecurityConfig(accounts=(AccountConfig("a b", jetstream=JetStreamLimits()),))
     jetstream = VirtualServer(BrokerOptions(security=security), disk=store.disk).broker.jetstream
     assert jetstream is not None
-    assert sorted(each.label for each in jetstream.assignments()) == ["'$G > A'", "'a b > B'"]
+    assert sorted(each.log_label for each in jetstream.assignments()) == ["'$G > A'", "'a b > B'"]
     assert store.restart() == []
 
 

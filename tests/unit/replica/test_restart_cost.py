@@ -22,7 +22,7 @@ _TOKENS = st.lists(st.sampled_from([b"", b"a", b"b"]), min_size=1, max_size=3)
 def test_loading_a_tree_equals_setting_each_subject(subjects: list[bytes]) -> None:
     """A loaded tree lists the same subjects in the same order, and counts the same subjects with an empty token."""
     loaded, expected = SubjectTree[int](), SubjectTree[int]()
-    loaded.load(subjects, list(range(len(subjects))))
+    loaded.bulk_load(subjects, list(range(len(subjects))))
     for number, subject in enumerate(subjects):
         expected.set(subject, number)
     assert (loaded.values, loaded.odd) == (expected.values, expected.odd)

@@ -76,7 +76,10 @@ def test_early_sockets_are_kept_or_replaced(tmp_path: Path, monkeypatch: pytest.
     config.write_text(f'listen: "{HOST}:{port}"')
     early = EarlyPorts()
     assert early.open(_flags("-c", str(config))) is not None
-    with socket.create_connection((HOST, port)), early.sockets([(HOST, port)]).take(HOST, port) as listener:
+    with (
+        socket.create_connection((HOST, port)),
+        early.sockets([(HOST, port)]).get_listening_socket(HOST, port) as listener,
+    ):
         listener.settimeout(5)
         listener.accept()[0].close()
     early = EarlyPorts()

@@ -86,7 +86,7 @@ def test_the_store_is_closed_before_the_clients(monkeypatch: pytest.MonkeyPatch)
 
     def observe(disk: FileDisk) -> None:
         close(disk)
-        connected.append(bool(serving.server.event_loop.connected()))
+        connected.append(bool(serving.server.event_loop.connection_ids()))
 
     monkeypatch.setattr(FileDisk, "close", observe)
     with Serving(ServerOptions(jetstream=True)) as serving:

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from refjs.account.config import SecurityConfig, UserConfig
-from refjs.server.commands.command_line import Refuse, Run, ShowUsage, ShowVersion, parse
+from refjs.server.commands.command_line import Refuse, Run, ShowUsage, ShowVersion, parse_command_line
 from refjs.server.commands.flags import usage
 from refjs.server.options import ClusterConfig, MonitorConfig, NotServed, ServerOptions
 from refjs.testing.peer import find_nats_server
@@ -82,7 +82,7 @@ REFUSALS = [
 @pytest.mark.parametrize(("arguments", "options"), RUNS)
 def test_flags_become_options(arguments: list[str], options: ServerOptions) -> None:
     """Every spelling of a flag sets its option, and the last one wins."""
-    verdict = parse(arguments)
+    verdict = parse_command_line(arguments)
     assert isinstance(verdict, Run)
     assert verdict.options == options
 
@@ -91,31 +91,31 @@ def test_flags_become_options(arguments: list[str], options: ServerOptions) -> N
 @pytest.mark.parametrize(("arguments", "complaint"), COMPLAINTS)
 def test_invalid_flag_prints_an_error_and_the_usage(arguments: list[str], complaint: str) -> None:
     """An invalid flag or value gives an error message and the usage text."""
-    assert parse(arguments) == ShowUsage(complaint)
+    assert parse_command_line(arguments) == ShowUsage(complaint)
 
 
 @pytest.mark.req("CFG-CLI-004", "CFG-TOP-001")
 @pytest.mark.parametrize(("arguments", "sentence"), REFUSALS)
 def test_stray_arguments_and_invalid_names_are_rejected(arguments: list[str], sentence: str) -> None:
     """An argument that is not a flag, and an invalid name, are rejected with nats-server's message."""
-    assert parse(arguments) == Refuse(sentence)
+    assert parse_command_line(arguments) == Refuse(sentence)
 
 
 @pytest.mark.parametrize("flag", ["-s", "-r=x", "--profile 1"])
 def test_unsupported_flag_is_reported_and_fatal_with_strict(flag: str) -> None:
     """A nats-server flag that refjs does not support is reported at startup, and ``--strict`` rejects it."""
     spelling = flag.partition(" ")[0].partition("=")[0].lstrip("-")
-    verdict = parse(["-js", *flag.split()])
+    verdict = parse_command_line(["-js", *flag.split()])
     assert isinstance(verdict, Run)
     assert verdict.options.not_served == (NotServed(f"-{spelling}"),)
     refused = Refuse(f"nats-server: flag -{spelling} is not supported by refjs")
-    assert parse(["--strict", *flag.split()]) == refused
+    assert parse_command_line(["--strict", *flag.split()]) == refused
 
 
 @pytest.mark.parametrize("flag", ["-s=false", "-r=", "--profile 0"])
 def test_disabled_unsupported_flag_is_accepted_with_strict(flag: str) -> None:
     """An unsupported flag that is switched off is not reported."""
-    verdict = parse(["--strict", *flag.split()])
+    verdict = parse_command_line(["--strict", *flag.split()])
     assert isinstance(verdict, Run)
     assert not verdict.options.not_served
 
@@ -124,7 +124,7 @@ def test_disabled_unsupported_flag_is_accepted_with_strict(flag: str) -> None:
 def test_cluster_flags_set_the_cluster_config() -> None:
     """The cluster flags give the same options as a ``cluster`` block."""
     words = "--cluster nats://u:p@h:6 --cluster_name C --routes nats://a:1,nats://b:2 --no_advertise"
-    verdict = parse(words.split())
+    verdict = parse_command_line(words.split())
     assert isinstance(verdict, Run)
     routes = ("nats://a:1", "nats://b:2")
     wanted = ClusterConfig("C", "h", 6, routes, user="u", password="p", no_advertise=True)
@@ -152,16 +152,16 @@ def test_invalid_cluster_flags_get_nats_servers_error(arguments: str) -> None:
     assert binary is not None
     ended = subprocess.run([binary, *arguments.split()], capture_output=True, text=True, timeout=60, check=False)
     assert ended.returncode == 1
-    assert parse(arguments.split()) == Refuse(ended.stderr.strip())
+    assert parse_command_line(arguments.split()) == Refuse(ended.stderr.strip())
 
 
 @pytest.mark.req("CFG-CLI-013", "CFG-TOP-010")
 def test_misused_flags_of_2_15_3_get_nats_servers_error() -> None:
     """Errors in the flags that 2.15.3 added have the messages of that release."""
     reason = 'expected true, false, or optional: strconv.ParseBool: parsing "x": invalid syntax'
-    assert parse(["--tlsverify=x"]) == ShowUsage(f'invalid boolean value "x" for -tlsverify: {reason}')
+    assert parse_command_line(["--tlsverify=x"]) == ShowUsage(f'invalid boolean value "x" for -tlsverify: {reason}')
     lonely = Refuse("nats-server: --test_reload can only be used together with -t")
-    assert parse(["--test_reload", "x", "-c", "y"]) == lonely
+    assert parse_command_line(["--test_reload", "x", "-c", "y"]) == lonely
 
 
 @pytest.mark.req("CFG-CLI-002")
@@ -170,20 +170,20 @@ def test_misused_flags_of_2_15_3_get_nats_servers_error() -> None:
 )
 def test_version_takes_precedence_over_other_arguments(words: str) -> None:
     """A well-formed command line with ``-v`` or ``version`` shows the version, whatever else it contains."""
-    assert parse(words.split()) == ShowVersion()
+    assert parse_command_line(words.split()) == ShowVersion()
 
 
 @pytest.mark.req("CFG-CLI-004")
 @pytest.mark.parametrize("words", ["help", "-js Help", "help tls"])
 def test_help_argument_shows_the_usage(words: str) -> None:
     """The argument ``help`` works like the flag."""
-    assert parse(words.split()) == ShowUsage("")
+    assert parse_command_line(words.split()) == ShowUsage("")
 
 
 @given(st.lists(st.text(max_size=8) | st.sampled_from(["-p", "-js", "-v", "--", "-a", "-p=-1", "x", "-D=0"])))
 def test_arbitrary_arguments_do_not_crash_the_parser(arguments: list[str]) -> None:
     """Any list of arguments gives a result."""
-    assert parse(arguments) is not None
+    assert parse_command_line(arguments) is not None
 
 
 def test_usage_lists_supported_and_unsupported_flags() -> None:

@@ -38,7 +38,7 @@ def join(serving: Serving, protocol: int) -> socket.socket:
 
 def retire(serving: Serving) -> Future[None]:
     """Enter lame duck mode, and return a future that completes when the server may exit."""
-    return serving.begin(serving.server.retire())
+    return serving.begin(serving.server.enter_lame_duck_mode())
 
 
 @pytest.mark.req("PRO-INF-007")

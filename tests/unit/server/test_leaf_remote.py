@@ -84,18 +84,20 @@ def test_credentials_come_from_the_url_an_nkey_or_a_creds_file(tmp_path: Path) -
     """A user without a password is also sent as a token. The signature covers the hub's nonce."""
     with_password = Credentials(LeafRemote(("nats-leaf://u%40x:p@h",)))
     asked = Urls(LeafRemote(("nats-leaf://u%40x:p@h",))).next()
-    said = with_password.sign(asked, "nonce")
+    said = with_password.signed_connect_options(asked, "nonce")
     assert (said.user, said.password, said.token) == ("u@x", "p", "")
     lone = Urls(LeafRemote(("nats-leaf://secret@h",))).next()
-    said = with_password.sign(lone, "nonce")
+    said = with_password.signed_connect_options(lone, "nonce")
     assert (said.user, said.password, said.token) == ("secret", "", "secret")
     key, plain = user_key(), Urls(LeafRemote(("nats-leaf://h",))).next()
-    said = Credentials(LeafRemote(("nats-leaf://h",), nkey=key.seed)).sign(plain, "nonce")
+    said = Credentials(LeafRemote(("nats-leaf://h",), nkey=key.seed)).signed_connect_options(plain, "nonce")
     assert said.nkey == key.public
     file = tmp_path / "user.creds"
     for name, data in ways_to_save("# d\u00e9j\u00e0 vu\n" + credentials("a.b.c", key)):
         file.write_bytes(data)
-        signed = Credentials(LeafRemote(("nats-leaf://h",), credentials=str(file))).sign(plain, "nonce")
+        signed = Credentials(LeafRemote(("nats-leaf://h",), credentials=str(file))).signed_connect_options(
+            plain, "nonce"
+        )
         assert (signed.jwt, signed.nkey, signed.signature) == ("a.b.c", "", said.signature), name
 
 
@@ -109,7 +111,7 @@ def test_missing_or_invalid_creds_file_reports_the_reason(tmp_path: Path, text: 
     if text is not None:
         file.write_text(text)
     with pytest.raises(CredentialsError, match=reason):
-        Credentials(LeafRemote(("nats-leaf://h",), credentials=str(file))).sign(
+        Credentials(LeafRemote(("nats-leaf://h",), credentials=str(file))).signed_connect_options(
             Urls(LeafRemote(("nats-leaf://h",))).next(), "nonce"
         )
 

@@ -13,11 +13,11 @@ from pathlib import Path
 
 import pytest
 
-from refjs.server.commands.command_line import Refuse, Run, parse
+from refjs.server.commands.command_line import Refuse, Run, parse_command_line
 from refjs.server.links.route_remote import host_port_of, parse_route_url
 from refjs.server.log.logs import Log
 from refjs.server.log.protocol_trace import Tracer
-from refjs.server.settings.urls import redacted
+from refjs.server.settings.urls import redact_url
 from refjs.testing import InProcessServer
 from refjs.types.log_line import Level
 from refjs.wire.operations import Connect
@@ -48,7 +48,7 @@ def exchange(port: int, data: bytes) -> bytes:
 def test_clients_cannot_forge_log_lines(tmp_path: Path) -> None:
     """Names and subjects are quoted as nats-server quotes them, and every line of the log is the server's own."""
     (tmp_path / "conf").write_text(CONFIG)
-    run = parse(["-c", str(tmp_path / "conf"), "-D"])
+    run = parse_command_line(["-c", str(tmp_path / "conf"), "-D"])
     assert isinstance(run, Run)
     with InProcessServer(run.options) as server:
         exchange(server.port, connect(user=FORGERY))
@@ -104,7 +104,7 @@ def test_the_trace_redacts_secrets(tmp_path: Path, options: bytes, shown: str) -
 )
 def test_urls_are_redacted(url: str, shown: str) -> None:
     """Passwords and tokens are removed from valid and malformed URLs."""
-    assert redacted(url) == shown
+    assert redact_url(url) == shown
 
 
 @pytest.mark.parametrize(
@@ -118,7 +118,7 @@ def test_urls_are_redacted(url: str, shown: str) -> None:
 def test_configuration_errors_hide_passwords(tmp_path: Path, config: str) -> None:
     """An error about a URL names the host and leaves out the password."""
     (tmp_path / "conf").write_text(config)
-    refusal = parse(["-c", str(tmp_path / "conf")])
+    refusal = parse_command_line(["-c", str(tmp_path / "conf")])
     assert isinstance(refusal, Refuse)
     assert "xxxxx@127.0.0.1" in refusal.sentence
     assert "SECRET" not in refusal.sentence

@@ -208,9 +208,9 @@ def test_route_without_a_handshake_is_closed_after_five_seconds(tmp_path: Path) 
             route = AcceptedRoute(routes)
             route.connection_made(Wire())  # type: ignore[arg-type] # Wire has the methods that are used.
             await loop.skip(4.0)
-            assert not route.is_over
+            assert not route.is_closing
             await loop.skip(1.5)
-            assert route.is_over
+            assert route.is_closing
 
     log = Log(str(tmp_path / "log"))
     with asyncio.Runner(loop_factory=HurriedLoop) as runner:

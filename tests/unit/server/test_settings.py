@@ -30,7 +30,7 @@ from refjs.account.config import (
     SubjectRule,
     UserConfig,
 )
-from refjs.server.commands.command_line import Approve, Refuse, Run, parse
+from refjs.server.commands.command_line import Approve, Refuse, Run, parse_command_line
 from refjs.server.conf.values import ConfigError
 from refjs.server.options import (
     ClusterConfig,
@@ -276,8 +276,8 @@ def test_unsupported_setting_is_reported_and_fatal_with_strict(tmp_path: Path, t
     check(options)
     assert [each.name for each in options.not_served] == [name]
     assert options.not_served[0].location.startswith(f"{path}:1:")
-    assert isinstance(parse(["-c", str(path)]), Run)
-    assert parse(["--strict", "-c", str(path)]) == Refuse(
+    assert isinstance(parse_command_line(["-c", str(path)]), Run)
+    assert parse_command_line(["--strict", "-c", str(path)]) == Refuse(
         f"nats-server: {options.not_served[0].location}: {name} is not supported by refjs"
     )
 
@@ -351,7 +351,7 @@ def test_invalid_or_reserved_domain_name_is_rejected(tmp_path: Path, domain: str
     """A domain must be a single token after ``$JS``, and must differ from the tokens that are reserved there."""
     path = tmp_path / "f"
     path.write_text(f'jetstream {{ domain: "{domain}" }}')
-    verdict = parse(["-t", "-c", str(path)])
+    verdict = parse_command_line(["-t", "-c", str(path)])
     assert isinstance(verdict, Approve) if not refusal else verdict == Refuse(f"nats-server: {refusal}")
 
 
@@ -413,7 +413,7 @@ def test_flags_override_the_config_file(tmp_path: Path) -> None:
     """Flags take precedence over the file, and settings without a flag keep the file's value."""
     path = tmp_path / "f"
     path.write_text("port: 5\ndebug: true\nauthorization { token: t }\nmax_payload: 9\n")
-    verdict = parse(["-c", str(path), "-p", "6", "-D=false", "--user", "u", "--pass", "p"])
+    verdict = parse_command_line(["-c", str(path), "-p", "6", "-D=false", "--user", "u", "--pass", "p"])
     assert isinstance(verdict, Run)
     options = verdict.options
     assert (options.port, options.debug, options.limits.max_payload) == (6, False, 9)
@@ -425,7 +425,7 @@ def test_config_check_reports_startup_errors_and_unsupported_settings(tmp_path: 
     """``-t`` checks a file as startup does, and lists unsupported settings before it reports the file as valid."""
     path = tmp_path / "f"
     path.write_text("mqtt { port: 1 }\nprof_port: 1\n")
-    verdict = parse(["-t", "-c", str(path), "--profile", "1"])
+    verdict = parse_command_line(["-t", "-c", str(path), "--profile", "1"])
     assert isinstance(verdict, Approve)
     warning, valid = verdict.sentence.splitlines()
     missed = f"mqtt ({path}:1:0), prof_port ({path}:2:1), -profile"
@@ -433,10 +433,10 @@ def test_config_check_reports_startup_errors_and_unsupported_settings(tmp_path: 
     assert valid.startswith(f"nats-server: configuration file {path} is valid (sha256:")
     path.write_text("max_payload: 100, max_pending: 10\n")
     refused = Refuse("nats-server: max_payload (100) cannot be higher than max_pending (10)")
-    assert parse(["-c", str(path)]) == parse(["-t", "-c", str(path)]) == refused
+    assert parse_command_line(["-c", str(path)]) == parse_command_line(["-t", "-c", str(path)]) == refused
     path.write_text(f"operator: {operator_token(operator_key())}\nauthorization {{ user: a, password: b }}\n")
     contradiction = "nats-server: operators do not allow users to be configured directly"
-    assert parse(["-t", "-c", str(path)]) == Refuse(contradiction)
+    assert parse_command_line(["-t", "-c", str(path)]) == Refuse(contradiction)
 
 
 @pytest.mark.req("CFG-CLI-013")
@@ -458,7 +458,7 @@ def test_reload_check_exit_code_shows_whether_a_restart_is_needed(
     now, new = tmp_path / "now", tmp_path / "new"
     now.write_text("port: 4222\n")
     new.write_text(text + "\n")
-    verdict = parse(["-t", "-c", str(now), "--test_reload", str(new)])
+    verdict = parse_command_line(["-t", "-c", str(now), "--test_reload", str(new)])
     last = f"nats-server: {said.format(new)}"
     if code:
         assert verdict == Refuse(last, code)
@@ -472,7 +472,7 @@ def test_store_dir_in_both_file_and_flag_is_rejected(tmp_path: Path) -> None:
     """The store directory may be set in the file or on the command line, but not in both."""
     path = tmp_path / "f"
     path.write_text("jetstream {\n  store_dir: a\n}\n")
-    refused = parse(["-c", str(path), "-sd", "b"])
+    refused = parse_command_line(["-c", str(path), "-sd", "b"])
     assert refused == Refuse(f"nats-server: {path}:2:3: Duplicate 'store_dir' configuration")
 
 

@@ -17,7 +17,7 @@ from sim.cluster.keys import Keys
 
 def written(disk: MemoryDisk, directory: str, data: bytes) -> list[int]:
     segments = Segments(disk, directory)
-    segments.roll(b"")
+    segments.roll_segment(b"")
     locations = [segments.append(1, data), *segments.put_all([data + b"1", data + b"2"])]
     segments.flush()
     return locations
@@ -55,7 +55,7 @@ def test_data_from_another_raft_log_is_detected_as_corrupt(*, is_whole_file: boo
     disk, begin = MemoryDisk(), 0
     for name in ("a", "b"):
         wal = Wal(disk, name)
-        wal.reset(5, b"state " + name.encode(), [name.encode()])
+        wal.replace_with_checkpoint(5, b"state " + name.encode(), [name.encode()])
         begin = 0 if is_whole_file else wal.begin
     disk.overwrite("a", begin, disk.read("b")[begin:])
     recovery = Wal(disk, "a").recover()
@@ -73,15 +73,15 @@ def compressed(cipher: Cipher | None) -> tuple[MemoryDisk, dict[int, tuple[int, 
     """Return a disk whose second segment is compressed, and the number and data of each record in that segment."""
     disk, records = MemoryDisk(), dict[int, tuple[int, bytes]]()
     segments = Segments(disk, "s", cipher)
-    segments.roll(b"")
-    segments.roll(b"state" * 10_000)
+    segments.roll_segment(b"")
+    segments.roll_segment(b"state" * 10_000)
     for index in range(1, 151):
         data = b"%1000d" % index
         records[segments.append(index, data)] = (index, data)
     for _ in range(2):
-        records[segments.put(REDUNDANT + b"page")] = (0, REDUNDANT + b"page")
-    segments.usage.claim(min(records), 1)
-    segments.roll(b"later")
+        records[segments.buffer_record(REDUNDANT + b"page")] = (0, REDUNDANT + b"page")
+    segments.usage.add_used_bytes(min(records), 1)
+    segments.roll_segment(b"later")
     while segments.has_uncompressed():
         segments.compress_step(REDUNDANT)
     assert disk.list("s/")[1:] == ["s/00000002.segz", "s/00000003.seg"]

@@ -25,10 +25,10 @@ def three_files() -> tuple[MemoryDisk, int]:
     segments = Segments(disk, "s")
     assert segments.open().is_new
     for state, indexes in ((b"", (1, 2, 3)), (b"after 3", (4, 5)), (b"after 5", (6, 7))):
-        segments.roll(state)
+        segments.roll_segment(state)
         begin = segments.size
         for index in indexes:
-            segments.usage.claim(segments.append(index, ENTRIES[index]), 1)
+            segments.usage.add_used_bytes(segments.append(index, ENTRIES[index]), 1)
         segments.flush()
     return disk, begin
 
@@ -49,7 +49,7 @@ def between(first: int, last: int) -> dict[int, bytes]:
 def goes_on(disk: MemoryDisk, segments: Segments, last: int) -> None:
     """Check that entries written after ``last`` following a restart are read at the next restart."""
     segments.append(last + 1, b"new")
-    segments.roll(b"later")
+    segments.roll_segment(b"later")
     segments.append(last + 2, b"newer")
     segments.flush()
     _, found, entries = reopened(disk)
@@ -100,9 +100,9 @@ def test_checkpoint_bytes_are_not_taken_for_records_after_a_bad_header() -> None
     disk = MemoryDisk()
     segments = Segments(disk, "s")
     segments.open()
-    segments.roll(b"")
+    segments.roll_segment(b"")
     segments.append(1, b"one")
-    segments.roll((2).to_bytes(8, "little") * 9)
+    segments.roll_segment((2).to_bytes(8, "little") * 9)
     positions = [segments.append(index, b"more") & 0xFFFF for index in (2, 3, 4)]
     segments.flush()
     data = bytearray(disk.read("s/00000002.seg"))
@@ -117,43 +117,43 @@ def test_resume_from_an_external_checkpoint_never_reuses_a_location() -> None:
     disk = MemoryDisk()
     segments, pieces = Segments(disk, "s"), dict[int, bytes]()
     for data in (b"one", b"two", b"three"):
-        segments.roll(b"")
-        position = segments.put(data)
-        segments.usage.claim(position, len(data))
+        segments.roll_segment(b"")
+        position = segments.buffer_record(data)
+        segments.usage.add_used_bytes(position, len(data))
         pieces[position] = data
-    segments.roll(b"")
+    segments.roll_segment(b"")
     known = Writer()
     segments.usage.write(known)
-    unknown = [segments.put(b"unknown")]
-    segments.roll(b"")
-    unknown.append(segments.put(b"unknown, too"))
+    unknown = [segments.buffer_record(b"unknown")]
+    segments.roll_segment(b"")
+    unknown.append(segments.buffer_record(b"unknown, too"))
     segments.flush()
 
     for _ in range(2):  # the second time, the checkpoint does not know the file that the first time started
-        segments.put(b"gathered, and given up")
-        segments.resume(Reader(known.done()))
+        segments.buffer_record(b"gathered, and given up")
+        segments.start_segment(Reader(known.to_bytes()))
         assert {position: segments.read(position) for position in pieces} == {
             position: (0, data) for position, data in pieces.items()
         }
         assert disk.list("s/") == [segments.name(number) for number in (1, 2, 3, segments.number)]
-        new = segments.put(b"new")
+        new = segments.buffer_record(b"new")
         assert new > max(unknown)
         unknown.append(new)
         segments.flush()
         assert segments.read(new) == (0, b"new")
     again = Segments(disk, "s")
-    again.resume(None)
+    again.start_segment(None)
     assert disk.list("s/") == [again.name(again.number)]
-    assert again.put(b"new") > max(unknown)
+    assert again.buffer_record(b"new") > max(unknown)
 
 
 def test_erasing_a_record_zeroes_it_and_keeps_its_neighbours() -> None:
     """Only the one record in an older file is overwritten, even if it was read just before."""
     disk = MemoryDisk()
     segments = Segments(disk, "s")
-    segments.roll(b"")
+    segments.roll_segment(b"")
     positions = segments.put_all([b"one", b"secret", b"three"])
-    segments.roll(b"")
+    segments.roll_segment(b"")
     assert [segments.read(position)[1] for position in positions] == [b"one", b"secret", b"three"]
     offsets = [position & ((1 << SEGMENT_SHIFT) - 1) for position in positions]
     erase_range(segments, 1, (offsets[1], offsets[1]), [offsets[0], offsets[2]])
@@ -179,9 +179,9 @@ def test_sequential_reads_are_served_mostly_from_read_ahead() -> None:
     segments = Segments(disk, "s")
     positions: list[list[int]] = []
     for _ in range(4):
-        segments.roll(b"")
+        segments.roll_segment(b"")
         positions.append(segments.put_all([b"%d" % number * 25 for number in range(1000)]))
-    segments.roll(b"")
+    segments.roll_segment(b"")
     size = segments.size + sum(len(disk.read(segments.name(number))) for number in range(1, 5))
     for number, row in enumerate(zip(*positions, strict=True)):
         for position in row:
@@ -220,7 +220,7 @@ def test_read_from_the_middle_of_a_record_fails(*, is_written: bool) -> None:
     """A location at which no record starts cannot be read, whether or not the data has been flushed."""
     segments = Segments(MemoryDisk(), "s")
     segments.open()
-    segments.roll(b"")
+    segments.roll_segment(b"")
     positions = segments.put_all([b"one", b"other"])
     if is_written:
         segments.flush()
@@ -258,11 +258,11 @@ def test_unused_segments_are_deleted_at_the_next_start() -> None:
     segments = Segments(disk, "s")
     kept = 0
     for number in range(1, 8):
-        segments.roll(b"")
-        position = segments.put(b"%d" % number)
+        segments.roll_segment(b"")
+        position = segments.buffer_record(b"%d" % number)
         if number == 2:
             kept = position
-            segments.usage.claim(position, 1)
+            segments.usage.add_used_bytes(position, 1)
     segments.flush()
     assert len(disk.list("s/")) == 7
     again = Segments(disk, "s")
@@ -280,7 +280,7 @@ def test_log_exists_once_its_first_header_is_complete(left: int) -> None:
     disk = MemoryDisk()
     segments = Segments(disk, "s")
     segments.open()
-    segments.roll(b"")
+    segments.roll_segment(b"")
     segments.flush()
     disk.truncate("s/00000001.seg", left)
     found = Segments(disk, "s").open()
@@ -290,7 +290,7 @@ def test_log_exists_once_its_first_header_is_complete(left: int) -> None:
 def test_segment_with_more_released_than_claimed_is_not_deleted() -> None:
     """Only a corrupt index causes this. The usage counts can still be written, and the segment is not deleted."""
     usage, position = SegmentUsage(), 1 << SEGMENT_SHIFT
-    usage.claim(position, 10)
+    usage.add_used_bytes(position, 10)
     usage.close(1, 100)
     usage.release(position, 11)
     usage.close(2, 100)

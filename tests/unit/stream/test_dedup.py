@@ -14,7 +14,7 @@ def written(window: DuplicateWindow) -> bytes:
     """Return the serialized window."""
     writer = Writer()
     window.write(writer)
-    return writer.done()
+    return writer.to_bytes()
 
 
 @pytest.mark.req("STR-DUP-004")

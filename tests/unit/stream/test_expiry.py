@@ -19,7 +19,7 @@ def written(expiry: Expiry) -> bytes:
     """Return the serialized ``expiry``."""
     writer = Writer()
     expiry.write(writer)
-    return writer.done()
+    return writer.to_bytes()
 
 
 def headers_say(stream: Stream) -> bytes:

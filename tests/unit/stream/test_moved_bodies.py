@@ -16,7 +16,7 @@ def _on_disk() -> tuple[MessageStore, Segments, MemoryDisk]:
     disk = MemoryDisk()
     segments = Segments(disk, "s")
     segments.open()
-    segments.roll(b"")
+    segments.roll_segment(b"")
     return MessageStore(StorageKind.FILE, body_store=StreamBodies(segments)), segments, disk
 
 
@@ -31,14 +31,14 @@ def test_segment_is_compacted_incrementally() -> None:
             paging.make_room(store)
     paging.spill_to_disk(store)
     left = [message.seq for message in store.messages()]
-    segments.roll(b"")
+    segments.roll_segment(b"")
     start, parts = compaction.empty_segment(store, 1, 0, 256), 1
     while start:
         start, parts = compaction.empty_segment(store, 1, start, 256), parts + 1
     assert parts > 100 * 16 // 256
     paging.write_index(store, Writer())  # the index pages were in that segment too
     for _ in range(2):
-        segments.roll(b"")
+        segments.roll_segment(b"")
         segments.remove_dead()
     assert segments.name(1) not in disk.list("s/")
     assert [message.seq for message in store.messages() if message.body == b"x"] == left
@@ -51,10 +51,10 @@ def test_held_message_is_readable_after_its_body_is_relocated() -> None:
         store.append(b"a", 0, b"body %d" % number, ts=number)
     paging.spill_to_disk(store)
     held = [store.must_get(seq) for seq in (1, 2, 3)]
-    segments.roll(b"")
+    segments.roll_segment(b"")
     compaction.empty_segment(store, 1)
     for _ in range(2):  # the second newest segment is kept for a while
-        segments.roll(b"")
+        segments.roll_segment(b"")
         segments.remove_dead()
     assert segments.name(1) not in disk.list("s/")
     assert [message.body for message in held] == [b"body 0", b"body 1", b"body 2"]

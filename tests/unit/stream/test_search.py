@@ -30,7 +30,7 @@ def test_count_and_search_agree_on_subjects_with_empty_tokens(patterns: list[byt
 def _on_disk() -> tuple[MessageStore, Segments]:
     segments = Segments(MemoryDisk(), "s")
     segments.open()
-    segments.roll(b"")
+    segments.roll_segment(b"")
     return MessageStore(StorageKind.FILE, body_store=StreamBodies(segments)), segments
 
 

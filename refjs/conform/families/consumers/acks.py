@@ -173,7 +173,7 @@ def _build_case(
     trace = TraceBuilder()
     trace.create(retention=setting["retention"], storage=storage)
     create_consumer(trace, {name: value for name, value in setting.items() if name != "retention"})
-    trace.listen()
+    trace.subscribe_to_advisories()
     publish(trace, "abab")
     pull(trace, 3)
     act(trace, text)

@@ -189,7 +189,7 @@ def _delete_after_ack_gap_case() -> Case:
     trace.ack(_C, 1)
     trace.ack(_C, 2)
     trace.ask("CONSUMER.DELETE.%S.D")
-    trace.rest()
+    trace.request_info_when_idle()
     title = "Deleting a consumer removes the messages that the remaining consumer has acked, even above its ack floor."
     return trace.case("consumers/retention/one-goes-behind-a-gap", title, "STR-RET-006")
 
@@ -221,7 +221,7 @@ def _delete_third_consumer_case(acked: tuple[int, ...], storage: str) -> Case:
         for nth in range(count):
             trace.ack(f"%S.{name}", nth)
     trace.ask("CONSUMER.DELETE.%S.E")
-    trace.rest()
+    trace.request_info_when_idle()
     info(trace, "C", "D")
     title = "Deleting a consumer of an interest stream removes exactly the messages that no other consumer needs."
     name = f"consumers/retention/interest/one-of-three-deleted/{''.join(map(str, acked))}/{storage}"

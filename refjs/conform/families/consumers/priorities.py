@@ -49,7 +49,7 @@ def _begin_trace(policy: str, subjects: str = "", **config: str) -> TraceBuilder
     trace = TraceBuilder()
     trace.create()
     create_consumer(trace, {"priority_policy": policy, "priority_groups": ["g", "h"], **config})
-    trace.listen()
+    trace.subscribe_to_advisories()
     publish(trace, subjects)
     return trace
 

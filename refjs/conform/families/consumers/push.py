@@ -160,7 +160,7 @@ def cases() -> Iterator[Case]:
             if not _hits_known_bug(scene, options):
                 trace = TraceBuilder()
                 trace.create(storage=("file", "memory")[number % 2])
-                trace.listen()
+                trace.subscribe_to_advisories()
                 publish(trace, "abca")
                 rule = act(trace, {"deliver_subject": _INBOX, **options})
                 info(trace)

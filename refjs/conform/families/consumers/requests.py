@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from refjs.conform.families.labels import label
+from refjs.conform.families.labels import label_value
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Object, TraceBuilder
 from refjs.types.units import MILLISECOND, SECOND
@@ -63,4 +63,4 @@ def disjoint_pairs(values: Iterable[Object]) -> Iterable[tuple[Object, Object]]:
 
 def label_fields(members: Mapping[str, Json]) -> str:
     """Format the fields in ``members`` for use in the name of a test case."""
-    return ",".join(f"{key}={label(value)}" for key, value in members.items())
+    return ",".join(f"{key}={label_value(value)}" for key, value in members.items())

@@ -79,7 +79,7 @@ def _reset_case(start: Object, target: Json) -> Case:
 def _pause_case(created: str | None, until: Json) -> Case:
     trace = TraceBuilder()
     trace.create()
-    trace.listen()
+    trace.subscribe_to_advisories()
     publish(trace, "ab")
     create_consumer(trace, {"pause_until": created})
     pull(trace)
@@ -120,7 +120,7 @@ def _mirror_or_source_case(kind: str, start: Object) -> Case:
     publish(trace, "abab")
     origin: Json = {"name": "%T"}
     trace.create(subjects=None, **{kind: origin if kind == "mirror" else [origin]})
-    trace.rest()
+    trace.request_info_when_idle()
     delete(trace, 2)
     create_consumer(trace, start)
     pull(trace, 3)

@@ -110,7 +110,7 @@ def _redelivery_case(name: str, act: Callable[[TraceBuilder], None], config: Obj
     retention = _RETENTIONS[len(label_fields(config) + way + name) % len(_RETENTIONS)]
     trace = TraceBuilder()
     trace.create(retention=retention)
-    trace.listen()
+    trace.subscribe_to_advisories()
     if way == "push":
         trace.subscribe(_INBOX)
         config = {**config, "deliver_subject": _INBOX}
@@ -204,7 +204,7 @@ def _shorten_ack_wait(trace: TraceBuilder) -> tuple[str, ...]:
 
 
 def _let_pause_end(trace: TraceBuilder) -> tuple[str, ...]:
-    trace.listen()
+    trace.subscribe_to_advisories()
     publish(trace, "a")
     create_consumer(trace, {"pause_until": "{@600}"})
     pull(trace, 2)
@@ -216,7 +216,7 @@ def _let_pause_end(trace: TraceBuilder) -> tuple[str, ...]:
 
 
 def _let_push_pause_end(trace: TraceBuilder) -> tuple[str, ...]:
-    trace.listen()
+    trace.subscribe_to_advisories()
     trace.subscribe(_INBOX)
     create_consumer(trace, {"deliver_subject": _INBOX, "pause_until": "{@600}"})
     publish(trace, "ab")
@@ -226,7 +226,7 @@ def _let_push_pause_end(trace: TraceBuilder) -> tuple[str, ...]:
 
 
 def _let_pin_expire(trace: TraceBuilder) -> tuple[str, ...]:
-    trace.listen()
+    trace.subscribe_to_advisories()
     grouped: Object = {"priority_policy": "pinned_client", "priority_groups": ["g"], "priority_timeout": ms(400)}
     create_consumer(trace, grouped)
     publish(trace, "ab")
@@ -239,7 +239,7 @@ def _let_pin_expire(trace: TraceBuilder) -> tuple[str, ...]:
 
 
 def _keep_pin_alive(trace: TraceBuilder) -> tuple[str, ...]:
-    trace.listen()
+    trace.subscribe_to_advisories()
     grouped: Object = {"priority_policy": "pinned_client", "priority_groups": ["g"], "priority_timeout": ms(500)}
     create_consumer(trace, grouped)
     publish(trace, "ab")

@@ -84,7 +84,7 @@ def _publish_with_expected_seq(trace: TraceBuilder, filters: Sequence[str]) -> N
 def _source_by_filter(trace: TraceBuilder, filters: Sequence[str]) -> None:
     transforms = [{"src": subject, "dest": ""} for subject in filters[:2]]
     trace.create("%T", subjects=None, sources=[{"name": "%S", "subject_transforms": transforms}])
-    trace.rest("%T")
+    trace.request_info_when_idle("%T")
 
 
 _USES: Final[Mapping[str, tuple[Callable[[TraceBuilder, Sequence[str]], None], str, str]]] = {

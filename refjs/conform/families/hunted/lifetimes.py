@@ -53,11 +53,11 @@ def cases() -> Iterator[Case]:
     """Yield a fixed number of random histories for each kind of change."""
     for theme, (subject, *rules) in _THEMES.items():
         for number in range(_EACH):
-            trace = history(theme, str(number), number // len(_ENDS), _ENDS[number % len(_ENDS)])
+            trace = generate_restart_history(theme, str(number), number // len(_ENDS), _ENDS[number % len(_ENDS)])
             yield trace.case(f"lifetimes/{theme}/{number}", f"{subject} survive several restarts and kills.", *rules)
 
 
-def history(
+def generate_restart_history(
     theme: str, seed: str, variant: int, kills: Sequence[bool], setups: Sequence[Setup | None] = (None,) * 4
 ) -> TraceBuilder:
     """Return a random history with three restarts. ``setups`` has the set-up of each of the server's four runs."""

@@ -112,7 +112,7 @@ def _feature_pair_case(pair: tuple[str, str], storage: str, *, is_batch: bool) -
     trace.create(storage=storage, allow_atomic=is_batch or None, **first.config | second.config)
     create_consumer(trace, {"filter_subject": "%.a", "ack_wait": FAR})
     _publish_messages(trace, features, is_batch=is_batch)
-    trace.rest()
+    trace.request_info_when_idle()
     _get_last_messages(trace, "%S")
     if _MISCOUNTED not in pair:
         info(trace)
@@ -129,7 +129,7 @@ def _mirror_or_source_case(origin: str, copy: str, field: str, storage: str) -> 
     trace.subscribe("copy%.>")
     source: Object = {field: {"name": "%S"} if field == "mirror" else [{"name": "%S"}]}
     trace.create("%T", subjects=None, storage=storage, **source, **_FEATURES[copy].config)
-    trace.rest("%T")
+    trace.request_info_when_idle("%T")
     _get_last_messages(trace, "%T")
     kind, rule = ("mirror", "STR-MIR-004") if field == "mirror" else ("stream with a source", "STR-SRC-001")
     title = f"A {kind} uses {copy}, and copies messages with {origin}."

@@ -63,7 +63,7 @@ def _mirror_or_source_action(field: str) -> Callable[[TraceBuilder, Mapping[str,
         trace.publish("%.a", "x", headers=headers)
         trace.publish("%.a", "y")
         trace.create("%T", subjects=None, **{field: {"name": "%S"} if field == "mirror" else [{"name": "%S"}]})
-        trace.rest("%T")
+        trace.request_info_when_idle("%T")
         trace.ask("STREAM.MSG.GET.%T", {"seq": 1})
 
     return use
@@ -107,7 +107,7 @@ def _lookalike_header_case(name: str, kind: str, order: str) -> Case:
         trace.publish("%.a", "y", headers=headers)
     trace.request_stream_info()
     trace.create("%T", subjects=None, allow_rollup_hdrs=True, allow_msg_ttl=ttl, sources=[{"name": "%S"}])
-    trace.rest("%T")
+    trace.request_info_when_idle("%T")
     trace.ask("STREAM.MSG.GET.%T", {"last_by_subj": "%.a"})
     title = "A header that only resembles one of the server's headers is stored unchanged and has no effect."
     return trace.case(f"reserved-headers/{name}/{kind}/{order}", title, "STR-PUB-001")

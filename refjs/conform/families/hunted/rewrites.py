@@ -46,7 +46,7 @@ def _odd_result_case(place: str, function: str, kind: str) -> Case:
     trace.request_stream_info()
     if place == "sources":
         trace.create("%T", subjects=None, sources=[{"name": "%S", "subject_transforms": [rewrite]}])
-        trace.rest("%T")
+        trace.request_info_when_idle("%T")
     title = f"A subject mapping in {place} is applied to a subject token that contains {kind}."
     return trace.case(f"rewrites/{place}/{function}/{kind}", title, _RULES[place])
 

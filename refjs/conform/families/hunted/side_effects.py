@@ -102,13 +102,13 @@ _OTHERS: Final[Mapping[str, tuple[str, Object, str, Object | None]]] = {
 
 def cases() -> Iterator[Case]:
     """Yield each request for both storage types and two retention policies, and once followed by a kill."""
-    for request in _requests():
+    for request in _generate_requests():
         for storage, retention in product(STORAGES, ("limits", "interest")):
             yield _build_case(request, storage, retention, kill=False)
         yield _build_case(request, "file", "limits", kill=True)
 
 
-def _requests() -> Iterator[_Request]:
+def _generate_requests() -> Iterator[_Request]:
     for name, (rule, config, headers) in _REFUSED_PUBLISHES.items():
         yield _Request(f"a publish that is refused ({name})", rule, config, _publish_action(headers))
         if "Nats-Rollup" not in headers and name != "full subject":  # A rollup makes room on a full subject.

@@ -7,7 +7,7 @@ from itertools import product
 from typing import Final
 
 from refjs.conform.families.consumers.requests import FAR, create_consumer, info, publish
-from refjs.conform.families.hunted.lifetimes import history
+from refjs.conform.families.hunted.lifetimes import generate_restart_history
 from refjs.conform.families.hunted.steps import restart, take
 from refjs.conform.traces.builder import Case, TraceBuilder
 from refjs.conform.traces.setup import Account, Setup
@@ -104,5 +104,5 @@ def cases() -> Iterator[Case]:
         is_plain = not any(setup and (setup.prev_key or setup.sync_interval) for setup in setups)
         for theme in _THEMES if is_plain else _WITHOUT_CONSUMERS:
             for number in range(_EACH * (_COMPACTING if name == "compaction" else 1)):
-                trace = history(theme, f"{name} {number}", number // 2, _KILLS[number % 2], setups)
+                trace = generate_restart_history(theme, f"{name} {number}", number // 2, _KILLS[number % 2], setups)
                 yield trace.case(f"stores/{name}/{theme}/{number}", f"{subject} keeps its streams and consumers.", rule)

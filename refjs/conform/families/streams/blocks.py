@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
-from refjs.conform.families.labels import label
+from refjs.conform.families.labels import label_value
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
@@ -156,8 +156,8 @@ def _update_case(update: Object) -> Case:
     trace.request_stream_info()
     trace.publish("%.b", _LARGE)
     trace.request_stream_info()
-    title = f"An update applies the setting {label(update)} to a stream with several storage blocks."
-    return trace.case(f"streams/blocks/update/{label(update)}", title, "STR-UPD-007")
+    title = f"An update applies the setting {label_value(update)} to a stream with several storage blocks."
+    return trace.case(f"streams/blocks/update/{label_value(update)}", title, "STR-UPD-007")
 
 
 def _exceed_limit_case() -> Case:

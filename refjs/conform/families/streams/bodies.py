@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from refjs.conform.families.consumers.requests import create_consumer
-from refjs.conform.families.labels import label
+from refjs.conform.families.labels import label_value
 from refjs.conform.families.streams.shapes import SHAPES, STORAGES, describe_shape
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
@@ -105,7 +105,7 @@ def _stream_name_case(name: str) -> Case:
     trace.ask(f"STREAM.UPDATE.{token}", {**config, "max_msgs": 1})
     trace.ask(f"STREAM.DELETE.{token}")
     return trace.case(
-        f"requests/names/{label(shown)}",
+        f"requests/names/{label_value(shown)}",
         f"A client tries to create a stream with the name {shown!r}.",
         "STR-CFG-001",
         "STR-CRT-001",

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
-from refjs.conform.families.labels import label
+from refjs.conform.families.labels import label_value
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, TraceBuilder
 from refjs.types.units import MILLISECOND, SECOND
@@ -107,13 +107,15 @@ def _create_case(field: str, value: Json, storage: str, rules: tuple[str, ...]) 
     trace = TraceBuilder()
     trace.create(**{"storage": storage, "allow_direct": True, field: value})
     exercise_stream(trace)
-    name = f"streams/config/{field}={label(value)}/create/{storage}"
-    return trace.case(name, f"A stream is created and used with the field setting {field}={label(value)}.", *rules)
+    name = f"streams/config/{field}={label_value(value)}/create/{storage}"
+    return trace.case(
+        name, f"A stream is created and used with the field setting {field}={label_value(value)}.", *rules
+    )
 
 
 def _update_case(field: str, value: Json, rules: tuple[str, ...]) -> Case:
     trace = TraceBuilder()
-    storage = _STORAGES[len(label(value)) % 2]
+    storage = _STORAGES[len(label_value(value)) % 2]
     trace.create(storage=storage)
     trace.publish("%.a", "x", headers={"Nats-Msg-Id": "1"})
     trace.publish("%.a", "hello")
@@ -126,9 +128,11 @@ def _update_case(field: str, value: Json, rules: tuple[str, ...]) -> Case:
     trace.update(storage=storage)
     trace.publish("%.b", "x")
     trace.request_stream_info()
-    name = f"streams/config/{field}={label(value)}/update"
+    name = f"streams/config/{field}={label_value(value)}/update"
     return trace.case(
-        name, f"An update applies the stream setting {field}={label(value)}, and a second update reverts it.", *rules
+        name,
+        f"An update applies the stream setting {field}={label_value(value)}, and a second update reverts it.",
+        *rules,
     )
 
 
@@ -141,7 +145,7 @@ def _rejected_value_case(field: str, value: Json, rules: tuple[str, ...]) -> Cas
     trace.update(**{field: value})
     trace.request_stream_info()
     return trace.case(
-        f"streams/config/{field}={label(value)}/refused",
-        f"The server rejects the value {label(value)} for the stream field {field}.",
+        f"streams/config/{field}={label_value(value)}/refused",
+        f"The server rejects the value {label_value(value)} for the stream field {field}.",
         *rules,
     )

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from itertools import combinations
 from typing import Final
 
-from refjs.conform.families.labels import label
+from refjs.conform.families.labels import label_value
 from refjs.conform.families.streams.config import FIELDS, exercise_stream
 from refjs.conform.families.streams.shapes import STORAGES
 from refjs.conform.matching import Json
@@ -60,7 +60,7 @@ def cases() -> Iterator[Case]:
             continue
         storage = "file" if "persist_mode" in {first, second} else STORAGES[number % 2]
         rules = (_rule_for_field(first), _rule_for_field(second), "STR-CFG-041")
-        name = f"{first}={label(one)}+{second}={label(other)}"
+        name = f"{first}={label_value(one)}+{second}={label_value(other)}"
         yield _create_case({"storage": storage, first: one, second: other}, name, rules)
         if first in _COPYING or second in _COPYING:
             continue
@@ -101,7 +101,7 @@ def _update_case(config: Object, more: Object, name: str, rules: tuple[str, ...]
     trace.publish("%.a", "z")
     trace.request_stream_info()
     title = (
-        f"An update adds the setting {label(more)} to a stream with the settings {label(config)}, "
+        f"An update adds the setting {label_value(more)} to a stream with the settings {label_value(config)}, "
         "and a second update keeps only the new setting."
     )
     return trace.case(f"streams/pairs/{name}", title, *rules, "STR-UPD-003", "STR-UPD-002")

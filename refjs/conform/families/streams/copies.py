@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 from itertools import product
 from typing import Final, TypeAlias
 
-from refjs.conform.families.labels import label
+from refjs.conform.families.labels import label_value
 from refjs.conform.families.streams.shapes import SHAPES, STORAGES, describe_shape
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 from refjs.types.units import SECOND
@@ -107,7 +107,7 @@ def _create_copy(trace: TraceBuilder, kind: str, form: Object, storage: str, **c
 
 
 def _end(trace: TraceBuilder) -> None:
-    trace.rest(_COPY)
+    trace.request_info_when_idle(_COPY)
     trace.ask(f"STREAM.MSG.GET.{_COPY}", {"next_by_subj": ">"})
     trace.ask(f"STREAM.MSG.GET.{_COPY}", {"last_by_subj": ">"})
 
@@ -116,7 +116,7 @@ def _copy_case(kind: str, form: str, shape: str, storage: str) -> Case:
     trace = TraceBuilder()
     SHAPES[shape](trace, storage)
     _create_copy(trace, kind, FORMS[form], storage)
-    trace.rest(_COPY)
+    trace.request_info_when_idle(_COPY)
     if "opt_start_time" in FORMS[form]:
         trace.wait(_BEGUN)
     trace.publish("%.a", "next")
@@ -130,10 +130,10 @@ def _copy_config_case(kind: str, name: str, storage: str) -> Case:
     trace = TraceBuilder()
     SHAPES["full"](trace, storage)
     _create_copy(trace, kind, {}, storage, **CONFIGS[name])
-    trace.rest(_COPY)
+    trace.request_info_when_idle(_COPY)
     trace.publish("%.a", "next", headers={"Nats-Msg-Id": "1"})
     _end(trace)
-    title = f"A {_KINDS[kind]} uses {storage} storage and the settings {label(CONFIGS[name])}."
+    title = f"A {_KINDS[kind]} uses {storage} storage and the settings {label_value(CONFIGS[name])}."
     rules = ("STR-MIR-008",) if kind == "mirror" else ("STR-SRC-013",)
     return trace.case(f"copies/{kind}/with-{name}/{storage}", title, *rules)
 
@@ -143,9 +143,9 @@ def _later_change_case(kind: str, name: str, storage: str) -> Case:
     SHAPES["full"](trace, storage)
     trace.update(storage=storage, allow_rollup_hdrs=True)
     _create_copy(trace, kind, {}, storage)
-    trace.rest(_COPY)
+    trace.request_info_when_idle(_COPY)
     ACTIONS[name](trace)
-    trace.rest(_COPY)
+    trace.request_info_when_idle(_COPY)
     trace.publish("%.b", "last")
     _end(trace)
     title = f"A {_KINDS[kind]} with {storage} storage is checked after {_EVENTS[name]}."

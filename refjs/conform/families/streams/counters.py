@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import product
 from typing import Final
 
-from refjs.conform.families.labels import label
+from refjs.conform.families.labels import label_value
 from refjs.conform.families.streams.shapes import STORAGES
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 from refjs.types.units import MINUTE
@@ -64,7 +64,7 @@ def _increment_case(increments: Sequence[str], storage: str) -> Case:
     trace.publish("%.b", headers={"Nats-Incr": "3"})
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
     trace.request_stream_info()
-    name = f"streams/counters/{label(list(increments))}/{storage}"
+    name = f"streams/counters/{label_value(list(increments))}/{storage}"
     return trace.case(
         name,
         f"A counter in a {storage} stream receives the increments {', '.join(map(repr, increments))}.",
@@ -117,9 +117,9 @@ def _sourced_counter_case(storage: str) -> Case:
         "%C", storage=storage, subjects=["c%.>"], sources=[into_one], allow_msg_counter=True, duplicate_window=MINUTE
     )
     for subject, increment in (("%.b", "7"), ("c%.sum", "100"), ("%.a", "-2"), ("%.b", "1")):
-        trace.rest("%C")
+        trace.request_info_when_idle("%C")
         trace.publish(subject, headers={"Nats-Incr": increment})
-    trace.rest("%C")
+    trace.request_info_when_idle("%C")
     for seq in range(1, 6):
         trace.ask("STREAM.MSG.GET.%C", {"seq": seq})
     title = (
@@ -135,7 +135,7 @@ def _due_schedule_case(name: str, storage: str) -> Case:
     trace.publish("%.a", "of a")
     headers = {"Nats-Schedule": _PAST, "Nats-Schedule-Target": "%.b", **SCHEDULES[name]}
     trace.publish("%.s", "of the schedule", headers=headers)
-    trace.rest(ms=_FIRING)
+    trace.request_info_when_idle(ms=_FIRING)
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.b"})
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.s"})
     title = f"An overdue schedule (variant {name!r}) in a {storage} stream publishes to its target and is then removed."

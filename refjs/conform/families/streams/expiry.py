@@ -11,7 +11,7 @@ from itertools import product
 from typing import Final
 
 from refjs.conform.families.consumers.requests import create_consumer
-from refjs.conform.families.labels import label, settings
+from refjs.conform.families.labels import label_value, settings
 from refjs.conform.families.streams.retention import fetch
 from refjs.conform.families.streams.shapes import STORAGES
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
@@ -113,8 +113,8 @@ def _max_age_with_config_case(config: Object) -> Case:
     trace.request_stream_info()
     trace.publish("%.a", "new")
     trace.request_stream_info()
-    title = f"Messages reach max_age in a stream with the settings {label(config)}."
-    return trace.case(f"expiry/age/{label(config)}", title, "STR-LIM-010", "STR-LIM-009", "STR-LIM-011")
+    title = f"Messages reach max_age in a stream with the settings {label_value(config)}."
+    return trace.case(f"expiry/age/{label_value(config)}", title, "STR-LIM-010", "STR-LIM-009", "STR-LIM-011")
 
 
 def _max_age_update_case(change: Object) -> Case:
@@ -129,8 +129,8 @@ def _max_age_update_case(change: Object) -> Case:
     trace.update(max_age=_AGE)
     trace.wait(_OVER)
     trace.request_stream_info()
-    title = f"An update applies the settings {label(change)} before the stream's messages reach max_age."
-    return trace.case(f"expiry/age/update/{label(change)}", title, "STR-UPD-007", "STR-LIM-010")
+    title = f"An update applies the settings {label_value(change)} before the stream's messages reach max_age."
+    return trace.case(f"expiry/age/update/{label_value(change)}", title, "STR-UPD-007", "STR-LIM-010")
 
 
 def _ttl_case(ttl: str, storage: str, config: Object) -> Case:
@@ -147,7 +147,7 @@ def _ttl_case(ttl: str, storage: str, config: Object) -> Case:
     trace.request_stream_info()
     title = f"Messages with the TTL {ttl!r} are published to a {storage} stream with {settings(config)}."
     rules = ("STR-TTL-004", "STR-SDM-001", "STR-SDM-004") if "subject_delete_marker_ttl" in config else ("STR-TTL-004",)
-    return trace.case(f"expiry/ttl/{ttl}/{label(config)}/{storage}", title, *rules, "STR-TTL-001")
+    return trace.case(f"expiry/ttl/{ttl}/{label_value(config)}/{storage}", title, *rules, "STR-TTL-001")
 
 
 def _ttl_and_max_age_case(ttl: str, location: int, storage: str) -> Case:
@@ -202,8 +202,8 @@ def _window_update_case(config: Object) -> Case:
     trace.wait(_OVER)
     trace.publish("%.a", "again", headers={"Nats-Msg-Id": "1"})
     trace.request_stream_info()
-    title = f"An update applies the setting {label(config)} while a message ID is still in the duplicate window."
-    return trace.case(f"expiry/duplicates/update/{label(config)}", title, "STR-DUP-006", "STR-DUP-002")
+    title = f"An update applies the setting {label_value(config)} while a message ID is still in the duplicate window."
+    return trace.case(f"expiry/duplicates/update/{label_value(config)}", title, "STR-DUP-006", "STR-DUP-002")
 
 
 def _late_window_growth_case(storage: str) -> Case:

@@ -7,7 +7,7 @@ from itertools import combinations, product
 from typing import Final
 
 from refjs.conform.families.consumers.requests import create_consumer
-from refjs.conform.families.labels import label
+from refjs.conform.families.labels import label_value
 from refjs.conform.families.streams.shapes import MESSAGES, STORAGES
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
@@ -146,7 +146,7 @@ def _size(room: int, storage: str) -> Case:
 def _limit_pair_case(config: Object) -> Case:
     """Build a case that publishes to several subjects, deletes and rolls up, and checks which messages remain."""
     trace = TraceBuilder()
-    name = "+".join(f"{field}={label(value)}" for field, value in config.items())
+    name = "+".join(f"{field}={label_value(value)}" for field, value in config.items())
     if config.get("discard_new_per_subject"):
         config = {"discard": "new", "max_msgs_per_subject": 1, **config}
     trace.create(**config)

@@ -7,7 +7,7 @@ from itertools import product
 from typing import Final
 
 from refjs.conform.families.consumers.requests import create_consumer, ms, publish
-from refjs.conform.families.labels import label
+from refjs.conform.families.labels import label_value
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 from refjs.types.units import MINUTE
@@ -42,7 +42,7 @@ def cases() -> Iterator[Case]:
     """Yield the test cases for invalid mirror and source settings, and then the cases that copy messages."""
     for kind, origin in product(_KINDS, _REFUSED):
         yield _invalid_config_case(
-            f"{kind}/{_REFUSED.index(origin) + 1}-{label(origin)}", _mirror_or_source_config(kind, origin)
+            f"{kind}/{_REFUSED.index(origin) + 1}-{label_value(origin)}", _mirror_or_source_config(kind, origin)
         )
     for name, origins in _SEVERAL.items():
         yield _invalid_config_case(f"sources/{name}", {"sources": [{"name": "%S", **each} for each in origins]})
@@ -74,7 +74,7 @@ def _source_cycle_case(back: Object) -> Case:
     _create_copy(trace, {"subjects": ["c%.>"], **_mirror_or_source_config("sources", {"filter_subject": "%.a"})})
     trace.update(sources=[{"name": _COPY, **back}], duplicate_window=MINUTE)
     title = "Two streams may source from each other only if their filters prevent a message loop."
-    return trace.case(f"copies/circle/{label(back)}", title, "STR-SRC-009")
+    return trace.case(f"copies/circle/{label_value(back)}", title, "STR-SRC-009")
 
 
 def _user_consumer_case(kind: str) -> Case:
@@ -84,9 +84,9 @@ def _user_consumer_case(kind: str) -> Case:
     flowing: Object = {"ack_policy": "flow_control", "flow_control": True, "idle_heartbeat": ms(1_000)}
     create_consumer(trace, {"deliver_subject": "d%.c", "filter_subject": "%.b", **flowing})
     _create_copy(trace, _mirror_or_source_config(kind, {"consumer": _OWN}))
-    trace.rest(_COPY, _RETRIED)
+    trace.request_info_when_idle(_COPY, _RETRIED)
     publish(trace, "ab")
-    trace.rest(_COPY)
+    trace.request_info_when_idle(_COPY)
     title = "A mirror or source receives the messages of a consumer that the user created for it."
     return trace.case(f"copies/{kind}/by-own-consumer", title, "STR-SRC-014")
 
@@ -98,7 +98,7 @@ def _full_stream_case() -> Case:
     _create_copy(trace, {"max_msgs": 2, "discard": "new", **_mirror_or_source_config("sources", {})})
     trace.wait(_RETRIED)
     trace.ask(f"STREAM.PURGE.{_COPY}")
-    trace.rest(_COPY, 4 * _RETRIED)
+    trace.request_info_when_idle(_COPY, 4 * _RETRIED)
     trace.ask(f"STREAM.MSG.GET.{_COPY}", {"seq": 3})
     title = "A full stream pauses sourcing, and resumes with the same message after space is freed."
     return trace.case("copies/sources/without-room", title, "STR-SRC-010")

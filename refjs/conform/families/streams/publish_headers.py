@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import combinations
 from typing import Final, NamedTuple
 
-from refjs.conform.families.labels import label
+from refjs.conform.families.labels import label_value
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, TraceBuilder
 from refjs.types.units import SECOND
@@ -134,7 +134,7 @@ def _single_header_case(name: str, value: str, stream: str, rules: tuple[str, ..
     trace.publish("%.a", "plain")
     trace.publish("%.a", headers={name: value})
     _read_stream_state(trace)
-    path = f"publish/headers/{name}={label(value)}/{stream}"
+    path = f"publish/headers/{name}={label_value(value)}/{stream}"
     return trace.case(
         path, f"Messages with the header {name} set to {value!r} are published to a stream {_FEATURES[stream]}.", *rules
     )
@@ -147,7 +147,9 @@ def _wildcard_subject_case(subject: str, name: str, value: str) -> Case:
     trace.publish(subject, "six")
     _read_stream_state(trace)
     title = f"A message with the header {name} set to {value!r} is published to the wildcard subject {subject}."
-    return trace.case(f"publish/patterns/{subject}/{name}={label(value)}", title, "STR-PUB-007", *HEADERS[name].rules)
+    return trace.case(
+        f"publish/patterns/{subject}/{name}={label_value(value)}", title, "STR-PUB-007", *HEADERS[name].rules
+    )
 
 
 def _header_pair_case(first: str, second: str) -> Case:
@@ -177,7 +179,7 @@ def _atomic_batch_case(name: str, value: str, location: int, rules: tuple[str, .
             headers["Nats-Batch-Commit"] = "1"
         trace.publish("%.b" if sequence == 3 else "%.a", f"b{sequence}", headers=headers)  # noqa: PLR2004
     _read_stream_state(trace)
-    path = f"publish/atomic/{name}={label(value)}/{location}"
+    path = f"publish/atomic/{name}={label_value(value)}/{location}"
     title = f"Message {location} of an atomic batch has the header {name} set to {value!r}."
     return trace.case(path, title, "STR-BAT-015", *rules, "STR-BAT-006")
 
@@ -189,6 +191,6 @@ def _fast_batch_case(name: str, value: str, rules: tuple[str, ...]) -> Case:
     trace.publish_fast("%.a", "f2", "b.10.fail.2.1", headers={name: value})
     trace.publish_fast("%.a", "f3", "b.10.fail.3.2")
     _read_stream_state(trace)
-    path = f"publish/fast/{name}={label(value)}"
+    path = f"publish/fast/{name}={label_value(value)}"
     title = f"A message in a fast batch has the header {name} set to {value!r}."
     return trace.case(path, title, "STR-FST-005", "STR-FST-007", *rules)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from refjs.conform.families.labels import label
+from refjs.conform.families.labels import label_value
 from refjs.conform.families.streams.shapes import SHAPES, STORAGES, describe_shape
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, TraceBuilder
@@ -193,7 +193,7 @@ def cases() -> Iterator[Case]:
         for storage in STORAGES:
             for name, reading in READINGS.items():
                 if (name, shape, storage) not in _SKIPPED:
-                    yield _read(shape, storage, name, reading)
+                    yield _read_case(shape, storage, name, reading)
             yield _expected_sequence_case(shape, storage, _SUBJECT_SEQUENCE)
             yield _expected_sequence_case(shape, storage, _LAST_SEQUENCE)
             yield _unchanged_config_case(shape, storage)
@@ -234,7 +234,7 @@ def _unchanged_config_case(shape: str, storage: str) -> Case:
     return trace.case(f"streams/requests/again/{shape}/{storage}", title, "STR-CRT-003", "STR-UPD-010", "STR-INF-002")
 
 
-def _read(shape: str, storage: str, name: str, reading: Reading) -> Case:
+def _read_case(shape: str, storage: str, name: str, reading: Reading) -> Case:
     trace = TraceBuilder()
     SHAPES[shape](trace, storage)
     for body in reading.bodies:
@@ -270,9 +270,9 @@ def _purge_case(shape: str, storage: str, body: Json) -> Case:
     trace.publish("%.a", "next")
     trace.ask("STREAM.MSG.GET.%S", {"next_by_subj": "%.b"})
     trace.request_stream_info()
-    path = f"streams/requests/purge={label(body)}/{shape}/{storage}"
+    path = f"streams/requests/purge={label_value(body)}/{shape}/{storage}"
     title = (
-        f"A purge request with {'no body' if body is None else 'the body ' + label(body)} is sent "
+        f"A purge request with {'no body' if body is None else 'the body ' + label_value(body)} is sent "
         f"to {describe_shape(shape, storage)}."
     )
     return trace.case(path, title, *_purge_rules(body), "STR-INF-002")

@@ -83,7 +83,7 @@ def _consumer_delete_case(storage: str) -> Case:
     create_consumer(trace)
     publish(trace, _SUBJECTS)
     trace.ask("CONSUMER.DELETE.%S.C")
-    trace.rest()
+    trace.request_info_when_idle()
     info(trace, "D")
     title = "An interest stream removes all messages that only a deleted consumer needed."
     return trace.case(f"streams/rows/consumer-deleted/{storage}", title, "STR-RET-006")
@@ -97,7 +97,7 @@ def _switch_to_interest_case(storage: str) -> Case:
     pull(trace, 15)
     trace.ack("%S.C", 12)
     trace.update(storage=storage, retention="interest")
-    trace.rest()
+    trace.request_info_when_idle()
     info(trace)
     title = "A stream that is updated to interest retention removes all messages that were already acknowledged."
     return trace.case(f"streams/rows/turned-to-interest/{storage}", title, "STR-UPD-008")

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from itertools import product
 from typing import Final
 
-from refjs.conform.families.labels import label
+from refjs.conform.families.labels import label_value
 from refjs.conform.families.streams.shapes import STORAGES
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
@@ -124,6 +124,6 @@ def _republish_case(republish: Object, storage: str) -> Case:
     trace.update(storage=storage, allow_rollup_hdrs=True)
     trace.publish("%.a", "silent")
     trace.request_stream_info()
-    title = f"A stream has the republish configuration {label(republish)}."
-    name = f"streams/republish/{label(republish)}"
+    title = f"A stream has the republish configuration {label_value(republish)}."
+    name = f"streams/republish/{label_value(republish)}"
     return trace.case(name, title, "STR-RPB-001", "STR-RPB-002", "STR-RPB-003", "STR-CFG-024")

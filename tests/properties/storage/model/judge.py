@@ -128,7 +128,7 @@ def saved_places_of(servers: Servers, name: str) -> dict[int, list[Place]]:
 def checkpoint_place(servers: Servers, name: str) -> Place:
     """Return the header and the newest checkpoint of a running standalone server."""
     segments = _bodies_of(servers.hosts()[name].replica.stream.store).segments
-    return Place(segments.name(segments.number), 0, segments.layout(segments.number)[0])
+    return Place(segments.name(segments.number), 0, segments.first_offset_and_salt(segments.number)[0])
 
 
 def last_before(records: dict[int, list[Place]], place: Place) -> int:

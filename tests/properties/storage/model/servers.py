@@ -85,11 +85,11 @@ class Servers(ClusterNet):
                 self.cut_power(name)
         self.sent.clear()
 
-    def _perform(self, name: str, effect: NodeEffect) -> None:
+    def _perform_effect(self, name: str, effect: NodeEffect) -> None:
         if isinstance(effect, SyncDisk):
             drive = self.drives[name]
-            self._later(SYNC, partial(_complete_sync, drive, drive.generation, drive.written))
-        super()._perform(name, effect)
+            self._call_later(SYNC, partial(_complete_sync, drive, drive.generation, drive.written))
+        super()._perform_effect(name, effect)
 
     def hosts(self) -> dict[str, StreamHost]:
         """Return the stream's replica on each running server that has one."""
@@ -105,7 +105,7 @@ class Servers(ClusterNet):
         """Return whether the stream has a leader, and all running replicas are intact and have applied its log."""
         if not self.serving() or not self.is_cluster:
             return bool(self.serving())
-        groups = self.groups(STREAM)
+        groups = self.find_raft_groups(STREAM)
         if len(groups) < min(len(self.nodes), len(self.hosts()[self.serving()].assignment.peers)):
             return False
         last = groups[self.serving()].raft.last_index
@@ -119,7 +119,8 @@ class Servers(ClusterNet):
         if self.is_cluster:  # A restarted server can need six seconds to get its last metadata entry.
             self.run_until(
                 lambda: (
-                    bool(self.leader()) and len({each.raft.state.applied for each in self.groups(META).values()}) == 1
+                    bool(self.leader())
+                    and len({each.raft.state.applied for each in self.find_raft_groups(META).values()}) == 1
                 )
             )
 

@@ -59,7 +59,7 @@ def read(client: Client, seq: int) -> bytes:
 
 
 def healed(net: ClusterNet) -> bool:
-    return all(group.health <= ReplicaHealth.FENCED for group in net.groups(STREAM).values())
+    return all(group.health <= ReplicaHealth.FENCED for group in net.find_raft_groups(STREAM).values())
 
 
 @pytest.mark.req("CLU-REC-001")
@@ -219,13 +219,13 @@ def test_securely_deleted_message_is_erased_from_every_disk(seq: int) -> None:
 
 def as_before(net: ClusterNet, server: str) -> None:
     """Stop a server, and store its whole stream in the log, as versions without a body store did."""
-    group, node, disk = net.groups(STREAM)[server], net.nodes[server], net.disks[server]
+    group, node, disk = net.find_raft_groups(STREAM)[server], net.nodes[server], net.disks[server]
     assert node.broker.jetstream is not None
     host = node.broker.jetstream.host_of(group.name)
     assert host is not None
     state = group.raft.state
     data, applied = host.replica.snapshot(), state.applied
-    snapshot = Snapshot(applied, state.memory_log.term_at(applied), state.members.at(applied), data)
+    snapshot = Snapshot(applied, state.memory_log.term_at(applied), state.members.members_at_index(applied), data)
     after = state.memory_log.slice(applied + 1, state.memory_log.last_index)
     net.kill(server)
     for name in disk.list(f"{group.name}/"):
@@ -241,7 +241,7 @@ def as_before(net: ClusterNet, server: str) -> None:
 def test_stream_in_the_old_format_is_migrated_to_the_body_store(replicas: int) -> None:
     """The messages move from the log to the body store, where a second restart finds them."""
     net, _ = filled(replicas=replicas)
-    keepers = sorted(net.groups(STREAM))
+    keepers = sorted(net.find_raft_groups(STREAM))
     for name in keepers:
         as_before(net, name)
     for name in keepers:
@@ -255,7 +255,9 @@ def test_stream_in_the_old_format_is_migrated_to_the_body_store(replicas: int) -
             assert client.store("s", body(seq))["seq"] == seq
         net.run(2 * SECOND)
         assert len(set(net.digests("S"))) == 1
-        assert not any(body(7) in net.disks[name].read(f"{net.groups(STREAM)[name].name}/log") for name in keepers)
+        assert not any(
+            body(7) in net.disks[name].read(f"{net.find_raft_groups(STREAM)[name].name}/log") for name in keepers
+        )
         for name in keepers:
             net.restart(name)
     net.check()

@@ -58,7 +58,7 @@ def test_a_download_that_secure_deletes_interrupt_keeps_its_progress() -> None:
     net, client = filled(1_200)
     late = stop_follower(net)
     erase(client, 1)
-    net.wipe(late)
+    net.wipe_disk(late)
     net.start(late)
     for seq in (2, 3):
         count = len(parts_sent(net))
@@ -82,7 +82,7 @@ def test_lost_snapshot_chunk_is_requested_again() -> None:
 
     erase(client, 1)
     net.loses = loses
-    net.wipe(late)
+    net.wipe_disk(late)
     net.start(late)
     net.run(30 * SECOND)
     assert_whole(net, set(range(2, 601)))
@@ -95,7 +95,7 @@ def test_a_stopped_follower_does_not_keep_purged_messages_on_the_leader() -> Non
     stop_follower(net)
     erase(client, 1)
     net.run(30 * SECOND)
-    assert not net.groups(STREAM)[net.leader(STREAM)].work.sources
+    assert not net.find_raft_groups(STREAM)[net.leader(STREAM)].work.sources
 
 
 @pytest.mark.req("CLU-REC-001")
@@ -125,12 +125,12 @@ def test_catching_up_with_a_large_stream_needs_little_memory() -> None:
     for number in range(192):
         client.store("s", bytes([number]) * (MIB // 4))
     erase(client, 1)
-    net.wipe(late)
+    net.wipe_disk(late)
     net.start(late)
     disk, peak = net.disks[late], 0
     tracemalloc.start()
     try:
-        while len(net.groups(STREAM)) < 3 or net.groups(STREAM)[late].raft.state.applied < 192:
+        while len(net.find_raft_groups(STREAM)) < 3 or net.find_raft_groups(STREAM)[late].raft.state.applied < 192:
             tracemalloc.reset_peak()
             net.sent.clear()
             net.run(5 * MILLISECOND)

@@ -114,7 +114,7 @@ def test_later_messages_keep_their_sequences_if_the_original_of_a_duplicate_is_l
     assert [client.store("s", data, "id")["seq"] for data in (body(61), b"retry")] == [61, 61]
     assert client.store("s", body(62))["seq"] == 62
     net.run(3 * SECOND)
-    for name in net.groups(STREAM):
+    for name in net.find_raft_groups(STREAM):
         damage(net, name, body(61))
     restart_all(net)
     net.run(15 * SECOND)
@@ -138,7 +138,7 @@ def test_a_counter_that_no_replica_can_read_does_not_stop_its_stream() -> None:
         damage(net, name, b'"7777777"')
     assert add("s.a", 1) is None
     net.run(30 * SECOND)
-    assert [group.health for group in net.groups(STREAM).values()] == [ReplicaHealth.WHOLE] * 3
+    assert [group.health for group in net.find_raft_groups(STREAM).values()] == [ReplicaHealth.WHOLE] * 3
     assert add("s.b", 1) == "31"
     net.run(2 * SECOND)
     assert len(set(net.digests("S"))) == 1

@@ -32,7 +32,7 @@ def outdate_the_log(net: ClusterNet, client: Client, away: str) -> None:
         client.api("STREAM.UPDATE.T", {"name": "T", "subjects": ["T"], "num_replicas": 3, "max_msgs": 5 + number})
     net.start(away)
     net.run(20 * SECOND)
-    assert net.groups(META)[away].raft.state.snapshot is not None
+    assert net.find_raft_groups(META)[away].raft.state.snapshot is not None
 
 
 @pytest.mark.req("STR-DEL-001", "CLU-REC-001")

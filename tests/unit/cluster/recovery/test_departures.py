@@ -33,7 +33,7 @@ def settle(net: ClusterNet, client: Client) -> None:
 
 def compact(net: ClusterNet, client: Client, name: str) -> None:
     """Create other streams until a server has a new snapshot of the metadata."""
-    raft = net.groups(META)[name].raft
+    raft = net.find_raft_groups(META)[name].raft
     before = raft.state.snapshot
     while raft.state.snapshot is before:
         other = f"T{net.steps}"
@@ -57,8 +57,8 @@ def test_rejoined_server_does_not_elect_a_stale_replica(*, has_died: bool) -> No
     net = cluster(size=4)
     client = net.connect("n1")
     update(client, num_replicas=3)
-    leader, gone, late = sorted(net.groups(STREAM))
-    first_file = f"{net.groups(STREAM)[gone].name}/since"
+    leader, gone, late = sorted(net.find_raft_groups(STREAM))
+    first_file = f"{net.find_raft_groups(STREAM)[gone].name}/since"
     net.crown(leader, STREAM)
     net.loses = deaf(late, STREAM, but=gone)
     client.api("STREAM.PEER.REMOVE.S", {"peer": gone})
@@ -114,11 +114,11 @@ def test_late_removal_entry_does_not_delete_a_rejoined_replica() -> None:
     net.start(gone)
     settle(net, client)
     client.store("s")
-    held = net.groups(STREAM)[gone].raft.last_index
+    held = net.find_raft_groups(STREAM)[gone].raft.last_index
     net.loses = deaf(gone, STREAM)
-    metadata = net.groups(META)
+    metadata = net.find_raft_groups(META)
     assert net.run_until(lambda: metadata[gone].raft.commit == metadata["n2"].raft.commit)
-    assert net.groups(STREAM)[gone].raft.last_index >= held
+    assert net.find_raft_groups(STREAM)[gone].raft.last_index >= held
 
 
 @pytest.mark.req("STR-DEL-001", "CLU-REC-001")
@@ -133,7 +133,7 @@ def test_rejoined_replica_of_a_stream_deleted_offline_is_removed() -> None:
     for replicas in (1, 3):
         update(client, num_replicas=replicas)
         settle(net, client)
-    files = f"{net.groups(STREAM)['n1'].name}/"
+    files = f"{net.find_raft_groups(STREAM)['n1'].name}/"
     net.kill("n1")
     client.api("STREAM.DELETE.S")
     compact(net, client, "n2")
@@ -154,11 +154,11 @@ def test_rejoined_server_gives_no_quorum_to_a_stale_leader() -> None:
     net.isolate("n3")
     net.crown("n2", STREAM)
     update(client, num_replicas=1)
-    assert net.run_until(lambda: "n1" not in net.groups(STREAM), 5 * SECOND)
+    assert net.run_until(lambda: "n1" not in net.find_raft_groups(STREAM), 5 * SECOND)
     net.cut = {("n2", "n3"), ("n3", "n2")}
     net.loses = deaf("n1", STREAM, "n3")
     update(client, num_replicas=3)
-    assert net.groups(STREAM)["n3"].raft.role is Role.LEADER
+    assert net.find_raft_groups(STREAM)["n3"].raft.role is Role.LEADER
     assert stale.store("s", timeout=2 * SECOND) is None
     net.heal()
     net.loses = lambda _source, _target, _message: False
@@ -184,7 +184,7 @@ def test_new_replica_is_not_a_voter_until_it_has_caught_up() -> None:
     net.loses = is_late
     update(client, num_replicas=2)
     net.run(5 * SECOND)
-    new = next(name for name in net.groups(STREAM) if name != old)
+    new = next(name for name in net.find_raft_groups(STREAM) if name != old)
     net.loses = lambda _source, _target, _message: False
     net.kill(old)
     net.restart(new)
@@ -230,7 +230,7 @@ def test_corrupt_since_file_does_not_block_startup_or_lose_messages(replicas: in
     for _ in range(3):
         client.store("s")
     victim = net.followers(STREAM)[0] if replicas > 1 else net.leader(STREAM)
-    net.disks[victim].replace(f"{net.groups(STREAM)[victim].name}/since", b"\xce")
+    net.disks[victim].replace(f"{net.find_raft_groups(STREAM)[victim].name}/since", b"\xce")
     net.restart(victim)
     net.run(20 * SECOND)
     assert net.connect(victim).store("s")["seq"] == 4

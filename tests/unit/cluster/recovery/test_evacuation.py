@@ -16,7 +16,7 @@ def test_meta_leader_can_remove_itself() -> None:
     net = cluster(security=SECURITY)
     gone = net.leader()
     assert net.connect(gone, "s").api("SERVER.REMOVE", {"peer": gone})["success"]
-    assert gone not in net.groups(META)[net.elect()].raft.peers
+    assert gone not in net.find_raft_groups(META)[net.elect()].raft.peers
 
 
 @pytest.mark.req("CLU-CHG-007")
@@ -29,7 +29,7 @@ def test_a_server_is_evacuated_while_its_stream_changes() -> None:
     hurry(client, num_replicas=3, max_msgs=9)
     assert admin.api("SERVER.EVACUATE", {"peer": gone})["success"]
     net.run(20 * SECOND)
-    assert gone not in net.groups(STREAM)
+    assert gone not in net.find_raft_groups(STREAM)
     assert client.api("STREAM.INFO.S")["config"]["max_msgs"] == 9
 
 
@@ -39,11 +39,11 @@ def test_two_servers_can_be_evacuated_concurrently() -> None:
     net = cluster(size=5, security=SECURITY)
     client, admin = net.connect(net.leader(), "a"), net.connect(net.leader(), "s")
     create(client, num_replicas=3)
-    gone = sorted(net.groups(STREAM))[:2]
+    gone = sorted(net.find_raft_groups(STREAM))[:2]
     for name in gone:
         admin.ask("$JS.API.SERVER.EVACUATE", b'{"peer":"%b"}' % name.encode())
     net.run(20 * SECOND)
-    assert sorted(net.groups(STREAM)) == [name for name in net.names if name not in gone]
+    assert sorted(net.find_raft_groups(STREAM)) == [name for name in net.names if name not in gone]
 
 
 @pytest.mark.req("CLU-CHG-007", "CLU-MET-009")
@@ -57,7 +57,7 @@ def test_a_stream_does_not_return_to_an_evacuated_server() -> None:
     create(client, num_replicas=3)
     admin.api("SERVER.EVACUATE", {"peer": net.followers()[0]})
     net.run(20 * SECOND)
-    kept = net.groups(STREAM).keys()
+    kept = net.find_raft_groups(STREAM).keys()
     net.start(late)
     net.run(6 * MINUTE)
-    assert net.groups(STREAM).keys() == kept | {late}
+    assert net.find_raft_groups(STREAM).keys() == kept | {late}

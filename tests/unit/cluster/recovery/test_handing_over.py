@@ -77,7 +77,7 @@ def test_delivery_from_before_a_failed_stepdown_is_redelivered(net: ClusterNet) 
 def test_stepdown_request_to_a_just_deposed_leader_is_rejected(net: ClusterNet) -> None:
     """A request that arrives together with a higher term is rejected, and a retry succeeds."""
     leader, other = net.leader(STREAM), net.followers(STREAM)[0]
-    group = net.groups(STREAM)[leader]
+    group = net.find_raft_groups(STREAM)[leader]
     client = net.connect(other)
     asked: list[PeerMessage] = []
 

@@ -23,7 +23,7 @@ def filled(replicas: int) -> tuple[ClusterNet, Client, str]:
     client.api("STREAM.CREATE.T", {"name": "T", "subjects": ["t"], "num_replicas": 3})
     for number in range(10):
         client.store("s", b"%d" % number)
-    kept = sorted(net.groups(STREAM))
+    kept = sorted(net.find_raft_groups(STREAM))
     hidden = kept[-1] if replicas == 1 else next(name for name in kept if name != net.leader(STREAM))
     (group,) = {name.rpartition("/")[0] for name in net.disks[hidden].list("") if STREAM in name and "/log" in name}
     disk = FailingDisk(net.disks[hidden])
@@ -78,7 +78,7 @@ def test_replica_with_an_unreadable_file_is_repaired_by_peers(file: str) -> None
     assert len(reported) == (file in {"log", "shelf/"}), reported
     assert len(net.digests("S")) == 3
     assert len(set(net.digests("S"))) == 1
-    assert all(group.health is ReplicaHealth.WHOLE for group in net.groups(STREAM).values())
+    assert all(group.health is ReplicaHealth.WHOLE for group in net.find_raft_groups(STREAM).values())
 
 
 @pytest.mark.req("CLU-REC-006", "STR-INF-015")
@@ -97,7 +97,7 @@ def test_stream_with_inaccessible_files_can_be_deleted(replicas: int, *, leads: 
     net, client, hidden = filled(replicas)
     successor = hidden if leads else next(name for name in net.names if name != hidden)
     if net.leader() != successor:
-        net.groups(META)[net.leader()].raft.transfer(ServerId(successor), net.now)
+        net.find_raft_groups(META)[net.leader()].raft.transfer(ServerId(successor), net.now)
         net.run(2 * SECOND)
     assert net.leader() == successor
     assert client.api("STREAM.DELETE.S")["success"]

@@ -55,7 +55,7 @@ def test_stream_info_shows_the_leader_and_replicas() -> None:
     assert (shown["name"], shown["leader"], shown["traffic_account"]) == ("test", leader, "$SYS")
     assert [each["name"] for each in shown["replicas"]] == [name for name in net.names if name != leader]
     assert all(list(each) == ["name", "current", "active", "peer"] and each["current"] for each in shown["replicas"])
-    (home,) = net.groups("/O-")
+    (home,) = net.find_raft_groups("/O-")
     assert client.api("STREAM.INFO.O")["cluster"] == {"name": "test", "leader": home}
     assert client.api("CONSUMER.INFO.S.c")["config"]["num_replicas"] == 0
 
@@ -133,7 +133,7 @@ def test_a_stream_whose_servers_are_gone_is_offline() -> None:
     """If a stream's only server is down, the stream and its consumers are offline, and no consumer can be created."""
     net = cluster()
     _create(net.connect("n1"), num_replicas=1)
-    (home,) = net.groups(STREAM)
+    (home,) = net.find_raft_groups(STREAM)
     net.kill(home)
     net.elect()
     net.run(6 * SECOND)

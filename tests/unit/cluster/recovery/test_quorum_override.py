@@ -66,7 +66,7 @@ def test_meta_rescue_lets_one_server_of_three_continue() -> None:
     net.run(20 * SECOND)
     assert client.store("S", b"new")["seq"] == 2
     assert client.api("STREAM.INFO.S")["state"]["messages"] == 2
-    assert not net.groups(META)["n1"].raft.state.members.lowered
+    assert not net.find_raft_groups(META)["n1"].raft.state.members.lowered
 
 
 @pytest.mark.req("CLU-MET-010")
@@ -81,7 +81,7 @@ def test_meta_rescue_expires_after_five_minutes() -> None:
     net.run(4 * MINUTE)
     assert net.leader(META) == "n1"
     net.run(2 * MINUTE)
-    assert net.groups(META)["n1"].raft.leader == ""
+    assert net.find_raft_groups(META)["n1"].raft.leader == ""
 
 
 @pytest.mark.req("CLU-MET-007")

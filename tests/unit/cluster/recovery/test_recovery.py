@@ -58,7 +58,7 @@ def agree(net: ClusterNet, stream: str = "S") -> None:
 def spare(net: ClusterNet) -> str:
     """Return a follower of the stream that has no clients and is not the meta leader."""
     while net.leader() != "n1" and len(set(net.followers(STREAM)) - {"n1", net.leader()}) == 0:
-        meta = net.groups(META)[net.leader()]
+        meta = net.find_raft_groups(META)[net.leader()]
         meta.raft.step_down(net.now)
         meta.touch()
         net.step(meta.raft.me, DeadlineReached())
@@ -154,7 +154,7 @@ def test_a_server_far_behind_gets_a_snapshot(wiped: bool) -> None:  # noqa: FBT0
     away = spare(net)
     net.kill(away)
     if wiped:
-        net.wipe(away)
+        net.wipe_disk(away)
     publish(client, 40)
     client.api("STREAM.DELETE.GONE")
     net.sent.clear()
@@ -175,10 +175,12 @@ def test_stream_survives_leader_loss_while_a_wiped_replica_catches_up() -> None:
     fill(net, 300)
     leader, away = net.leader(STREAM), spare(net)
     net.kill(away)
-    net.wipe(away)
+    net.wipe_disk(away)
     net.start(away)
-    full = net.groups(STREAM)[leader].raft.commit
-    assert net.run_until(lambda: away in net.groups(STREAM) and 0 < net.groups(STREAM)[away].raft.commit < full)
+    full = net.find_raft_groups(STREAM)[leader].raft.commit
+    assert net.run_until(
+        lambda: away in net.find_raft_groups(STREAM) and 0 < net.find_raft_groups(STREAM)[away].raft.commit < full
+    )
     assert _health(net, away) == (503, "JetStream stream '$G > S' is not current: group node unhealthy")
 
     net.kill(leader)
@@ -232,8 +234,8 @@ def test_compaction_bounds_the_log_length() -> None:
     client = fill(net, 0, max_msgs=3)
     publish(client, 300)
 
-    assert all(group.entries() <= 20 for group in net.groups(STREAM).values())
-    sizes = [len(disk.read(f"{net.groups(STREAM)['n1'].name}/log")) for disk in net.disks.values()]
+    assert all(group.entries() <= 20 for group in net.find_raft_groups(STREAM).values())
+    sizes = [len(disk.read(f"{net.find_raft_groups(STREAM)['n1'].name}/log")) for disk in net.disks.values()]
     assert max(sizes) < 10_000
 
 
@@ -261,7 +263,7 @@ def test_server_with_a_corrupt_log_does_not_vote_until_repaired() -> None:
     fill(net, 8)
     net.run(2 * SECOND)
     hurt = spare(net)
-    name = net.groups(STREAM)[hurt].name
+    name = net.find_raft_groups(STREAM)[hurt].name
     net.kill(hurt)
     data = bytearray(net.disks[hurt].read(f"{name}/log"))
     data[len(data) // 2] ^= 0x10
@@ -275,7 +277,7 @@ def test_server_with_a_corrupt_log_does_not_vote_until_repaired() -> None:
 
     (line,) = [line for server, line in net.lines if server == hurt and line.level is Level.ERROR]
     assert name in line.text
-    assert net.groups(STREAM)[hurt].raft.fenced
+    assert net.find_raft_groups(STREAM)[hurt].raft.fenced
     assert net.leader(STREAM) == ""
     healed = (hurt, f"JetStream group {name} is healed")
     assert healed not in [(server, line.text) for server, line in net.lines]
@@ -287,7 +289,7 @@ def test_server_with_a_corrupt_log_does_not_vote_until_repaired() -> None:
     net.start(leader)
     net.elect(STREAM)
     net.run(3 * SECOND)
-    assert not net.groups(STREAM)[hurt].raft.fenced
+    assert not net.find_raft_groups(STREAM)[hurt].raft.fenced
     assert [(server, line.text) for server, line in net.lines].count(healed) == 1
     client = living(net)
     publish(client, 2)
@@ -313,7 +315,7 @@ def test_new_stream_survives_one_corrupt_log_and_one_empty_log() -> None:
     for name in (hurt, net.leader()):
         net.crown(name, STREAM)
     net.restart(young)
-    name = net.groups(STREAM)[hurt].name
+    name = net.find_raft_groups(STREAM)[hurt].name
     net.kill(hurt)
     data = bytearray(net.disks[hurt].read(f"{name}/log"))
     data[len(data) // 2] ^= 0x10
@@ -326,7 +328,7 @@ def test_new_stream_survives_one_corrupt_log_and_one_empty_log() -> None:
     )
     net.start(hurt)
     net.run(3 * SECOND)
-    assert net.groups(STREAM)[young].raft.last_index == 0
+    assert net.find_raft_groups(STREAM)[young].raft.last_index == 0
     net.loses = lambda _source, _target, _message: False
 
     net.run(20 * SECOND)  # only a leader of a later term can repair it
@@ -345,7 +347,7 @@ def test_emptied_log_is_reported_as_missing_and_repaired() -> None:
     net = cluster()
     fill(net, 8)
     hurt = spare(net)
-    name = net.groups(STREAM)[hurt].name
+    name = net.find_raft_groups(STREAM)[hurt].name
     net.kill(hurt)
     net.disks[hurt].truncate(f"{name}/log", 0)
     net.start(hurt)
@@ -367,7 +369,7 @@ def test_leader_replaces_its_corrupt_snapshot_for_a_follower() -> None:
     net.kill(late)
     publish(client, 100)
     leader = net.leader(STREAM)
-    store = net.groups(STREAM)[leader].raft.state.store
+    store = net.find_raft_groups(STREAM)[leader].raft.state.store
     assert isinstance(store, DiskStore)
     net.disks[leader].overwrite(store.wal.name, 0, b"?" * store.wal.begin)
     net.start(late)
@@ -384,11 +386,11 @@ def test_raft_message_for_an_unknown_group_is_ignored() -> None:
     """A Raft message has no effect on a server that does not currently host its group."""
     net = cluster()
     client = fill(net, 2, num_replicas=1)
-    (home,) = net.groups(STREAM)
+    (home,) = net.find_raft_groups(STREAM)
     elsewhere = next(name for name in net.names if name != home)
     digest = net.digests("S")
 
-    group = net.groups(STREAM)[home]
+    group = net.find_raft_groups(STREAM)[home]
     vote = VoteReply(group.raft.me, group.raft.me, 99, granted=True, pre=False, empty=False)
     net.deliver(elsewhere, GroupMessage(group.name, vote))
     net.run(SECOND)

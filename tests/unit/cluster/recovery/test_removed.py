@@ -74,7 +74,7 @@ def test_removed_majority_cannot_take_a_stream_back(seed: int) -> None:
     net = cluster(size=5, security=SECURITY, seed=seed)
     client = net.connect("n1", "a")
     client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 3})
-    gone = [name for name in sorted(net.groups(STREAM)) if name != "n1"][-2:]
+    gone = [name for name in sorted(net.find_raft_groups(STREAM)) if name != "n1"][-2:]
     net.cut = {
         pair for one in gone for other in net.names if other not in gone for pair in ((one, other), (other, one))
     }
@@ -123,7 +123,7 @@ def test_removed_servers_cause_no_loss_during_member_restarts(seed: int) -> None
     client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 3})
     for number in range(6):
         client.api(f"STREAM.CREATE.T{number}", {"name": f"T{number}", "subjects": [f"t{number}"]})
-    gone = [name for name in sorted(net.groups(STREAM)) if name != "n1"][-2:]
+    gone = [name for name in sorted(net.find_raft_groups(STREAM)) if name != "n1"][-2:]
     for server in gone:
         net.kill(server)
     net.run(25 * SECOND)

@@ -32,7 +32,7 @@ def remove(net: ClusterNet, server: str) -> None:
 def keepers(net: ClusterNet) -> list[str]:
     """Let the cluster settle, and return the stream's voters."""
     net.run(20 * SECOND)
-    return sorted(net.groups(STREAM)[net.elect(STREAM)].raft.peers)
+    return sorted(net.find_raft_groups(STREAM)[net.elect(STREAM)].raft.peers)
 
 
 def test_replacement_that_is_down_at_the_removal_gets_the_replica() -> None:
@@ -82,7 +82,7 @@ def test_pending_replacement_survives_a_meta_leader_change() -> None:
 def test_learner_that_goes_down_is_promoted_when_it_returns() -> None:
     """It was not removed by an operator, so it need not wait five minutes. It is not a voter while it is down."""
     net = cluster(security=SECURITY, haste=4)
-    raft = net.groups(META)[net.leader()].raft
+    raft = net.find_raft_groups(META)[net.leader()].raft
     new = net.join()
     assert net.run_until(lambda: new in raft.members.learners)
     net.run(SECOND // 2)
@@ -98,7 +98,7 @@ def test_learner_that_goes_down_is_promoted_when_it_returns() -> None:
 def test_server_removed_right_after_joining_stays_removed() -> None:
     """The server keeps sending messages, and the leader's periodic check has never seen it as a member."""
     net = cluster(security=SECURITY, haste=4)
-    raft, admin = net.groups(META)[net.leader()].raft, net.connect(net.leader(), "s")
+    raft, admin = net.find_raft_groups(META)[net.leader()].raft, net.connect(net.leader(), "s")
     new = net.join()
     assert net.run_until(lambda: new in raft.members.learners)
     net.run(SECOND // 10)
@@ -116,12 +116,14 @@ def test_a_stream_that_never_had_a_leader_gets_one_when_its_dead_server_is_remov
     net.run(SECOND)
     net.kill("n3")
     net.kill("n2")
-    for file in net.disks["n2"].list(f"{net.groups(STREAM)['n1'].name}/"):  # as if it had crashed before creating them
+    for file in net.disks["n2"].list(
+        f"{net.find_raft_groups(STREAM)['n1'].name}/"
+    ):  # as if it had crashed before creating them
         net.disks["n2"].remove(file)
     net.start("n2")
     net.loses = lambda _source, _target, _message: False
     net.run(20 * SECOND)
-    assert not any(group.raft.leader for group in net.groups(STREAM).values())
+    assert not any(group.raft.leader for group in net.find_raft_groups(STREAM).values())
     remove(net, "n3")
     assert keepers(net) == ["n1", "n2"]
 
@@ -132,7 +134,7 @@ def test_placement_update_does_not_assume_tags_of_an_unseen_server(tagged: tuple
     """The stream moves to a server that is known to have the new tag, or the update is rejected."""
     net = cluster(size=4, security=SECURITY, haste=4, tags={name: ["ssd"] for name in tagged})
     create(net.connect("n1", "a"), num_replicas=3)
-    assert sorted(net.groups(STREAM)) == ["n1", "n2", "n3"]
+    assert sorted(net.find_raft_groups(STREAM)) == ["n1", "n2", "n3"]
     net.kill("n3")
     for name in ("n1", "n2", "n4"):
         net.restart(name)
@@ -157,7 +159,7 @@ def test_wiped_server_is_not_elected_by_another_empty_replica() -> None:
     assert client.store("s")["seq"] == 1
     net.kill("n3")
     net.kill("n2")
-    net.wipe("n2")
+    net.wipe_disk("n2")
     net.start("n2")
     net.loses = lambda _source, _target, _message: False
     net.run(20 * SECOND)

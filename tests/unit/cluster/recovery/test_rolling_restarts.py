@@ -74,7 +74,7 @@ class RollingRestart:
         net, choice = self.net, self.random.choice
         net.stop(server)
         if choice([True, False]):
-            net.wipe(server)
+            net.wipe_disk(server)
         net.run(50 * MILLISECOND)  # messages to the old process must not reach the new one
         if choice([True, False, False]):
             self.create_stream()
@@ -82,7 +82,7 @@ class RollingRestart:
         net.run(choice([10 * MILLISECOND, 300 * MILLISECOND, 3 * SECOND]))
         self.collect_acks()
         committed = {stream: max(acked, default=0) for stream, acked in self.acked.items()}
-        net.rejoin(server)
+        net.start_and_connect(server)
         load, deadline = choice([0, 3]), net.now + PATIENCE
         while not net.run_until(lambda: net.health(server)[0] == 200, 200 * MILLISECOND):
             assert net.now < deadline, net.health(server)
@@ -97,7 +97,7 @@ class RollingRestart:
             assert store is not None, f"{server} is healthy without {stream}"
             assert store.last_seq >= committed[stream], f"{server} is healthy although {stream} is behind"
         for name in [META, *[f"/{stream}-" for stream in held]]:
-            raft = self.net.groups(name)[server].raft
+            raft = self.net.find_raft_groups(name)[server].raft
             assert (raft.fenced, server in raft.peers) == (False, True), f"{server} cannot vote in {name}"
 
     def assert_steady(self, seconds: int) -> None:

@@ -74,7 +74,7 @@ def test_a_follower_over_its_limit_waits_for_space(storage: str, compact_entries
     assert len(net.sent) - sent < 1000, "the leader must not resend the discarded entries in a loop"
     assert LIMIT <= size_on(net, "n3") <= NEAR
     assert [net.health(name) for name in net.names] == [(200, ""), (200, ""), BEHIND]
-    groups = net.groups("/S-")
+    groups = net.find_raft_groups("/S-")
     assert groups["n1"].raft.state.progress[groups["n3"].raft.me].match <= groups["n3"].raft.last_index
     assert (net.leader("/S-"), advisories.take()) == ("n1", [])
     assert ("n3", f"JetStream {storage} resource limits exceeded for server") in [(n, x.text) for n, x in net.lines]
@@ -105,10 +105,10 @@ def test_an_empty_follower_refuses_a_snapshot_that_does_not_fit() -> None:
     """A follower that is below its limit does not install a snapshot that would take it far beyond the limit."""
     net, client = start_cluster({"n3": LIMIT}, compact_entries=10, retain_entries=2)
     net.stop("n3")
-    net.wipe("n3")
+    net.wipe_disk("n3")
     fill(client, count=200)
     client.api("STREAM.MSG.DELETE.S", {"seq": 1})  # after an erasure, the leader has no old log entries to send
-    net.rejoin("n3")
+    net.start_and_connect("n3")
     net.run(25 * SECOND)
     assert (size_on(net, "n3"), net.health("n3")) == (0, BEHIND)
     client.api("STREAM.PURGE.S", {"keep": 5})

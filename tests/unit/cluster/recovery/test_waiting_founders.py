@@ -28,7 +28,7 @@ def found_stream(net: ClusterNet, replicas: int) -> tuple[str, str]:
 def replace_disk(net: ClusterNet, name: str) -> None:
     net.kill(name)
     net.run(10 * SECOND)
-    net.wipe(name)
+    net.wipe_disk(name)
     if name not in net.nodes:
         net.start(name)
 
@@ -82,8 +82,11 @@ def test_two_wiped_first_servers_of_an_r5_stream_elect_no_leader() -> None:
         isinstance(message, GroupMessage) and "/S-" in message.group and message.message.source not in founders
     )
     for name in founders:
-        net.wipe(name)
+        net.wipe_disk(name)
         net.start(name)
     assert not net.run_until(
-        lambda: any(net.groups("/S-")[name].raft.leads() for name in founders if name in net.groups("/S-")), 15 * SECOND
+        lambda: any(
+            net.find_raft_groups("/S-")[name].raft.leads() for name in founders if name in net.find_raft_groups("/S-")
+        ),
+        15 * SECOND,
     )

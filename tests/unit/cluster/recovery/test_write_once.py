@@ -58,7 +58,7 @@ def filled(count: int = 200, **config: Any) -> tuple[ClusterNet, Client]:  # noq
 def replica_on(net: ClusterNet, server: str) -> Replica:
     jetstream = net.nodes[server].broker.jetstream
     assert jetstream is not None
-    host = jetstream.host_of(net.groups(STREAM)[server].name)
+    host = jetstream.host_of(net.find_raft_groups(STREAM)[server].name)
     assert host is not None
     return host.replica
 
@@ -76,7 +76,7 @@ def restart_all(net: ClusterNet) -> None:
 
 
 def assert_whole(net: ClusterNet, seqs: set[int]) -> None:
-    for name, group in net.groups(STREAM).items():
+    for name, group in net.find_raft_groups(STREAM).items():
         assert group.health is ReplicaHealth.WHOLE
         assert bodies_in(replica_on(net, name)) == {seq: body(seq) for seq in seqs}
 
@@ -91,7 +91,7 @@ def test_each_message_is_stored_once_per_disk() -> None:
     net, client = filled()
     assert client.api("STREAM.MSG.DELETE.S", {"seq": 1})["success"]  # The leader drops its older log.
     net.kill("n3")
-    net.wipe("n3")
+    net.wipe_disk("n3")
     net.start("n3")
     net.run(20 * SECOND)
     assert any(isinstance(m, GroupMessage) and isinstance(m.message, InstallSnapshot) for _, _, m in net.sent)
@@ -126,7 +126,7 @@ def test_erasing_a_message_keeps_the_others_in_its_entry(compression: str) -> No
     for seq in (203, 7, 8):
         assert client.api("STREAM.MSG.DELETE.S", {"seq": seq})["success"]
     net.run(2 * SECOND)
-    for name, group in net.groups(STREAM).items():
+    for name, group in net.find_raft_groups(STREAM).items():
         files = cast("Any", group.raft.state.store).files
         data = b"".join([files.read(file) for file in files.list("")])
         assert [seq for seq in (6, 7, 8, 9, 203) if body(seq) in data] == [6, 9], name
@@ -146,7 +146,7 @@ def test_erasing_a_copied_message_erases_its_entry(replicas: int) -> None:
     burst(client, 31, 40)
     assert client.api("STREAM.MSG.DELETE.S", {"seq": 5})["success"]
     net.run(2 * SECOND)
-    for name in net.groups(STREAM):
+    for name in net.find_raft_groups(STREAM):
         assert body(5) not in stored(net, name)
         assert all(data.endswith(body(seq)) for seq, data in bodies_in(replica_on(net, name)).items())
         assert len(replica_on(net, name).stream.store) == 39
@@ -156,7 +156,7 @@ def test_erasing_a_copied_message_erases_its_entry(replicas: int) -> None:
 def test_a_flipped_bit_costs_a_single_replica_one_message() -> None:
     """Without other replicas, messages do not share a record."""
     net, _ = filled(num_replicas=1)
-    (keeper,) = net.groups(STREAM)
+    (keeper,) = net.find_raft_groups(STREAM)
     disk = net.disks[keeper]
     for name in disk.list(""):
         if (at := disk.read(name).find(body(7))) >= 0:
@@ -170,7 +170,7 @@ def test_a_flipped_bit_costs_a_single_replica_one_message() -> None:
 def test_a_damaged_checkpoint_is_rebuilt_from_the_segment_that_was_the_log(config: dict[str, Any]) -> None:
     """The repair needs no other server, whether the checkpoint is in the log file or in a file of its own."""
     net, _ = filled(**config)
-    wal = cast("Any", net.groups(STREAM)["n2"].raft.state.store).wal
+    wal = cast("Any", net.find_raft_groups(STREAM)["n2"].raft.state.store).wal
     net.kill("n2")
     assert bool(wal.checkpoint_file) == bool(config)
     if config:
@@ -192,7 +192,7 @@ def test_a_damaged_checkpoint_is_rebuilt_from_the_segment_that_was_the_log(confi
 def test_a_power_failure_after_any_write_leaves_a_whole_replica(compression: str) -> None:
     """Compaction, compression and a secure delete never leave a checkpoint that refers to missing data."""
     net, client = stream(compression=compression, metadata=LARGE if compression == "s2" else {})
-    group, synced = net.groups(STREAM)["n1"].name, [0]
+    group, synced = net.find_raft_groups(STREAM)["n1"].name, [0]
     net.kill("n1")
     disk = CrashImages(net.disks["n1"], lambda: synced[0])
     net.disks["n1"] = cast("MemoryDisk", disk)

@@ -79,7 +79,7 @@ def _copy_stream(home: Path, source: str, target: str) -> None:
     """Write a stream's entries to another directory. A copy of the file would fail its checksums there."""
     with closing(FileDisk(home / "jetstream")) as disk:
         copy = Segments(disk, target)
-        copy.roll(b"")
+        copy.roll_segment(b"")
         for index, data, _ in Segments(disk, source).open().entries:
             copy.append(index, data)
         copy.flush()

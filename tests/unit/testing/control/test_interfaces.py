@@ -23,7 +23,7 @@ from refjs.cli.main import main
 from refjs.control import AsyncControl, Control, ControlError, LocalHub, connect, serve
 from refjs.control.hub import handler_of
 from refjs.control.operations import OPERATIONS, TOKEN_VARIABLE
-from refjs.server.commands.command_line import Run, parse
+from refjs.server.commands.command_line import Run, parse_command_line
 from refjs.server.options import ServerOptions
 from refjs.testing import InProcessServer, RefjsServer
 from tests.support.manual import sections
@@ -50,7 +50,7 @@ def post(
 
 def options_of(folder: Path, config: str) -> ServerOptions:
     (folder / "nats.conf").write_text(config)
-    verdict = parse(["-c", str(folder / "nats.conf")])
+    verdict = parse_command_line(["-c", str(folder / "nats.conf")])
     assert isinstance(verdict, Run), verdict
     return verdict.options
 
@@ -182,7 +182,7 @@ def test_testing_mode_rejects_routes_and_public_address_without_token(
     flags: list[str], sentence: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """The server does not start on a public address without a token, or with routes."""
-    verdict = parse(["--testing", "-p", "-1", *flags])
+    verdict = parse_command_line(["--testing", "-p", "-1", *flags])
     assert isinstance(verdict, Run)
     assert serve.serve(verdict.options, verdict.flags) == 1
     assert sentence in capsys.readouterr().err
