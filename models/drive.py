@@ -30,7 +30,7 @@ class Drive:
         """The writes since the last fsync."""
         self._files = durable.copy()
 
-    def clone(self) -> Drive:
+    def fork(self) -> Drive:
         """Return an independent copy of the drive."""
         copy = Drive(self.durable, state_elsewhere=self.state_elsewhere)
         copy.writes, copy._files = self.writes.copy(), self._files.copy()

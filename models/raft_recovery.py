@@ -53,7 +53,7 @@ class Recovery:
         """Return the ID of a liveness property that fails when starting from ``servers``, or an empty string."""
         group: list[int] = []
         for server in servers:
-            subject = server.clone()
+            subject = server.fork()
             if subject.is_syncing():
                 subject.sync()
                 subject.take()  # Also drop the messages that were waiting for the fsync to complete.
@@ -110,7 +110,7 @@ class Recovery:
 
     def _propose_on_leader(self, group: Group) -> Group:
         position = next(position for position in self._present if self._raft_at(group, position).leads())
-        subject = self._servers[group[position]].clone()
+        subject = self._servers[group[position]].fork()
         subject.raft.propose(b"new")
         return self._deliver_messages(group, position, subject)
 
@@ -118,7 +118,7 @@ class Recovery:
         """Fire one server's next timer, deliver all resulting messages, and return the resulting group."""
         known = self._due.get((group, position))
         if known is None:
-            subject = self._servers[group[position]].clone()
+            subject = self._servers[group[position]].fork()
             due = subject.raft.next_deadline()
             if due is not None:
                 subject.raft.advance(max(due, subject.raft.state.now))
@@ -142,7 +142,7 @@ class Recovery:
         key = server, encode(message)
         known = self._heard.get(key)
         if known is None:
-            subject = self._servers[server].clone()
+            subject = self._servers[server].fork()
             subject.raft.step(message, subject.raft.state.now)
             sent = subject.take()
             known = self._heard[key] = self._intern_server(subject), sent

@@ -77,9 +77,9 @@ class Server:
         """Return whether an fsync is in progress."""
         return self.ticket > self.raft.state.outbox.synced
 
-    def clone(self) -> Server:
+    def fork(self) -> Server:
         """Return an independent copy of the server."""
-        drive = None if self.drive is None else self.drive.clone()
+        drive = None if self.drive is None else self.drive.fork()
         store = NullStore() if drive is None else open_log_store(drive)[0]
         copy = Server(self.raft.fork(store), self.durable, self.ticket, drive)
         copy.applied = self.applied
@@ -95,7 +95,7 @@ class Server:
     def written_state(self) -> Recovered:
         """Return the state that the server has written so far, including unsynced writes."""
         if self.drive is not None:
-            return open_log_store(self.drive.clone())[1]
+            return open_log_store(self.drive.fork())[1]
         hard_state, memory_log, snapshot = (
             self.raft.state.hard_state,
             self.raft.state.memory_log,

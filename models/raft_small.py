@@ -242,7 +242,7 @@ class RaftModel(Model[int]):
     def _run_event(self, server: int, label: str, event: Event) -> Step:
         """Run the production code to compute the effect of ``event`` on one server state."""
         before = self._servers[server]
-        fork = before.clone()
+        fork = before.fork()
         try:
             subject = event(fork)
             sent = self._collect_output(subject)

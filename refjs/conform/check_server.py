@@ -15,7 +15,7 @@ from refjs.conform.limits import MAX_JOBS
 from refjs.conform.link import Link, SocketLink, TargetError, parse_url
 from refjs.conform.owned.server_pool import ServerPool
 from refjs.conform.redaction import redact_url, redacted_target_name
-from refjs.conform.releases import parse_release
+from refjs.conform.releases import resolve_release
 from refjs.conform.run import LinkFactory, Report, as_strict_report, run
 from refjs.conform.survey import Survey, run_survey
 from refjs.conform.vector import VectorError
@@ -134,7 +134,7 @@ def open_target_server(url: str | None, start: str | None) -> Iterator[tuple[Lin
 
 def _parse_release(text: str) -> str:
     try:
-        return parse_release(text)
+        return resolve_release(text)
     except ValueError as error:
         raise VectorError(f"{error}.") from error
 

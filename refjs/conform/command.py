@@ -28,7 +28,7 @@ from refjs.conform.levels import level_of_vector
 from refjs.conform.limits import MAX_JOBS, bounded_int_parser
 from refjs.conform.link import TargetError
 from refjs.conform.redaction import Secrets, redact_arguments, redact_url
-from refjs.conform.releases import parse_release
+from refjs.conform.releases import resolve_release
 from refjs.conform.report import counted
 from refjs.conform.reports import baseline, failures, generated
 from refjs.conform.reports.as_vector import stable_vector_id
@@ -281,7 +281,7 @@ def _survey_server(args: argparse.Namespace, excused: Mapping[str, str]) -> Surv
 
 def _parse_release(text: str) -> Profile:
     try:
-        return profile_of_release(parse_release(text))
+        return profile_of_release(resolve_release(text))
     except ValueError as error:
         raise UsageError(f"{error}.") from error
 

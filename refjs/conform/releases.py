@@ -19,7 +19,7 @@ RECORD: Final = Path(__file__).with_name("releases.json")
 _RELEASE: Final = re.compile(r"(\d+\.\d+)\.(\d{1,9})")
 
 
-def parse_release(text: str) -> str:
+def resolve_release(text: str) -> str:
     """Return the release that ``text`` names. A release line, such as ``2.12``, stands for its newest patch release.
 
     Raises ``ValueError`` with a one-sentence message if the release is unknown.

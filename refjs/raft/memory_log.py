@@ -114,7 +114,7 @@ class MemoryLog:
         self._entries = []
         self.base_index, self.base_term = index, term
 
-    def clone(self) -> MemoryLog:
+    def fork(self) -> MemoryLog:
         """Return an independent copy of the log that shares the immutable entries."""
         return MemoryLog(self.base_index, self.base_term, self._entries.copy())
 

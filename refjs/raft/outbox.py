@@ -90,7 +90,7 @@ class Outbox:
         """Whether the outbox has no ready messages, no held messages and no pending fsync request."""
         return not self._messages and not self._held and self.wanted == 0
 
-    def clone(self) -> Outbox:
+    def fork(self) -> Outbox:
         """Return an independent copy of the outbox that shares the message objects."""
         copy = Outbox()
         copy.issued, copy.synced, copy.wanted = self.issued, self.synced, self.wanted

@@ -126,7 +126,7 @@ class Progress:
         copy.match, copy.mode, copy.waiting, copy.beats = self.match, self.mode, self.waiting, self.beats
         copy.in_flight, copy.commit_sent, copy.asked = self.in_flight.copy(), self.commit_sent, self.asked
         copy.fenced = self.fenced
-        copy.snapshot_transfer = None if self.snapshot_transfer is None else self.snapshot_transfer.clone()
+        copy.snapshot_transfer = None if self.snapshot_transfer is None else self.snapshot_transfer.fork()
         return copy
 
     def fingerprint(self) -> tuple[object, ...]:

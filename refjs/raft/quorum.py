@@ -89,7 +89,7 @@ class Membership:
         self._recompute_membership()
         self.lower(self.lowered)
 
-    def clone(self) -> Membership:
+    def fork(self) -> Membership:
         """Return an independent copy of the membership."""
         copy = Membership(self._base)
         copy._changes, copy.lowered, copy.given_up = self._changes.copy(), self.lowered, self.given_up

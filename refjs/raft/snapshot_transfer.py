@@ -63,7 +63,7 @@ class SnapshotTransfer:
         """
         self.sent = self.held = min(self._reported, self.parts - 1)
 
-    def clone(self) -> SnapshotTransfer:
+    def fork(self) -> SnapshotTransfer:
         """Return an independent copy of the transfer that shares the snapshot."""
         copy = SnapshotTransfer(self.snapshot, self._size, renews=self.renews)
         copy.sent, copy.held, copy._reported = self.sent, self.held, self._reported
@@ -96,7 +96,7 @@ class SnapshotParts:
             return None
         return Snapshot(head.index, head.term, head.members, b"".join([self._parts[at] for at in range(message.parts)]))
 
-    def clone(self) -> SnapshotParts:
+    def fork(self) -> SnapshotParts:
         """Return an independent copy that shares the chunk data."""
         copy = SnapshotParts(self.term, self.index)
         copy.held, copy._parts = self.held, self._parts.copy()

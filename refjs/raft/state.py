@@ -280,8 +280,8 @@ class State:
         copy.hard_state, copy.snapshot, copy.memory_log, copy.members = (
             self.hard_state,
             self.snapshot,
-            self.memory_log.clone(),
-            self.members.clone(),
+            self.memory_log.fork(),
+            self.members.fork(),
         )
         copy.role, copy.leader, copy.commit, copy.applied = self.role, self.leader, self.commit, self.applied
         copy.snapshot_wanted, copy.renewing, copy.catch_up_target = (
@@ -291,8 +291,8 @@ class State:
         )
         copy.is_new_group = self.is_new_group
         copy.catch_up_leader, copy.reported_terms = self.catch_up_leader, self.reported_terms.copy()
-        copy.restoring, copy.outbox, copy.durable = self.restoring, self.outbox.clone(), self.durable
-        copy.gathering = None if self.gathering is None else self.gathering.clone()
+        copy.restoring, copy.outbox, copy.durable = self.restoring, self.outbox.fork(), self.durable
+        copy.gathering = None if self.gathering is None else self.gathering.fork()
         copy.unsynced, copy.hard_state_ticket = self.unsynced.copy(), self.hard_state_ticket
         copy.early = self.early
         copy.opening_ticket, copy.votes = self.opening_ticket, self.votes.copy()

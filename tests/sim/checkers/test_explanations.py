@@ -43,14 +43,14 @@ def test_finding_without_expected_and_actual_counts_as_unexplained() -> None:
 
 
 def test_every_checker_builds_findings_with_the_shared_helper() -> None:
-    """mypy lets ``conclude`` accept only a ``Finding``, and no checker makes one without ``violation``."""
+    """``verdict_from_findings`` accepts only a ``Finding``, and no checker makes one without ``violation``."""
     casts: dict[str, int] = {}
     for path in SIM.rglob("*.py"):
         text = path.read_text(encoding="utf-8")
-        if "conclude(" not in text and "Verdict(" not in text:
+        if "verdict_from_findings(" not in text and "Verdict(" not in text:
             continue
         names = [getattr(node.func, "id", "") for node in ast.walk(ast.parse(text)) if isinstance(node, ast.Call)]
-        assert "Verdict" not in names or path.name == "verdict.py", f"{path} must call conclude"
+        assert "Verdict" not in names or path.name == "verdict.py", f"{path} must call verdict_from_findings"
         if "Finding" in names:
             casts[path.relative_to(SIM).as_posix()] = names.count("Finding")
 
