@@ -130,7 +130,7 @@ def continue_download(logs: ClusterLogs, group: Group, host: StreamHost) -> None
 def _begin_download(group: Group, host: StreamHost, *, reuses_messages: bool) -> Download:
     bodies, replica, checkpoint = group.bodies, host.replica, b""
     # The checkpoint ends the journal that gives these messages their sequences.
-    survivors = {} if replica.stream.derives_bodies() else read_surviving_bodies(group)
+    survivors = read_surviving_bodies(group, derives=replica.stream.derives_bodies())
     if group.state_health is not ReplicaHealth.BROKEN and group.raft.state.applied:
         checkpoint = group.write_checkpoint(replica, replica.stream.store.bytes)
     bodies.is_shared = True

@@ -157,6 +157,11 @@ class StreamBodies(BodyStore):
 
 def survivor_of(message: Publish, location: int) -> Survivor:
     """Describe the message of a log entry whose body is at ``location``."""
-    block = message.body[: message.header_size]
-    may_differ = any(name in block for name in REWRITING_HEADERS)
+    may_differ = may_be_rewritten(message)
     return Survivor(location, len(message.body), message.header_size, message.timestamp, message.subject, may_differ)
+
+
+def may_be_rewritten(message: Publish) -> bool:
+    """Return whether a stream with counters, schedules or TTLs can store another body than the log entry has."""
+    block = message.body[: message.header_size]
+    return any(name in block for name in REWRITING_HEADERS)

@@ -25,6 +25,7 @@ from refjs.raft.messages import Entry, EntryKind, Members, Snapshot
 from refjs.replica.damaged_state import format_ranges
 from refjs.replica.entries import GroupCodec, PublishBatch, Publishes
 from refjs.replica.sequence_journal import Applied
+from refjs.replica.stream_bodies import may_be_rewritten
 from refjs.storage.codec import Reader, Writer
 from refjs.stream.entries import Publish
 from refjs.types.log_line import Level
@@ -48,8 +49,11 @@ def read_surviving_entries(group: Group) -> Survivors:
     return replace(found, entries=later)
 
 
-def read_surviving_bodies(group: Group) -> dict[Seq, bytes]:
-    """Return the published bodies of the messages that a fenced replica had stored after the damage in its log."""
+def read_surviving_bodies(group: Group, *, derives: bool) -> dict[Seq, bytes]:
+    """Return the published bodies of the messages that a fenced replica had stored after the damage in its log.
+
+    If the stream ``derives`` bodies, omit the messages that it may have changed before storing them.
+    """
     entries, bodies = read_surviving_entries(group).entries, dict[Seq, bytes]()
     for index, fact in group.bodies.read_journal().items() if entries else ():
         if index in entries and entries[index].term == fact.term and fact.after > fact.before:
@@ -57,7 +61,8 @@ def read_surviving_bodies(group: Group) -> dict[Seq, bytes]:
             messages = entry.messages if isinstance(entry, (Publishes, PublishBatch)) else []
             messages = [entry] if isinstance(entry, Publish) else messages
             if len(messages) == fact.after - fact.before:  # Otherwise, it is not known which ones were refused.
-                bodies |= {seq: each.body for seq, each in enumerate(messages, fact.before + 1)}
+                numbered = enumerate(messages, fact.before + 1)
+                bodies |= {seq: each.body for seq, each in numbered if not (derives and may_be_rewritten(each))}
     return bodies
 
 
