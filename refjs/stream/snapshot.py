@@ -9,6 +9,7 @@ from refjs.storage.codec import CorruptData, Reader, Writer
 from refjs.stream import paging
 from refjs.stream.duplicate_window import DuplicateWindow
 from refjs.stream.stream import Stream
+from refjs.types.digits import U64_MAX
 from refjs.types.message import LostMessage, StoredMessage
 from refjs.types.plain import decode_stream_config, encode_config
 from refjs.types.profile import Profile
@@ -31,9 +32,9 @@ def write_without_bodies(writer: Writer, stream: Stream) -> None:
     _write_frame(writer, stream)
     numbers, subjects = list[int](), list[Subject]()
     for message in stream.store.messages():
-        numbers += (message.seq, message.ts, message.header_size, message.size, len(message.subject))
+        numbers += (message.seq, message.ts & U64_MAX, message.header_size, message.size, len(message.subject))
         subjects.append(message.subject)
-    writer.encoded(pack(f"<{len(numbers)}q", *numbers))
+    writer.encoded(pack(f"<{len(numbers)}Q", *numbers))
     writer.encoded(b"".join(subjects))
 
 

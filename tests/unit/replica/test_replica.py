@@ -323,3 +323,11 @@ def test_log_replay_is_independent_of_the_current_stream_config(
 
         assert isinstance(entry, RestorePart) or late.snapshot() == first.snapshot()
     assert late.stream.store.last_seq == (5 if restored else max(born.first_seq, 1))
+
+
+def test_the_outline_of_a_replica_covers_sequences_above_the_signed_range() -> None:
+    """Sequences are unsigned 64-bit numbers, and the simulator compares replicas by their outlines."""
+    replica = Replica(StreamConfig(name="S", subjects=[">"], first_seq=2**63), T0, DEFAULT)
+    empty = replica.outline()
+    replica.apply(Publish(b"a", 0, b"", T0))
+    assert (2**63).to_bytes(8, "little") in replica.outline() != empty
