@@ -125,14 +125,14 @@ class StreamMoves:
 
     def _plan_move(self, known: AssignStream, asked: MoveRequest) -> ReassignStream | ApiError:
         config = decode_stream_config(known.config)
-        if known.move is not None:
-            scales = decode_stream_config(known.move.config).num_replicas != config.num_replicas
-            return table.STREAM_RECONFIGURE_IN_PROGRESS if scales else table.STREAM_MOVE_IN_PROGRESS
         gone = self._cluster_view.find(asked.server) if asked.server else self._pick_peer_to_replace(known)
         if not gone:
             return table.CLUSTER_SERVER_NOT_MEMBER
         if gone not in known.peers:
             return table.CLUSTER_PEER_NOT_MEMBER
+        if known.move is not None:
+            scales = decode_stream_config(known.move.config).num_replicas != config.num_replicas
+            return table.STREAM_RECONFIGURE_IN_PROGRESS if scales else table.STREAM_MOVE_IN_PROGRESS
         left = [peer for peer in known.peers if peer != gone]
         chosen = self._engine.logs.choose(
             _config_for_extra_peer(config, asked.tags), [], without=known.peers, beside=left

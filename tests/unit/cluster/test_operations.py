@@ -266,6 +266,7 @@ def test_system_account_or_owner_can_move_a_stream_and_cancel(tenants: ClusterNe
     answer = admin.api("ACCOUNT.STREAM.MOVE.A.S", {"server": leader, "tags": ["b"]})
     assert answer["config"]["name"] == "S"
     assert refusal("A.S") == 10124
+    assert [refusal("A.S", server="zz"), refusal("A.S", server=leader)] == [10044, 10040]
     settle(tenants, client, 3, 0)
     moved = members(client)
     assert leader not in moved
