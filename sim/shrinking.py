@@ -398,12 +398,12 @@ def _try_fewer_actions(best: Run, quiet_ms: int) -> Steps:
         end = len(best.plan.clients or ())
         while end > 0:
             begin = max(0, end - chunk)
-            best = (yield _without_actions(best.plan, begin, end)) or best
+            best = (yield without_actions(best.plan, begin, end)) or best
             end = min(begin, len(best.plan.clients or ()))
         chunk //= 2
 
 
-def _without_actions(plan: Plan, begin: int, end: int) -> Plan:
+def without_actions(plan: Plan, begin: int, end: int) -> Plan:
     """Remove a range of actions from a plan, along with the actions and faults that depend on them."""
     actions = plan.clients or ()
     left = actions[:begin] + actions[end:]
@@ -460,7 +460,7 @@ def _try_shorter_durations(best: Run, quiet_ms: int) -> Steps:
     at = 0
     while at + 1 < len(times := _event_times(best.plan)):
         (begin, end), smaller = times[at : at + 2], None
-        plan = _shift_events_earlier(best.plan, begin, (end - begin) // 2)
+        plan = shift_events_earlier(best.plan, begin, (end - begin) // 2)
         if end - begin >= 2 * SHORTEST_MS and plan.end_ms - plan.heal_ms >= quiet_ms:
             smaller = yield plan
         best, at = (best, at + 1) if smaller is None else (smaller, at)
@@ -471,7 +471,7 @@ def _event_times(plan: Plan) -> list[int]:
     return sorted({0, plan.heal_ms, *(step.at_ms for step in (*plan.faults, *(plan.clients or ())))})
 
 
-def _shift_events_earlier(plan: Plan, since: int, by: int) -> Plan:
+def shift_events_earlier(plan: Plan, since: int, by: int) -> Plan:
     """Return a plan in which every event after ``since`` happens ``by`` milliseconds earlier."""
 
     def earlier(at: int) -> int:

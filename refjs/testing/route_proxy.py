@@ -16,6 +16,8 @@ from refjs.testing.sockets import LOOPBACK, Connection, Poller
 Deliver: TypeAlias = Callable[[], None]
 Carry: TypeAlias = Callable[[Deliver, int], None]
 """One direction of a connection. It takes a delivery and its size in bytes, and runs the deliveries in order."""
+Tap: TypeAlias = Callable[[str, bytes], None]
+"""Reads one direction of a connection. It takes the sender's name, which is empty during a handshake, and the data."""
 
 _POLL_SECONDS: Final = 0.01
 _NAME: Final = re.compile(rb'"server_name":\s*"([^"]+)"')
@@ -38,6 +40,8 @@ class RouteRelay:
         """The number of connections so far whose handshake named another server."""
         self.routes: set[_Route] = set()
         """The open connections."""
+        self.create_tap: Callable[[], Tap] | None = None
+        """If set, this is called for each direction of every new connection."""
         self._is_severed = False
 
     def add(self, server: str, port: int) -> None:
@@ -69,6 +73,8 @@ class _Route:
     def __init__(self, relay: RouteRelay, accepted: socket.socket, target: str, port: int) -> None:
         self._relay = relay
         self._target = target
+        self._source = ""
+        self._taps = (relay.create_tap(), relay.create_tap()) if relay.create_tap else None
         self._handshake: bytes | None = b""
         self._forth: Carry = _deliver_immediately
         self._back: Carry = _deliver_immediately
@@ -84,9 +90,13 @@ class _Route:
     def _forward_to_server(self, data: bytes) -> None:
         if self._handshake is not None:
             self._identify_dialer(self._handshake + data)
+        if self._taps:
+            self._taps[0](self._source, data)
         self._forth(partial(self._server.send, data) if data else self.close, len(data))
 
     def _forward_to_dialer(self, data: bytes) -> None:
+        if self._taps:
+            self._taps[1](self._target, data)
         self._back(partial(self._dialer.send, data) if data else self.close, len(data))
 
     def _identify_dialer(self, handshake: bytes) -> None:
@@ -95,6 +105,7 @@ class _Route:
         source = found[1].decode(errors="replace") if found else ""
         if source in self._relay.ports and source != self._target:
             self._relay.identified += 1
+            self._source = source
             self._forth, self._back = self._relay.link(source, self._target), self._relay.link(self._target, source)
 
 

@@ -7,19 +7,23 @@ shutdown then waits for that lock for ever. This module therefore defers signals
 from __future__ import annotations
 
 import gc
+import os
 import signal
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ProcessPoolExecutor
 from contextlib import contextmanager
-from multiprocessing import get_context
+from multiprocessing import get_context, parent_process
+from multiprocessing.connection import Connection, wait
 from queue import SimpleQueue
-from threading import current_thread, main_thread
+from threading import Event, Thread, current_thread, main_thread
 from typing import Final, Generic, Self, TypeVar, final
 
 from sim.scenarios.scenario import COLLECTIONS
 
 Result = TypeVar("Result")
 _SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)
+STOP_REQUESTED: Final = Event()
+"""In a worker, this is set when the pool is closing. A long task should then return."""
 
 
 @final
@@ -31,14 +35,25 @@ class Pool(Generic[Result]):
         """The number of submitted tasks whose results have not been taken."""
         self._finished: SimpleQueue[Future[Result]] = SimpleQueue()
         spawning = get_context("spawn")  # Forking is unsafe while the progress display has threads.
-        self._executor = ProcessPoolExecutor(jobs, mp_context=spawning, initializer=_init_worker)
+        self._stop_reader, self._stop_writer = spawning.Pipe(duplex=False)
+        self._executor = ProcessPoolExecutor(jobs, spawning, _init_worker, (self._stop_reader,))
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
         with _install_signal_handler(lambda *_: None):
+            self.request_stop()
             self._executor.shutdown(cancel_futures=True)
+            self._stop_reader.close()
+
+    def request_stop(self) -> None:
+        """Set ``STOP_REQUESTED`` in every worker."""
+        self._stop_writer.close()
+
+    def has_result(self) -> bool:
+        """Return whether ``next_result`` would return at once."""
+        return not self._finished.empty()
 
     def submit(self, task: Callable[[], Result]) -> None:
         """Queue ``task``, which must be picklable."""
@@ -99,6 +114,15 @@ def _install_signal_handler(handler: Callable[[int, object], None]) -> Iterator[
             signal.signal(number, old)
 
 
-def _init_worker() -> None:
-    """Initialize a worker process so that it collects garbage less often."""
+def _init_worker(stop_reader: Connection) -> None:
+    """Initialize a worker process so that it collects garbage less often, and does not outlive its parent."""
     gc.set_threshold(*COLLECTIONS)
+    Thread(target=_watch_parent, args=(stop_reader,), daemon=True).start()
+
+
+def _watch_parent(stop_reader: Connection) -> None:
+    wait([stop_reader])
+    STOP_REQUESTED.set()
+    if parent := parent_process():
+        parent.join()
+        os._exit(1)  # The parent was killed, so the worker would wait for its next task for ever.

@@ -45,29 +45,48 @@ def check_no_lost_messages(evidence: Evidence) -> Verdict:
     examined = 0
     if not evidence.observed and not evidence.of(Listed):
         return verdict_from_findings("P3", P3, findings, examined=examined)
-    for stream, publishes in evidence.publishes.items():
-        removals = Removals(evidence, stream)
-        if removals.terms.retention != "limits" or evidence.may_be_gone(stream):
-            continue
-        acked = [publish for publish in publishes if publish.outcome is Outcome.OK]
+    for stream, acked, lost_on in _find_missing_by_stream(evidence):
         examined += len(acked)
         nodes = evidence.observed.get(stream, [])
-        subjects = {publish.value: publish.subject for publish in acked} if removals.any else {}
         if acked and not nodes:
             actual = f"no server holds the stream {stream}, although {_format_count_with_verb(acked)} acknowledged"
             findings.append(violation(evidence.ended_at, acked[0], expected="the message to be stored", actual=actual))
         last_seq = {node.server: node.last_seq for node in nodes}
-        lost_on = {
-            node.server: _find_missing_publishes(
-                acked, dict(node.messages), removals.may_be_missing_predicate(node, subjects) if removals.any else None
-            )
-            for node in nodes
-        }
         findings += [
             violation(nodes[0].at, first, expected=f"every replica of {stream} to hold the message", actual=actual)
             for first, actual in _group_losses(acked, lost_on, last_seq)
         ]
     return verdict_from_findings("P3", P3, findings, examined=examined)
+
+
+def count_lost_messages(evidence: Evidence) -> int:
+    """Return the number of messages that violate P3 on at least one server."""
+    count = 0
+    for stream, acked, lost_on in _find_missing_by_stream(evidence):
+        lost = {each.value for each in acked if all(each.value in missing for missing in lost_on.values())}
+        for node in evidence.observed.get(stream, []):
+            lost |= {value for value, each in lost_on[node.server].items() if each.seq <= node.last_seq}
+        count += len(lost)
+    return count
+
+
+def _find_missing_by_stream(evidence: Evidence) -> list[tuple[str, list[Publish], dict[str, dict[str, Publish]]]]:
+    """Return each stream that P3 covers, its acknowledged publishes, and those that each server lacks."""
+    found: list[tuple[str, list[Publish], dict[str, dict[str, Publish]]]] = []
+    for stream, publishes in evidence.publishes.items():
+        removals = Removals(evidence, stream)
+        if removals.terms.retention != "limits" or evidence.may_be_gone(stream):
+            continue
+        acked = [publish for publish in publishes if publish.outcome is Outcome.OK]
+        subjects = {publish.value: publish.subject for publish in acked} if removals.any else {}
+        lost_on = {
+            node.server: _find_missing_publishes(
+                acked, dict(node.messages), removals.may_be_missing_predicate(node, subjects) if removals.any else None
+            )
+            for node in evidence.observed.get(stream, [])
+        }
+        found.append((stream, acked, lost_on))
+    return found
 
 
 def check_no_phantoms(evidence: Evidence) -> Verdict:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import IntEnum, StrEnum, unique
 from typing import Final, NewType, final
 
@@ -57,6 +57,8 @@ class Verdict:
     examined: int
     findings: tuple[str, ...] = ()
     note: str = ""
+    requests: int = field(default=0, compare=False, repr=False)
+    """The number of different requests that went wrong, including those that ``findings`` omits."""
 
     @property
     def ok(self) -> bool:
@@ -105,7 +107,8 @@ def verdict_from_findings(
     shown: list[str] = [*findings[:FINDINGS_SHOWN]]
     if len(findings) > FINDINGS_SHOWN:
         shown.append(f"and {len(findings) - FINDINGS_SHOWN} more")
-    return Verdict(property_id, title, kind, examined, tuple(shown), more.get("note", ""))
+    requests = len({finding.partition(": expected ")[0] for finding in findings})
+    return Verdict(property_id, title, kind, examined, tuple(shown), more.get("note", ""), requests)
 
 
 def seconds(when: Nanos) -> str:

@@ -124,14 +124,14 @@ class Workload:
 
     def scale(self, stream: str, replicas: int) -> None:
         """Request a new replica count, and retry until the update succeeds or a newer count supersedes it."""
-        config = self._configs.setdefault(stream, _stream_config(AddStream(0, stream)))
+        config = self._configs.setdefault(stream, stream_config_of(AddStream(0, stream)))
         config["num_replicas"] = replicas
         self._administrator.retry_until_done(f"$JS.API.STREAM.UPDATE.{stream}", msgspec.json.encode(config))
 
     def _run_action(self, action: Action) -> None:
         match action:
             case AddStream():
-                config = _stream_config(action)
+                config = stream_config_of(action)
                 self._configs[action.stream] = config
                 self._queue_setup_request(f"STREAM.CREATE.{action.stream}", config, action.stream)
             case AddConsumer():
@@ -242,7 +242,7 @@ class Workload:
                 said = {name: value for name, value in purge.items() if value}
                 self._send_admin_request(f"STREAM.PURGE.{action.stream}", said)
             case Update():
-                config = self._configs.setdefault(action.stream, _stream_config(AddStream(0, action.stream)))
+                config = self._configs.setdefault(action.stream, stream_config_of(AddStream(0, action.stream)))
                 changed = partial(config.update, action.config)
                 self._send_admin_request(f"STREAM.UPDATE.{action.stream}", config | action.config, changed)
             case UpdateConsumer():
@@ -329,7 +329,7 @@ def _consumer_request(action: AddConsumer | UpdateConsumer, config: dict[str, ob
     return f"CONSUMER.DURABLE.CREATE.{action.stream}.{action.consumer}", request
 
 
-def _stream_config(action: AddStream) -> dict[str, object]:
+def stream_config_of(action: AddStream) -> dict[str, object]:
     """Return the configuration of the stream that an ``AddStream`` action creates."""
     config: dict[str, object] = {"name": action.stream, "storage": "file", "num_replicas": action.replicas}
     if action.mirror:

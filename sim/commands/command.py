@@ -208,11 +208,13 @@ def _add_exploration(commands: SubParsers) -> None:
     new.add_argument("--runs", type=_bounded_int_type(INT64_MAX), metavar="N", help="maximum number of runs")
     where = "save plans in this folder, and resume from the plans in it (default: exploration)"
     new.add_argument("--out", type=Path, default=Path("exploration"), metavar="FOLDER", help=where)
-    new.add_argument("--jobs", type=_bounded_int_type(JOBS_MAX), metavar="N", help=_JOBS)
+    jobs = f"{_JOBS}; with --start, the most clusters at once (default: 12 per core, up to 48)"
+    new.add_argument("--jobs", type=_bounded_int_type(JOBS_MAX), metavar="N", help=jobs)
     which = "explore only this scenario; can be repeated (default: all fully randomised scenarios)"
     new.add_argument("--scenario", action="append", type=current_name, metavar="NAME", help=which)
     new.add_argument("--seed", type=int, help="seed for generating plans (default: the current time)")
     new.add_argument("--json", action="store_true", help="print one line of JSON per violation")
+    _add_real_server_options(new, has_keep=False)
     new.set_defaults(sim_run=_lazy_command("explore_command", "run_exploration"))
 
 
@@ -238,13 +240,14 @@ def _add_output_options(parser: ArgumentParser) -> None:
     _add_verbose_option(parser)
 
 
-def _add_real_server_options(parser: ArgumentParser) -> None:
-    real = parser.add_argument_group("real servers", "play the plan in real time against processes on this machine")
+def _add_real_server_options(parser: ArgumentParser, *, has_keep: bool = True) -> None:
+    real = parser.add_argument_group("real servers", "play in real time against processes on this machine")
     real.add_argument("--start", metavar="COMMAND", help="how to start one server, such as 'nats-server -c {config}'")
     real.add_argument("--upgrade-to", metavar="COMMAND", help="how to start a server after an `upgrade` fault")
     real.add_argument("--config", type=Path, metavar="FILE", help="give the servers the tuning settings of this file")
     where = "keep the plan, history, logs and stores in this new folder (default: a temporary one, kept on failure)"
-    real.add_argument("--keep", type=Path, metavar="FOLDER", help=where)
+    if has_keep:
+        real.add_argument("--keep", type=Path, metavar="FOLDER", help=where)
 
 
 def _add_verbose_option(parser: ArgumentParser) -> None:

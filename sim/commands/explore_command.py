@@ -31,6 +31,12 @@ _MINUTE: Final = 60
 
 def run_exploration(args: Namespace) -> int:
     """Fuzz until the time or run limit is reached or the user interrupts. Return the worst verdict's exit code."""
+    if args.start is not None:
+        from sim.commands.real_explore_command import explore_real_servers  # noqa: PLC0415 - needs sockets
+
+        return explore_real_servers(args)
+    if args.upgrade_to is not None or args.config is not None:
+        raise BadInputError("--upgrade-to and --config apply only to real servers; add --start")
     scenarios: list[str] = args.scenario or fuzzable_scenarios()
     for name in scenarios:
         if name not in fuzzable_scenarios():

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict
+from dataclasses import asdict, replace
 
 from rich.text import Text
 
 from refjs.terminal import escape_control_chars, make_console
 from refjs.types.units import MILLISECOND, SECOND
+from sim.checkers.verdict import CheckResult
 from sim.commands.verdict_table import print_verdict
 from sim.faults import describe
 from sim.histories.records import Invoked
+from sim.real.causes import find_known_failure
+from sim.real.report import Report
 from sim.real.runner import RealRun
 from sim.wording import format_count
 
@@ -26,10 +29,13 @@ def real_run_as_dict(real: RealRun) -> dict[str, object]:
     }
 
 
-def print_run(real: RealRun, *, verbose: bool) -> None:
-    """Print the verdict, the steps that were not played, and where the files were kept."""
+def print_run(real: RealRun, report: Report | None, *, verbose: bool) -> None:
+    """Print the worst harm, the verdict, the steps that were not played, and where the files were kept."""
     console, run = make_console(soft_wrap=True), real.run
-    print_verdict(console, run.result, verbose=verbose)
+    if report is not None:
+        console.print(Text(report.harm.sentence, "bold"))
+    brief = CheckResult(tuple(replace(each, findings=each.findings[:1]) for each in run.result.verdicts))
+    print_verdict(console, run.result if verbose else brief, verbose=verbose)
     faults = [fault for fault in run.plan.faults if fault.at_ms < run.plan.heal_ms]
     sizes = [
         f"{format_count(len(real.versions), 'real server')} ({', '.join(dict.fromkeys(real.versions.values()))})",
@@ -41,6 +47,10 @@ def print_run(real: RealRun, *, verbose: bool) -> None:
     lines += ["Not played as written:"] if real.not_played else []
     lines += [f"  {each}" for each in real.not_played]
     lines += [f"Note: {note}" for note in real.notes]
+    violated = [each.property_id for each in run.result.verdicts if not each.ok and real.is_nats_server]
+    known = [report and report.known, *(find_known_failure(name, run.plan, "") for name in violated)]
+    lines += [f"Known failure of nats-server ({each.id}): {each.title}" for each in dict.fromkeys(known) if each]
+    lines += [f"The report is {real.folder / 'report.md'}"] if report and real.folder else []
     lines += [f"The plan, history, logs and stores are in {real.folder}"] if real.folder else []
     for line in lines:
         console.print(Text(escape_control_chars(line)))

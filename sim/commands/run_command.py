@@ -91,6 +91,7 @@ def _chosen_plan(args: Namespace) -> Plan | None:
 def _run_on_real_servers(args: Namespace, scenario: Scenario, seed: int, plan: Plan) -> int:
     """Play a plan against real processes, print the result, and write the requested files."""
     from sim.commands import real_output  # noqa: PLC0415 - a simulation needs no sockets or processes
+    from sim.real.report import build_reports  # noqa: PLC0415
     from sim.real.runner import run_real  # noqa: PLC0415
 
     if args.profile is not None:
@@ -98,7 +99,9 @@ def _run_on_real_servers(args: Namespace, scenario: Scenario, seed: int, plan: P
     with Progress(f"playing {scenario.name} against real servers for {plan.end_ms / 1000:.0f} s"):
         options = {"config": args.config, "keep": args.keep}
         real = run_real(scenario, seed, plan, start=args.start, upgrade_to=args.upgrade_to or "", **options)
-        outcome = real.run
+        outcome, report = real.run, next(iter(build_reports(real)), None)
+        if report is not None and real.folder is not None:
+            report.save(real.folder)
         if args.save_plan:
             args.save_plan.write_text(plan.dump(), encoding="utf-8")
         _save_outputs(args, outcome.history, outcome.result, scenario.question)
@@ -113,7 +116,7 @@ def _run_on_real_servers(args: Namespace, scenario: Scenario, seed: int, plan: P
             )
         )
     else:
-        real_output.print_run(real, verbose=args.verbose)
+        real_output.print_run(real, report, verbose=args.verbose)
         _print_story(args, outcome.history, outcome.result)
     return outcome.result.exit_code
 

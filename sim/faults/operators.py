@@ -81,12 +81,15 @@ class HandOver(Operation, tag="hand_over", frozen=True):
         led = f"{self.stream}/{self.consumer}".rstrip("/") if self.stream else "the metadata"
         return f"{led} is asked to hand over{self.to and ' to '}{self.to}"
 
+    def request(self) -> str:
+        """Return the subject of the API request, without its prefix."""
+        if not self.stream:
+            return "META.LEADER.STEPDOWN"
+        kind = "CONSUMER" if self.consumer else "STREAM"
+        return f"{kind}.LEADER.STEPDOWN.{self.stream}.{self.consumer}".rstrip(".")
+
     def inject(self, context: FaultContext) -> Heal:
-        request = "META.LEADER.STEPDOWN"
-        if self.stream:
-            kind = "CONSUMER" if self.consumer else "STREAM"
-            request = f"{kind}.LEADER.STEPDOWN.{self.stream}.{self.consumer}".rstrip(".")
-        successors = context.resolve(self.servers())
+        request, successors = self.request(), context.resolve(self.servers())
         context.history.mark(Mark.STRUCK, detail=f"whoever leads {self._describe_request()}")
         context.cluster.ask(request, {"placement": {"preferred": successors[0].name}} if successors else {}, ignore)
         return nothing

@@ -12,6 +12,7 @@ from typing import Final, Literal, TypeAlias, final
 import msgspec
 
 from refjs.types.units import MINUTE, SECOND, Nanos, Seq
+from sim.histories.file_change import FileChange
 
 CONNECTION_BROKE: Final = "the connection broke"
 """The error text for an operation whose response may have been lost because the connection broke."""
@@ -180,7 +181,7 @@ class Mark(StrEnum):
 class Marked(msgspec.Struct, frozen=True, tag="marked", omit_defaults=True):
     """A fault or leadership change affected a server, or the network if ``server`` is empty.
 
-    For a leadership change, ``term`` is the Raft term.
+    For a leadership change, ``term`` is the Raft term. ``files`` lists the damage to a real server's files.
     """
 
     at: Nanos
@@ -189,6 +190,7 @@ class Marked(msgspec.Struct, frozen=True, tag="marked", omit_defaults=True):
     group: str = ""
     term: int = 0
     detail: str = ""
+    files: tuple[FileChange, ...] = ()
 
 
 @final

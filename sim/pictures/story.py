@@ -20,9 +20,10 @@ from sim.analysis.outcomes import PublishOutcome, is_content_known, publish_outc
 from sim.checkers.evidence import Evidence, collect
 from sim.checkers.scope import summarise_checks
 from sim.checkers.verdict import CheckResult, Kind
+from sim.faults import Ambush, Bridge, Partition, Ring, describe
 from sim.histories.history import History
-from sim.histories.records import Began, Mark, Outcome
-from sim.plans.actions import Converse, Play
+from sim.histories.records import Began, Ended, Mark, Marked, Outcome, Quieted
+from sim.plans.actions import Converse, Play, describe_action
 from sim.plans.plan import Plan, plan_of
 from sim.wording import format_count
 from sim.world.world import NEVER
@@ -73,6 +74,20 @@ _EVENTS: Final = {
     Mark.CUT: "is partitioned",
     Mark.WIPED: "loses its disk",
 }
+_REAL_EVENTS: Final = {
+    Mark.STARTED: "is started",
+    Mark.KILLED: "is killed",
+    Mark.POWER_FAILED: "is killed",
+    Mark.PAUSED: "is paused",
+    Mark.RESUMED: "is resumed",
+    Mark.HEALED: "is no longer cut off",
+    Mark.WIPED: "has its store deleted",
+    Mark.JOINED: "is added to the cluster",
+    Mark.GONE: "will stay down",
+    Mark.REMOVED: "is removed with SERVER.REMOVE",
+    Mark.WEATHER: "the network becomes unreliable",
+    Mark.CLEARED: "the network is reliable again",
+}
 
 
 @final
@@ -88,6 +103,8 @@ class Incident:
 def narrate(history: History, result: CheckResult) -> list[str]:
     """Return a plain-text description of a run as a list of paragraphs."""
     evidence, kills, plan = collect(history), kill_kind(history), plan_of(history)
+    if any(began.real for began in history.of(Began)):
+        return [_describe_setup(history, evidence), *list_steps(history), _describe_verdict(result)]
     incidents = _describe_incidents(evidence, kills.words)
     reported = sorted(sorted(incidents, key=lambda incident: -incident.cost)[:INCIDENTS_MAX], key=lambda one: one.begin)
     lines = [_describe_setup(history, evidence), *(incident.text for incident in reported)]
@@ -100,6 +117,37 @@ def narrate(history: History, result: CheckResult) -> list[str]:
     lines += [kills.explanation] if kills.explanation else []
     lines += script_steps(plan)
     return [*lines, _summarize_outcomes(evidence, plan), _describe_verdict(result)]
+
+
+def list_steps(history: History) -> list[str]:
+    """Return a line for every client action, fault, damaged file and election of a real run, each at its own time."""
+    plan = plan_of(history) or Plan(0, 1)
+    steps = [(action.at_ms * MILLISECOND, describe_action(action)) for action in plan.clients or ()]
+    steps += [(f.at_ms * MILLISECOND, f"from now on, {f.words()}") for f in plan.faults if isinstance(f, Ambush)]
+    for mark in history.of(Marked):
+        steps += [(mark.at, text) for text in (_describe_mark(mark, plan), *(f"  {f}" for f in mark.files)) if text]
+    steps += [(each.at, "all faults are healed") for each in history.of(Quieted)]
+    steps += [(each.at, "the replicas are read") for each in history.of(Ended)]
+    return [f"{at / SECOND:7.3f} s  {text}" for at, text in sorted(steps, key=lambda step: step[0])]
+
+
+def _describe_mark(mark: Marked, plan: Plan) -> str:
+    """Describe an event of a real run, or return an empty string if the event is not worth a line."""
+    match mark.mark:
+        case Mark.LED:
+            return f"{mark.server} is seen to lead {mark.group} in term {mark.term}"
+        case Mark.KILLED if mark.detail:
+            return f"{mark.server} has exited on its own"
+        case Mark.CUT:
+            causes = [f for f in plan.faults if isinstance(f, Partition | Bridge | Ring)]
+            words = [describe(f).partition(": ")[2] for f in causes if f.at_ms * MILLISECOND == mark.at]
+            return f"{mark.server} is cut off" + (f": {'; '.join(words)}" if words else " in both directions")
+        case Mark.STRUCK:
+            return f"{mark.server} {_describe_detail(mark.server, mark.detail)}".strip()
+        case Mark.MENDED if mark.detail != "lame duck":
+            return f"this fault ends: {mark.server} {_describe_detail(mark.server, mark.detail)}"
+        case _:
+            return f"{mark.server} {_REAL_EVENTS[mark.mark]}".strip() if mark.mark in _REAL_EVENTS else ""
 
 
 def script_steps(plan: Plan | None) -> list[str]:
@@ -195,10 +243,14 @@ def _fault_phrase(fault: FaultInterval) -> str:
         return "the network is unreliable"
     if fault.mark is not Mark.STRUCK:
         return ("" if fault.server else "the cluster ") + _EVENTS.get(fault.mark, f"is {fault.what}")
-    for detail, said in _PREDICATES:
-        if found := re.fullmatch(detail, fault.what):
+    return _describe_detail(fault.server, fault.what)
+
+
+def _describe_detail(server: str, detail: str) -> str:
+    for pattern, said in _PREDICATES:
+        if found := re.fullmatch(pattern, detail):
             return found.expand(said)
-    return f"{'' if fault.server else 'the cluster '}suffers a fault ({fault.what})"
+    return f"{'' if server else 'the cluster '}suffers a fault ({detail})"
 
 
 def _summarize_outcomes(evidence: Evidence, plan: Plan | None) -> str:

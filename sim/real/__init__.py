@@ -8,4 +8,7 @@ in real time, and every route and client connection passes through the simulated
 - ``processes`` starts and signals the servers.
 - ``cluster`` is the deployment on which the faults act.
 - ``monitoring`` samples leaders and counters, and ``final_state`` reads every replica at the end.
+- ``route_cues`` and ``nats_routes`` find Raft events in the route traffic, and ``settling`` ends a run early.
+- ``harms``, ``causes``, ``report`` and ``script`` turn a failed run into a bug report.
+- ``search`` generates plans, and plays many of them at once.
 """

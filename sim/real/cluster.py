@@ -16,6 +16,7 @@ from sim.clients.session import Caller
 from sim.clients.workload import Workload
 from sim.cluster.console import Console
 from sim.faults.targets import Reply
+from sim.histories.file_change import FileChange
 from sim.histories.history import History
 from sim.histories.records import Failed, Mark, Outcome
 from sim.plans.actions import Action
@@ -41,6 +42,8 @@ class RealCluster:
         self.monitor = Monitor(live, history, is_cluster=fleet.is_cluster)
         app = Application(live, self, history, fleet.setup.server_names, epoch_ns=live.epoch_ns)
         self.workload = Workload(app, with_allow_direct(actions))
+        self.file_changes: dict[tuple[Nanos, str], list[FileChange]] = {}
+        """The damage that faults have done, by time and server."""
         self._live = live
         self._history = history
         self._fleet = fleet
@@ -56,7 +59,7 @@ class RealCluster:
     def start(self) -> None:
         """Start the clients and the monitoring. The servers are already running."""
         for host in self.hosts:
-            self.monitor.start_sampling(host)
+            self._watch_server(host)
         self.workload.start()
         self._supervise_servers()
 
@@ -70,6 +73,10 @@ class RealCluster:
     def dial(self, caller: Caller, server: str) -> LiveLine:
         """Open a connection from a client to one of the servers at the given address."""
         return self._connect(caller, caller.name, server)
+
+    def _watch_server(self, host: RealHost) -> None:
+        self.monitor.start_sampling(host)
+        host.files.on_change = lambda each: self.file_changes.setdefault((self._live.now, host.name), []).append(each)
 
     def _connect(self, caller: Caller, endpoint: str, address: str) -> LiveLine:
         server, *others = self._backends[address]
@@ -149,7 +156,7 @@ class RealCluster:
         shared = [backends for backends in self._backends.values() if instead_of in backends]
         backends = shared[0] if shared else min(self._backends.values(), key=len)
         backends[:] = [host.name, *(each for each in backends if each not in gone)]
-        self.monitor.start_sampling(host)
+        self._watch_server(host)
         return host
 
     def give_up(self, server: str) -> None:

@@ -28,6 +28,8 @@ from sim.real.monitoring import StreamDetail
 from sim.world.server import ProcessState
 from sim.world.world import NEVER
 
+END_OF_RUN: Final = "The test has ended. It now closes all routes to read the replicas.\n"
+"""A line for the servers' logs, because the servers warn about the closed routes."""
 _ATTEMPTS: Final = 3
 _SETTLE_NS: Final[Nanos] = 4 * SECOND
 """The pause before replicas that differ are read again. They may differ because a message has just expired."""
@@ -69,17 +71,36 @@ class FinalState:
         for name in sorted(names):
             self._fetch_stream_info(name)
         self._session.crash()
+        for host in self._hosts:
+            with host.log.open("a", encoding="utf-8") as log:
+                log.write(END_OF_RUN)
         with self._fleet.relay.severed():
             held, copies = self._read_replicas()
-        for _ in range(_ATTEMPTS - 1):
+        for attempt in range(_ATTEMPTS - 1):
             states = {(stream, (each.last_seq, each.digest)) for (_, stream), each in copies.items() if each}
-            if len(states) == len(dict(states)):
+            # A nats-server follower starts to answer direct gets a few seconds after it has caught up.
+            if len(states) == len(dict(states)) and (attempt or all(copies.values())):
                 break
             self._live.run_until(self._live.now + _SETTLE_NS)
             with self._fleet.relay.severed():
                 held, copies = self._read_replicas()
         placed = [Placed(self._at, name, self._placement(name)) for name in self._infos]
         return [*self._build_content_records(held, copies), *self._build_position_records(held), *placed]
+
+    def delete_streams(self) -> bool:
+        """Delete every stream, and return whether no server holds a replica afterwards."""
+        assert self._session is not None, "a server is running"
+        self._session.open()
+        names: set[str] = set()
+        for _ in range(_ATTEMPTS):
+            self._live.run_until(self._live.now + 2 * SECOND)  # Closed routes reconnect within this time.
+            names = {name for page in self._read_jsz_streams().values() for name in page or ()}
+            if not names:
+                break
+            for name in sorted(names):
+                self._request(f"DELETE.{name}")
+        self._session.crash()
+        return not names
 
     def _request(self, subject: str, body: bytes = b"") -> _Info:
         """Send a stream API request, and try other servers if it fails."""

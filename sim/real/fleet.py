@@ -14,15 +14,20 @@ from refjs.testing.sockets import LOOPBACK, Connection, Poller
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 from sim.bad_input import BadInputError
 from sim.clients.real_time import Live
+from sim.faults import Ambush
+from sim.plans.actions import ADMINISTRATOR, clients_of
 from sim.plans.plan import Plan
 from sim.real.configuration import Tuning, render_server_config
 from sim.real.monitoring import JSZ, SAMPLE_NS, Jsz, fetch_monitoring_page
 from sim.real.processes import RealHost, Supervisor
+from sim.real.route_cues import RouteCues
+from sim.world.cues import Cue
 from sim.world.network import Network
 from sim.world.server import ProcessState
 from sim.world.settings import ServerSettings
 from sim.world.setup import Setup, server_name
-from sim.world.world import NEVER
+from sim.world.topology import build
+from sim.world.world import NEVER, World
 
 START_NS: Final[Nanos] = 60 * SECOND
 """The time that a server gets to accept clients after it was started, and that a new cluster gets to form."""
@@ -45,13 +50,14 @@ class Installation:
 class Fleet:
     """The servers of a plan. Their routes pass through a proxy, and from there through ``network``."""
 
-    def __init__(self, supervisor: Supervisor, installation: Installation, plan: Plan, network: Network) -> None:
+    def __init__(self, supervisor: Supervisor, installation: Installation, plan: Plan) -> None:
         self.installation = installation
-        self.network = network
         self.setup = plan.setup or Setup()
         self.is_cluster = len(plan.server_names) > 1
         self.relay = RouteRelay(Poller(), self._create_link)
-        self._is_formed = False
+        self.is_nats_server = False
+        """Whether a server has announced that it is written in Go."""
+        self.prepare_network(plan)
         self._greeted: dict[tuple[str, int], bool] = {}
         """Whether each probed process, by server name and generation, has greeted a client."""
         self.all: dict[str, RealHost] = {}
@@ -66,6 +72,18 @@ class Fleet:
         self._has_accounts = any(fault.needs_accounts() for fault in plan.faults)
         for _ in range(self.setup.servers):
             self.add()
+
+    def prepare_network(self, plan: Plan) -> None:
+        """Create the event queue and the network for a plan. Existing routes are closed, and reconnect through it."""
+        setup, endpoints = self.setup, (ADMINISTRATOR, *clients_of(plan.clients or ()))
+        topology = build(setup.shape, plan.server_names, endpoints, setup.latency_ns)
+        with self.relay.severed():
+            self.world = World(plan.seed or 0)
+            self.network = Network(self.world, topology, setup.weather)
+            self.cues = RouteCues(self.world.cues)
+            has_ambush = any(isinstance(fault, Ambush) for fault in plan.faults)
+            self.relay.create_tap = self.cues.create_tap if has_ambush else None
+            self._is_formed = False
 
     @property
     def hosts(self) -> list[RealHost]:
@@ -131,7 +149,9 @@ class Fleet:
                 if data.startswith(b"INFO"):
                     found = _VERSION.search(data)
                     self.versions[host.name] = found[1].decode() if found else "unknown"
+                    self.is_nats_server |= b'"go":"go1.' in data
                     self._greeted[process] = True
+                    self.cues.emit(Cue.STARTS, host.name)
                 elif process == (host.name, host.generation):
                     live.after(_PROBE_NS, connect)
 

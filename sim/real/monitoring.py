@@ -41,6 +41,9 @@ class ConsumerDetail(msgspec.Struct, frozen=True):
     config: _Start = _Start()
     delivered: Sequences = Sequences()
     ack_floor: Sequences = Sequences()
+    num_pending: int = 0
+    num_ack_pending: int = 0
+    cluster: Placement = Placement()
 
 
 @final

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from sim import faults as f
 from sim.plans.actions import Action, AddStream, Converse, Crash, Play, Send, clients_of, describe_action
 from sim.plans.plan import Plan
+from sim.real.route_cues import VISIBLE_CUES
 from sim.world.setup import Setup
 
 _PLAYED: Final = (
@@ -26,7 +27,7 @@ _REASONS: Final[dict[type[object], str]] = {
     f.DiskFull: _DISK,
     f.SlowDisk: _DISK,
     f.MisdirectedWrites: _DISK,
-    f.Ambush: "real processes do not report their internal events",
+    f.Ambush: "this event is not visible on the routes",
 }
 _RECOVERY_MS: Final = 35_000
 """The length of the recovery phase for a plan that was written for shortened timeouts."""
@@ -80,6 +81,10 @@ def _substitute_fault(fault: f.Fault, *, can_upgrade: bool) -> tuple[tuple[f.Fau
         case f.Upgrade() if not can_upgrade:
             restart = f.RollingRestart(fault.at_ms, fault.lasting_ms, fault.targets, fault.down_ms)
             return (restart,), "--upgrade-to was not given", "a rolling restart"
+        case f.Ambush(blow=f.Blow.POWER_FAILURE) if fault.cue in VISIBLE_CUES:
+            return (replace(fault, blow=f.Blow.KILL, writes=0),), _UNSYNCED, "a kill"
+        case f.Ambush() if fault.cue in VISIBLE_CUES:
+            return (fault,), "", ""
         case f.Pause(deaf=True):
             return (fault,), "the servers decide when to drop a route", "a pause with a partition"
         case _ if isinstance(fault, _PLAYED):

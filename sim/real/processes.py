@@ -17,6 +17,7 @@ from refjs.processes.supervisor import Process, has_process_groups, kill_group, 
 from refjs.testing.sockets import LOOPBACK
 from refjs.types.units import Nanos
 from sim.bad_input import BadInputError
+from sim.histories.file_change import FileChange, compare_contents
 from sim.world.disk import Fate
 from sim.world.server import ProcessState
 from sim.world.world import Action
@@ -37,7 +38,7 @@ def parse_command(text: str, option: str) -> tuple[str, ...]:
     program = shutil.which(os.path.expanduser(words[0]))  # noqa: PTH111 - Path would drop the "./" of "./nats-server"
     if program is None:
         raise BadInputError(f"{option} names the program {words[0]!r}, which is missing or not executable")
-    return (program, *words[1:])
+    return (str(Path(program).absolute()), *words[1:])
 
 
 class Ports(NamedTuple):
@@ -100,6 +101,7 @@ class Store:
         self.directory = directory
         self.is_damaged = False
         """Whether a fault has corrupted a file since the store was last wiped."""
+        self.on_change: Callable[[FileChange], None] = lambda _: None
         self._root = directory / "jetstream"
 
     def list(self, prefix: str) -> Sequence[str]:
@@ -123,7 +125,9 @@ class Store:
         """Replace the content of a file, unless the server has removed the file's folder."""
         self.is_damaged = True
         with suppress(FileNotFoundError):
+            change = compare_contents(name, self.read(name), data)
             (self._root / name).write_bytes(data)
+            self.on_change(change)
 
     def wipe(self) -> None:
         """Erase all files."""

@@ -7,9 +7,9 @@ import shutil
 import signal
 import tempfile
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from time import process_time
 from typing import Final, final
@@ -20,10 +20,10 @@ from refjs.types.units import MILLISECOND, SECOND, Nanos
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import Kind, seconds
 from sim.clients.real_time import Live
-from sim.faults import Upgrade
+from sim.faults import Ambush, Upgrade
 from sim.histories.history import History
-from sim.histories.records import Began, Copies, Ended, Failed, Marked, Quieted, Record
-from sim.plans.actions import ADMINISTRATOR, AddStream, Ask, Meddle, Send, clients_of
+from sim.histories.records import Began, Completed, Copies, Ended, Failed, Invoked, Mark, Marked, Quieted, Record
+from sim.plans.actions import AddStream, Ask, Meddle, Send, clients_of
 from sim.plans.nemesis import Nemesis
 from sim.plans.plan import BadPlanError, Plan, check
 from sim.real.cluster import RealCluster
@@ -32,17 +32,18 @@ from sim.real.final_state import FinalState
 from sim.real.fleet import Fleet, Installation
 from sim.real.playable import NotPlayed, playable_plan
 from sim.real.processes import Supervisor, parse_command
+from sim.real.settling import has_all_leaders, has_converged
 from sim.scenarios.run_checks import check_run
 from sim.scenarios.scenario import DRAIN_NS, Run, Scenario, complete, generate_plan, promised
-from sim.world.network import Network
 from sim.world.setup import Setup
-from sim.world.topology import build
 from sim.world.world import World
 
 SERVERS_MAX: Final = 15
 _SIMULATED_ONLY: Final = {"leaf_clusters": "leaf nodes", "operator_mode": "servers in operator mode"}
-_LAG_NS: Final[Nanos] = SECOND
+LAG_NS: Final[Nanos] = SECOND
 """The checkers tolerate delays up to this length, so a longer stall of this process is reported."""
+_STABLE_SAMPLES: Final = 3
+"""The number of consecutive samples, one a second, in which a cluster must look settled."""
 _NO_FILES: Final = re.compile(r"\b0 files")
 
 
@@ -61,6 +62,9 @@ class RealRun:
     """The longest time by which a client or the proxy was late. A large value means an overloaded machine."""
     folder: Path | None
     """The folder with the plan, history, configurations, logs and stores, or None if it was deleted."""
+    epoch_ns: Nanos = 0
+    """The wall-clock time at which the plan started."""
+    is_nats_server: bool = False
 
 
 @final
@@ -70,6 +74,7 @@ class _Played:
     notes: list[str] = field(default_factory=list)
     versions: dict[str, str] = field(default_factory=dict)
     lag_ns: Nanos = 0
+    epoch_ns: Nanos = 0
 
 
 def run_real(  # noqa: PLR0913 - the arguments of ``run``, and one keyword for each command-line option
@@ -90,21 +95,18 @@ def run_real(  # noqa: PLR0913 - the arguments of ``run``, and one keyword for e
 
     Raises ``BadInputError`` if an argument is invalid or the servers do not start. No server outlives the call.
     """
-    commands = parse_command(start, "--start"), parse_command(upgrade_to, "--upgrade-to") if upgrade_to else ()
-    tuning = Tuning() if config is None else read_tuning(config)
+    installation = read_installation(start, upgrade_to, config)
     whole = generate_plan(scenario, seed) if plan is None else complete(scenario, seed, plan)
     check(whole)
     plan, not_played = playable_plan(whole, can_upgrade=bool(upgrade_to))
     _check_playable(scenario, plan, upgrades=bool(upgrade_to))
-    folder, started, is_kept = _make_folder(keep), process_time(), keep is not None
+    folder, is_kept = _make_folder(keep), keep is not None
     try:
         (folder / "plan.yaml").write_text(whole.dump(), encoding="utf-8")
-        with _defer_signals() as interrupted, closing(Supervisor()) as supervisor:
-            played = _play_plan(supervisor, Installation(*commands, tuning, folder), plan, interrupted)
-        history = played.history
-        result = check_run(history, promised(scenario, plan), scenario.checkers)
-        is_kept = is_kept or result.kind is not Kind.OK
-        history.save(folder / "history.jsonl")
+        with _defer_signals() as interrupted, open_fleet(replace(installation, folder=folder), plan) as fleet:
+            real = play_on_fleet(fleet, scenario, plan, interrupted)
+        is_kept = is_kept or real.run.result.kind is not Kind.OK
+        real.run.history.save(folder / "history.jsonl")
     finally:
         if not is_kept:
             shutil.rmtree(folder, ignore_errors=True)
@@ -112,14 +114,50 @@ def run_real(  # noqa: PLR0913 - the arguments of ``run``, and one keyword for e
         NotPlayed(
             f"{seconds(mark.at)}: the corruption of files on {mark.server}", "no file matched or changed", "a kill"
         )
-        for mark in history.of(Marked)
+        for mark in real.run.history.of(Marked)
         if _NO_FILES.search(mark.detail)
     ]
-    notes = [f"these settings of {config} were not used: {', '.join(tuning.ignored)}"] if tuning.ignored else []
+    ignored = installation.tuning.ignored
+    notes = [f"these settings of {config} were not used: {', '.join(ignored)}"] if ignored else []
+    return replace(real, not_played=tuple(not_played), notes=(*notes, *real.notes), folder=folder if is_kept else None)
+
+
+def read_installation(start: str, upgrade_to: str, config: Path | None) -> Installation:
+    """Parse the options that say how to run the servers, or raise ``BadInputError``. The caller sets the folder."""
+    commands = parse_command(start, "--start"), parse_command(upgrade_to, "--upgrade-to") if upgrade_to else ()
+    return Installation(*commands, Tuning() if config is None else read_tuning(config), Path())
+
+
+@contextmanager
+def open_fleet(installation: Installation, plan: Plan) -> Iterator[Fleet]:
+    """Yield the stopped servers of a plan. No server outlives the ``with`` block."""
+    with closing(Supervisor()) as supervisor:
+        fleet = Fleet(supervisor, installation, plan)
+        with closing(fleet.relay.poller):
+            yield fleet
+
+
+def play_on_fleet(
+    fleet: Fleet, scenario: Scenario, plan: Plan, interrupted: threading.Event, *, ends_early: bool = False
+) -> RealRun:
+    """Play a playable plan and check its history. With ``ends_early``, the run ends once the cluster has settled."""
+    started = process_time()
+    played = _play_plan(fleet, plan, interrupted, ends_early=ends_early)
+    history = played.history
+    result = check_run(history, promised(scenario, plan), scenario.checkers)
     ended = max(record.at for record in history.records if isinstance(record, Ended | Failed))
-    run = Run(scenario.name, seed, plan, history, result, ended, process_time() - started)
-    more = played.versions, played.lag_ns, folder if is_kept else None
-    return RealRun(run, tuple(not_played), (*notes, *played.notes), *more)
+    run = Run(scenario.name, plan.seed or 0, plan, history, result, ended, process_time() - started)
+    more = played.lag_ns, fleet.installation.folder, played.epoch_ns, fleet.is_nats_server
+    return RealRun(run, (), tuple(played.notes), played.versions, *more)
+
+
+def clear_fleet(fleet: Fleet, plan: Plan, interrupted: threading.Event) -> bool:
+    """Prepare running servers for another plan with the same setup, and return whether they have no streams left."""
+    fleet.prepare_network(plan)
+    is_empty = FinalState(Live(World(0), fleet.relay.poller, interrupted), fleet, 0).delete_streams()
+    for host in fleet.hosts:
+        host.log.write_bytes(b"")
+    return is_empty
 
 
 def _check_playable(scenario: Scenario, plan: Plan, *, upgrades: bool) -> None:
@@ -161,40 +199,40 @@ def _defer_signals() -> Iterator[threading.Event]:
         raise KeyboardInterrupt
 
 
-def _play_plan(supervisor: Supervisor, installation: Installation, plan: Plan, interrupted: threading.Event) -> _Played:
+def _play_plan(fleet: Fleet, plan: Plan, interrupted: threading.Event, *, ends_early: bool) -> _Played:
     """Start the servers, play the plan, and read the final state."""
-    setup, world = plan.setup or Setup(), World(plan.seed or 0)
-    clients = clients_of(plan.clients or ())
-    topology = build(setup.shape, plan.server_names, (ADMINISTRATOR, *clients), setup.latency_ns)
-    fleet = Fleet(supervisor, installation, plan, Network(world, topology, setup.weather))
-    with closing(fleet.relay.poller):
-        fleet.start_servers(Live(World(0), fleet.relay.poller, interrupted))  # The plan's clock starts afterwards.
-        first, live = dict(fleet.versions), Live(world, fleet.relay.poller, interrupted)
-        history = History(live)
-        cluster = RealCluster(live, history, fleet, plan.clients or ())
-        cast = setup.server_names, clients, cluster.workload.consumers
-        history.add(Began(plan.scenario, world.seed, *cast, plan=plan.as_data(), tags=plan.tags(), real=True))
-        Nemesis(world, fleet.network, history, cluster).follow(plan)
-        played = _Played(history)
-        try:
-            cluster.start()
-            _run_phases(live, history, fleet, cluster, plan)
-            cluster.stop()
-            played = _Played(
-                history.detached(), cluster.notes + _collect_warnings(live, fleet, cluster), lag_ns=live.lag_ns
-            )
-            _record_end(live, played, fleet, cluster)
-        except BadInputError:
-            raise
-        except (ValueError, msgspec.DecodeError) as error:
-            played.history.add(Failed(live.now, "server", (f"a client could not parse a response: {error}",)))
+    fleet.start_servers(Live(World(0), fleet.relay.poller, interrupted))  # The plan's clock starts afterwards.
+    first, live = dict(fleet.versions), Live(fleet.world, fleet.relay.poller, interrupted)
+    history = History(live)
+    cluster = RealCluster(live, history, fleet, plan.clients or ())
+    cast = fleet.setup.server_names, clients_of(plan.clients or ()), cluster.workload.consumers
+    history.add(Began(plan.scenario, fleet.world.seed, *cast, plan=plan.as_data(), tags=plan.tags(), real=True))
+    Nemesis(fleet.world, fleet.network, history, cluster).follow(plan)
+    played = _Played(history, epoch_ns=live.epoch_ns)
+    try:
+        cluster.start()
+        _run_fault_phase(live, history, fleet, plan)
+        if ends_early:
+            _run_until_settled(live, history, fleet, cluster)
+        else:
+            live.run_until(live.end - DRAIN_NS)
+            cluster.workload.finish()
+            live.run_until(live.end)
+        cluster.stop()
+        played.history, played.lag_ns = history.detached(), live.lag_ns
+        played.notes = cluster.notes + _collect_warnings(live, fleet, cluster, plan)
+        _record_end(live, played, fleet, cluster)
+    except BadInputError:
+        raise
+    except (ValueError, msgspec.DecodeError) as error:
+        played.history.add(Failed(live.now, "server", (f"a client could not parse a response: {error}",)))
     for name, version in fleet.versions.items():
         played.versions[name] = version if first.get(name, version) == version else f"{first[name]} to {version}"
     return played
 
 
-def _run_phases(live: Live, history: History, fleet: Fleet, cluster: RealCluster, plan: Plan) -> None:
-    """Run the fault phase and the recovery phase.
+def _run_fault_phase(live: Live, history: History, fleet: Fleet, plan: Plan) -> None:
+    """Run the fault phase, and set the time at which the recovery phase ends.
 
     A simulated server starts instantly. A real one does not, so the recovery phase begins when every server listens.
     """
@@ -204,28 +242,53 @@ def _run_phases(live: Live, history: History, fleet: Fleet, cluster: RealCluster
     fleet.await_listening(live)
     history.add(Quieted(live.now))
     live.end += live.now - heal
-    live.run_until(live.end - DRAIN_NS)
-    cluster.workload.finish()
-    live.run_until(live.end)
 
 
-def _collect_warnings(live: Live, fleet: Fleet, cluster: RealCluster) -> list[str]:
+def _run_until_settled(live: Live, history: History, fleet: Fleet, cluster: RealCluster) -> None:
+    """Run the recovery phase until the cluster has served its clients and its replicas agree, or until its end."""
+    workload = cluster.workload
+    origins = {each.stream: each.mirror or each.sources[0] for each in workload.streams if each.mirror or each.sources}
+
+    def wait_for(condition: Callable[[], bool], deadline: Nanos) -> None:
+        streak = 0
+        while streak < _STABLE_SAMPLES and live.now < deadline:
+            live.run_until(min(live.now + SECOND, deadline))
+            streak = streak + 1 if condition() else 0
+
+    def is_idle() -> bool:
+        unanswered = {each.operation for each in history.of(Invoked)} - {e.operation for e in history.of(Completed)}
+        return (
+            not unanswered and not workload.undone() and has_converged(fleet.pages(live), workload.consumers, origins)
+        )
+
+    wait_for(lambda: has_all_leaders(fleet.pages(live)), live.end - 2 * DRAIN_NS)
+    workload.finish()
+    wait_for(is_idle, live.end)
+
+
+def _collect_warnings(live: Live, fleet: Fleet, cluster: RealCluster, plan: Plan) -> list[str]:
     notes = [f"the request {request} never succeeded: {error}" for request, error in cluster.refusals.items() if error]
+    awaited = {fault.cue for fault in plan.faults if isinstance(fault, Ambush)}
+    notes += [
+        f"no route showed the event `{cue}`, so its ambush did nothing" for cue in sorted(awaited - fleet.cues.seen)
+    ]
     if fleet.is_cluster and not fleet.relay.identified:
         notes.append("no route handshake contained a server_name, so network faults did not affect the routes")
     if not cluster.monitor.streams:
         notes.append("the servers have no /jsz page, so faults for the leader hit the first running server")
-    if live.lag_ns > _LAG_NS:
+    if live.lag_ns > LAG_NS:
         notes.append(
             f"this process stalled for {seconds(live.lag_ns)}, so a missed deadline may be the machine's fault"
         )
     return notes
 
 
-def _with_command(record: Record, setup: Setup) -> Record:
-    """Return the record. In an upgrade record, replace the release with the option that started the server."""
-    if not isinstance(record, Marked) or not record.detail.startswith("becomes "):
+def _with_real_details(record: Record, setup: Setup, cluster: RealCluster) -> Record:
+    """Add the damaged files to a fault's record, or replace an upgrade's release with the option that named it."""
+    if not isinstance(record, Marked) or record.mark is not Mark.STRUCK:
         return record
+    if not record.detail.startswith("becomes "):
+        return msgspec.structs.replace(record, files=tuple(cluster.file_changes.pop((record.at, record.server), ())))
     option = "--start" if record.detail == f"becomes {setup.profile}" else "--upgrade-to"
     return msgspec.structs.replace(record, detail=f"becomes given by {option}")
 
@@ -237,7 +300,7 @@ def _record_end(live: Live, played: _Played, fleet: Fleet, cluster: RealCluster)
     for added in streams if records else ():
         if added.mirror or added.sources:
             history.add(Copies(end, added.stream, added.mirror or added.sources[0], bool(added.mirror)))
-    history.records[:] = [*(_with_command(record, fleet.setup) for record in history.records), *records]
+    history.records[:] = [*(_with_real_details(record, fleet.setup, cluster) for record in history.records), *records]
     played.notes += final_state.notes
     if undone:
         history.add(Failed(end, "clients", tuple(undone)))

@@ -6,9 +6,11 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Final, TypeAlias
 
+from refjs.types.units import MILLISECOND
 from sim.checkers.availability import L6
 from sim.checkers.catalogue import PROPERTY_IDS, check_history
 from sim.checkers.evidence import Bounds, Evidence, collect
+from sim.checkers.leadership import L1
 from sim.checkers.stale_reads import P15
 from sim.checkers.verdict import CheckResult, Finding, Kind, Verdict, verdict_from_findings, violation
 from sim.clients.administrator import FLOOR_EVERY_NS
@@ -54,6 +56,7 @@ _APPLICATION: Final = {
 _NEEDS_EXACT_LEADERSHIP: Final = {"P15": P15, "L6": L6}
 """The properties that cannot be checked on real processes, with their titles."""
 _SAMPLED: Final = "real processes do not report the exact times of leadership changes"
+_SETTLED: Final = "the run ended early, because every group had a leader"
 
 
 CustomChecker: TypeAlias = Callable[[Evidence], Verdict | Iterable[str]]
@@ -84,8 +87,18 @@ def check_run(
     own += [
         verdict_from_findings(name, _NEEDS_EXACT_LEADERSHIP[name], [], examined=0, note=_SAMPLED) for name in unchecked
     ]
+    if "L1" in names and _has_settled_early(history):
+        unchecked.append("L1")
+        own.append(verdict_from_findings("L1", L1, [], examined=0, note=_SETTLED))
     checked = _check_with_plan(history, [name for name in names if name not in unchecked])
     return CheckResult((*checked.verdicts, *own, *failed))
+
+
+def _has_settled_early(history: History) -> bool:
+    """Return whether a real run ended before its plan did, which happens only after every group has a leader."""
+    began, ended = next(history.of(Began), None), next(history.of(Ended), None)
+    end_ms = began.plan.get("end_ms") if began is not None and began.real else None
+    return ended is not None and isinstance(end_ms, int) and ended.at < end_ms * MILLISECOND
 
 
 def _run_custom_checker(history: History, checker: CustomChecker) -> Verdict:

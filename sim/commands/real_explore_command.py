@@ -1,0 +1,157 @@
+"""``refjs sim explore --start``: search real clusters, and keep a folder with a report for each finding."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import sys
+from argparse import Namespace
+from dataclasses import replace
+from itertools import count
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from time import monotonic, sleep, time_ns
+from typing import Any, Final, final
+
+import msgspec
+
+from refjs.terminal import Progress, escape_control_chars
+from sim.bad_input import BadInputError
+from sim.campaigns.pool import Pool, sigterm_as_interrupt
+from sim.checkers.verdict import SEVERITY, Exit, Kind
+from sim.commands.campaign_command import INTERRUPTED
+from sim.limits import INT64_MAX
+from sim.real.causes import list_conditions
+from sim.real.runner import read_installation
+from sim.real.search.findings import Finding
+from sim.real.search.load import LoadGauge
+from sim.real.search.scheduler import Search
+from sim.real.search.trials import identify_server
+from sim.wording import format_count, join_with_and
+
+_CLUSTERS_PER_CORE: Final = 12
+_CLUSTERS_MAX: Final = 48
+_FINAL_SHARE: Final = 0.2
+"""The share of the time limit, at its end, in which replays take precedence over new plans."""
+_OBSTACLES_MAX: Final = 20
+
+
+def explore_real_servers(args: Namespace) -> int:
+    """Search until a limit is reached or the user interrupts. Return the exit code of the worst confirmed finding."""
+    if args.scenario:
+        raise BadInputError("--scenario applies only to simulated servers; remove it or --start")
+    installation = read_installation(args.start, args.upgrade_to or "", args.config)
+    jobs = args.jobs or min(_CLUSTERS_MAX, _CLUSTERS_PER_CORE * (os.cpu_count() or 1))
+    seed, is_interrupted = time_ns() if args.seed is None else args.seed, False
+    with sigterm_as_interrupt(), TemporaryDirectory(prefix="refjs-search-") as work, Pool[Any](jobs) as pool:
+        installation = replace(installation, folder=Path(work))
+        server = identify_server(installation)
+        if installation.upgrade_to:
+            identify_server(replace(installation, start=installation.upgrade_to))
+        search, folders = Search(pool, installation, server, seed), _Folders(args.out)
+        _print_note(f"searching version {server[0]} with seed {seed}; reports appear in {args.out}")
+        if installation.tuning.ignored:
+            _print_note(f"these settings of {args.config} are not used: {', '.join(installation.tuning.ignored)}")
+        try:
+            _run_search(args, search, pool, folders, jobs)
+        except KeyboardInterrupt:
+            is_interrupted = True
+        pool.request_stop()
+        while pool.pending:
+            search.take_result()
+        folders.update(search.findings.all)
+    _print_results(search, folders, as_json=args.json)
+    kinds = [each.report.harm.kind for each in search.findings.all if each.is_confirmed]
+    worst = min(kinds, key=SEVERITY.index, default=Kind.OK if search.played else Kind.STUCK)
+    return INTERRUPTED if is_interrupted else Exit[worst.name]
+
+
+def _run_search(args: Namespace, search: Search, pool: Pool[Any], folders: _Folders, jobs: int) -> None:
+    began, limit, gauge = monotonic(), 60 * (args.minutes or INT64_MAX), LoadGauge()
+    with Progress("exploring") as progress:
+        while (spent := (monotonic() - began) / limit) < 1:
+            while pool.has_result():
+                search.take_result()
+            if (gauge.has_room() and pool.pending < jobs) or not pool.pending:
+                search.start_task(args.runs or INT64_MAX, is_ending=spent > 1 - _FINAL_SHARE)
+            if not pool.pending or (not search.played and search.obstacles.total() >= _OBSTACLES_MAX):
+                return
+            folders.update(search.findings.all)
+            progress.update(description=f"{_summarize(search)}; {format_count(pool.pending, 'cluster')} running")
+            sleep(1)
+
+
+@final
+class _Folders:
+    """Keeps a folder for each finding up to date. The folders of earlier searches are left alone."""
+
+    def __init__(self, out: Path) -> None:
+        out.mkdir(parents=True, exist_ok=True)
+        self.paths: dict[Finding, Path] = {}
+        self._out = out
+        self._written: dict[Finding, object] = {}
+
+    def update(self, findings: list[Finding]) -> None:
+        """Write the findings that have changed, and delete those that were merged into another."""
+        for finding in self.paths.keys() - findings:
+            shutil.rmtree(self.paths.pop(finding), ignore_errors=True)
+            self._written.pop(finding, None)
+        for finding in findings:
+            if finding not in self.paths:
+                names = (self._out / f"{finding.harm}-{number}" for number in count(finding.number))
+                self.paths[finding] = next(path for path in names if not path.exists())
+            folder, state = self.paths[finding], (finding.trial, finding.describe_frequency())
+            if self._written.get(finding) != state:
+                shutil.rmtree(folder, ignore_errors=True)
+                folder.mkdir()
+                for name, content in finding.trial.files.items():
+                    (folder / name).write_bytes(content)
+                finding.report.save(folder, finding.describe_frequency())
+                self._written[finding] = state
+
+
+def _summarize(search: Search) -> str:
+    confirmed = [each for each in search.findings.all if each.is_confirmed]
+    known = sum(each.report.known is not None for each in confirmed)
+    plays = f"{format_count(search.played, 'plan')} and {format_count(search.replayed, 'replay')}"
+    return f"{plays}; {format_count(len(confirmed), 'finding')}" + f", {known} known" * bool(known)
+
+
+def _print_results(search: Search, folders: _Folders, *, as_json: bool) -> None:
+    for finding in sorted(search.findings.all, key=lambda each: (not each.is_confirmed, bool(each.report.known))):
+        report, folder, conditions = finding.report, folders.paths[finding], sorted(list_conditions(finding.trial.plan))
+        if as_json:
+            print(msgspec.json.encode(_finding_as_dict(finding, folder) | {"conditions": conditions}).decode())
+            continue
+        status = f"known ({report.known.id})" if report.known else "new" if finding.is_confirmed else "unconfirmed"
+        print(f"{status}: {report.harm.sentence}")
+        print(f"  Seen in {format_count(finding.plans, 'plan')}, with {join_with_and(conditions or ['no outage'])}.")
+        print(f"  {finding.describe_frequency()}")
+        print(f"  {escape_control_chars(str(folder / 'report.md'))}")
+    for obstacle, times in search.obstacles.most_common(5):
+        _print_note(f"{format_count(times, 'play')} did not count, because {obstacle}")
+    if search.other_violations:
+        counts = ", ".join(f"{name} ({times})" for name, times in search.other_violations.most_common())
+        _print_note(f"plans also violated these properties, which a search does not investigate: {counts}")
+    print(_summarize(search), file=sys.stderr if as_json else sys.stdout)
+
+
+def _finding_as_dict(finding: Finding, folder: Path) -> dict[str, object]:
+    report = finding.report
+    return {
+        "kind": report.harm.kind,
+        "harm": finding.harm,
+        "finding": report.harm.sentence,
+        "known": report.known and report.known.id,
+        "confirmed": finding.is_confirmed,
+        "shrunk": finding.is_shrunk,
+        "plans": finding.plans,
+        "replays": finding.replays,
+        "script_runs": finding.script_runs,
+        "plan": str(folder / "plan.yaml"),
+        "report": str(folder / "report.md"),
+    }
+
+
+def _print_note(text: str) -> None:
+    print(escape_control_chars(text), file=sys.stderr)

@@ -1,0 +1,77 @@
+"""Tells the failures of real clusters apart by their conditions, and recognises the known ones of nats-server."""
+
+from __future__ import annotations
+
+import re
+import tomllib
+from functools import cache
+from importlib.resources import files
+from typing import Final, final
+
+import msgspec
+
+from sim import faults as f
+from sim.plans import actions as a
+from sim.plans.plan import Plan
+
+_CONDITIONS: Final[dict[str, tuple[type[object], ...]]] = {
+    "damaged files": (f.BitFlips, f.Truncation, f.StaleRestore),
+    "a lost disk": (f.LostDisk,),
+    "a restart": (f.Kill, f.RollingRestart, f.LameDuck, f.BitFlips, f.LostDisk, f.Upgrade),
+    "an unreachable server": (f.Partition, f.Pause, f.Clog, f.Bridge),
+    "an upgrade": (f.Upgrade,),
+    "a membership change": (a.Scale, a.RemovePeer, f.Move, f.Replace, f.Reshape, f.Decommission),
+    "a purge": (a.Purge,),
+    "a message delete": (a.DeleteMessages,),
+    "a deleted stream or consumer": (a.Delete,),
+    "key-value writes": (a.Contend, a.KeyValue),
+    "info requests": (a.Inspect,),
+}
+_SETTINGS: Final = {"workqueue": "a work queue", "interest": "interest retention", "memory": "memory storage"}
+
+
+@final
+class KnownFailure(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """An entry of ``known_failures.toml``, which explains the fields."""
+
+    id: str
+    title: str
+    shows: frozenset[str]
+    conditions: frozenset[str] = frozenset()
+    log: str = ""
+
+
+def list_conditions(plan: Plan) -> frozenset[str]:
+    """Return the kinds of fault and the features in a plan. Those of a shrunk plan approximate a failure's cause."""
+    steps = (*plan.faults, *(plan.clients or ()))
+    found = {name for name, kinds in _CONDITIONS.items() if any(isinstance(step, kinds) for step in steps)}
+    for step in steps:
+        match step:
+            case f.Ambush():
+                found.add("an unreachable server" if step.blow in (f.Blow.PARTITION, f.Blow.PAUSE) else "a restart")
+            case a.Burst(atomic=True):
+                found.add("atomic batches")
+            case a.AddStream():
+                found |= {words for value, words in _SETTINGS.items() if value in step.config.values()}
+                found |= {"a mirror or source"} if step.mirror or step.sources else set()
+            case _:
+                pass
+    return frozenset(found)
+
+
+@cache
+def read_known_failures() -> list[KnownFailure]:
+    """Return the known failures of the nats-server release that refjs follows."""
+    table = tomllib.loads(files("sim.real").joinpath("known_failures.toml").read_text("utf-8"))
+    return msgspec.convert(table["failure"], list[KnownFailure])
+
+
+def find_known_failure(symptom: str, plan: Plan, log: str) -> KnownFailure | None:
+    """Return the first known failure that explains ``symptom``, which is the name of a harm or a property's ID."""
+    conditions = list_conditions(plan)
+    matches = (
+        each
+        for each in read_known_failures()
+        if symptom in each.shows and each.conditions <= conditions and re.search(each.log, log)
+    )
+    return next(matches, None)

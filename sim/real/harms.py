@@ -1,0 +1,119 @@
+"""States the harm of a failed run in one sentence with one count.
+
+A harm breaks a guarantee that applications rely on with any JetStream server. The properties that are not listed here
+describe stricter behaviour of refjs, such as exact delivery counts across a leader change.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple, final
+
+import msgspec
+
+from sim.checkers.evidence import Evidence, collect
+from sim.checkers.lost_messages import count_lost_messages
+from sim.checkers.uptimes import servers_running_at_end
+from sim.checkers.verdict import CheckResult, Kind, Verdict
+from sim.histories.history import History
+from sim.histories.records import Pulled, Sized
+from sim.wording import format_count
+from sim.world.world import NEVER
+
+
+class HarmType(NamedTuple):
+    """``sentence`` has a placeholder for a count of ``noun``. ``check`` is a function in ``script_parts``, if any."""
+
+    properties: tuple[str, ...]
+    sentence: str
+    noun: str
+    check: str = ""
+
+
+HARM_TYPES: Final = {
+    "crash": HarmType(("server",), "A server process exited on its own {}", "time", "find_exits"),
+    "vanished": HarmType(
+        ("M1",), "A server lost the stream or consumer of {}", "confirmed creation", "find_missing_assets"
+    ),
+    "lost": HarmType(("P3", "W1", "W2"), "At least one replica lost {}", "acknowledged message", "find_lost"),
+    "reused": HarmType(("P2",), "A sequence number was reused for {}", "message", "find_reused_sequences"),
+    "diverged": HarmType(("R11",), "The replicas of a stream differ in {}", "message", "find_differences"),
+    "partial-batch": HarmType(("P10",), "A stream stored only part of {}", "atomic batch", "find_partial_batches"),
+    "lost-update": HarmType(("P7",), "A stream accepted {} with a stale revision", "write", "find_lost_updates"),
+    "duplicate": HarmType(("P6",), "Deduplication failed for {}", "publish", "find_duplicates"),
+    "phantom": HarmType(("P4",), "A stream holds a refused or extra copy of {}", "message", "find_duplicates"),
+    "undeleted": HarmType(("P11", "M6"), "The cluster undid {}", "confirmed removal"),
+    "bad-copy": HarmType(("P12",), "A mirror or source differs from its origin on {}", "server", "find_bad_copies"),
+    "redelivered": HarmType(("C6",), "A consumer made {} after a confirmed ack", "delivery", "find_redeliveries"),
+    "leaderless": HarmType(("L1",), "The cluster left {} without a leader", "Raft group", "find_leaderless"),
+    "behind": HarmType(("L2",), "A replica stayed {} behind its peers", "message", "find_lagging"),
+    "undelivered": HarmType(("C4",), "A consumer failed to deliver {}", "message", "find_undelivered"),
+    "unanswered": HarmType(("L3",), "The healed cluster did not serve {}", "request", "find_unserved"),
+    "retained": HarmType(("W3",), "A stream kept {} after the last ack", "message", "find_retained"),
+}
+"""The types of harm by name, with the worst first."""
+
+
+@final
+class Harm(msgspec.Struct, frozen=True):
+    """One type of harm that a run showed. ``example`` is the first violation, with the ID of its property."""
+
+    name: str
+    kind: Kind
+    sentence: str
+    example: str
+
+
+def find_harms(history: History, result: CheckResult) -> list[Harm]:
+    """Return the harms of a run, with the worst first. A loss that no cluster could prevent is not a harm."""
+    violated = [each for each in result.verdicts if each.kind not in (Kind.OK, Kind.ALLOWED_LOSS)]
+    harms: list[Harm] = []
+    for name, harm in HARM_TYPES.items():
+        verdicts = [each for each in violated if each.property_id in harm.properties]
+        if count := sum(_count_affected(collect(history, without_deleted=True), each) for each in verdicts):
+            first, sentence = verdicts[0], harm.sentence.format(format_count(count, harm.noun))
+            harms.append(Harm(name, first.kind, f"{sentence}.", f"{first.property_id}: {first.findings[0]}"))
+    return harms
+
+
+def _count_affected(evidence: Evidence, verdict: Verdict) -> int:
+    streams = evidence.observed.values()
+    match verdict.property_id:
+        case "P3":
+            return count_lost_messages(evidence)
+        case "R11":
+            pairs = [(node, nodes[0]) for nodes in streams for node in nodes]
+            differing = {(one.stream, seq) for one, other in pairs for seq, _ in {*one.messages} ^ {*other.messages}}
+            return len(differing) or 1  # Only a subject or a timestamp may differ.
+        case "L2":
+            return _measure_lag(evidence)
+        case "L1":
+            return len(verdict.findings) if verdict.examined else 0  # Otherwise the plan was too short to tell.
+        case "C6":
+            return _count_redeliveries(evidence)
+        case _:
+            return verdict.requests
+
+
+def _measure_lag(evidence: Evidence) -> int:
+    """Return the largest lag of a replica. One that answered no direct get is judged by the counters that it reported."""
+    reported = {(each.stream, each.server): each.last_seq for each in evidence.of(Sized)}
+    running, lags = servers_running_at_end(evidence.servers, evidence.marks), [0]
+    for stream, nodes in evidence.observed.items():
+        ends = {n.server: n.last_seq if n.digest else reported.get((stream, n.server), 0) for n in nodes}
+        lags += [
+            max(ends.values()) - ends.get(name, 0) for name in evidence.placed.get(stream, ends) if name in running
+        ]
+    return max(lags)
+
+
+def _count_redeliveries(evidence: Evidence) -> int:
+    """Count the deliveries that a client requested after the message's ack had been confirmed.
+
+    C6 also infers when a delivery was sent from the ack wait, but a new nats-server leader may redeliver sooner.
+    """
+    confirmed = {(each.consumer, each.seq): each.at for each in reversed(evidence.confirmed_acks)}
+    pulled = {(each.client, each.pull): each.at for each in evidence.of(Pulled)}
+    return sum(
+        pulled.get((each.client, each.pull), each.at) > confirmed.get((each.consumer, each.seq), NEVER)
+        for each in evidence.delivered
+    )

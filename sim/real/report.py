@@ -1,0 +1,114 @@
+"""Builds a bug report about a real run, which the maintainers of the server can use without knowing refjs."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterable
+from itertools import takewhile
+from pathlib import Path
+from typing import Final, final
+
+import msgspec
+
+from refjs.terminal import escape_control_chars
+from refjs.types.time_text import format_time
+from refjs.types.units import MILLISECOND
+from sim.pictures.story import list_steps
+from sim.real.causes import KnownFailure, find_known_failure, list_conditions
+from sim.real.final_state import END_OF_RUN
+from sim.real.harms import Harm, find_harms
+from sim.real.runner import RealRun
+from sim.real.script import NotScriptableError, write_script
+from sim.wording import join_with_and
+from sim.world.setup import Setup
+
+_PROBLEM: Final = re.compile(r"\[(WRN|ERR|FTL)\]|^(panic|fatal error|\w+Error):")
+_EXPECTED: Final = re.compile(
+    r"(?i)plaintext passwords|\broute|\brid:|routing to be established|blocking snapshot|established contact"
+)
+"""Matches the warnings that the test set-up and every stopped peer cause."""
+_LINES_PER_SERVER: Final = 12
+_LINE_MAX: Final = 300
+
+
+@final
+class Report(msgspec.Struct, frozen=True):
+    """The report on one harm. ``script`` is empty if the run cannot be written as a script."""
+
+    harm: Harm
+    known: KnownFailure | None
+    body: str
+    script: str
+
+    def save(self, folder: Path, frequency: str = "The plan was played once.") -> None:
+        """Write ``report.md`` and ``reproduce.py``."""
+        known = [f"This matches a known failure (`{self.known.id}`): {self.known.title}"] if self.known else []
+        text = "\n\n".join([f"# {self.harm.sentence}", *known, frequency, self.body])
+        (folder / "report.md").write_text(f"{text}\n", encoding="utf-8")
+        if self.script:
+            (folder / "reproduce.py").write_text(self.script, encoding="utf-8")
+
+
+def build_reports(real: RealRun) -> list[Report]:
+    """Return a report for each harm of a run, with the worst first. The run's folder must still exist."""
+    harms = find_harms(real.run.history, real.run.result)
+    if not harms or real.folder is None:
+        return []
+    logs = {path.stem: _read_problems(path) for path in sorted(real.folder.glob("n*.log"))}
+    config = _read_shared_config(real.folder / "n1.conf")
+    return [_build_report(real, harm, logs, config) for harm in harms]
+
+
+def _build_report(real: RealRun, harm: Harm, logs: dict[str, list[str]], config: dict[str, object]) -> Report:
+    plan, history = real.run.plan, real.run.history
+    latency_ms = (plan.setup or Setup()).latency_ns / MILLISECOND
+    try:
+        script = write_script(plan, history, harm, config)
+        usage = "`reproduce.py` needs only Python and the server. Its first lines say how to run it."
+    except NotScriptableError as error:
+        script, usage = "", f"There is no standalone script, because {error}."
+    sections = [
+        f"The run involved {join_with_and(sorted(list_conditions(plan)) or ['no outage'])}. The first violation was:",
+        _format_block([harm.example]),
+        "## Release and configuration",
+        _format_block(f"{name}: {version}" for name, version in sorted(real.versions.items())),
+        f"All servers ran on one machine, and a proxy delayed their traffic by {latency_ms:g} ms in each direction.",
+        "Apart from names and addresses, each server had this configuration:",
+        _format_block([json.dumps(config)]),
+        "## Steps",
+        f"Times count from {format_time(real.epoch_ns)}. A kill is SIGKILL, and a partition keeps connections open.",
+        _format_block(list_steps(history)),
+        "## Warnings and errors in the logs",
+        f"Each server's last {_LINES_PER_SERVER} distinct messages are shown, except routine ones.",
+        _format_block(f"{name}: {line}" for name, lines in logs.items() for line in lines[-_LINES_PER_SERVER:]),
+        "## Reproduction",
+        f"{usage} With refjs, use `refjs sim run --plan plan.yaml --start COMMAND`.",
+    ]
+    log = "\n".join(line for lines in logs.values() for line in lines)
+    known = find_known_failure(harm.name, plan, log) if real.is_nats_server else None
+    return Report(harm, known, "\n\n".join(sections), script)
+
+
+def _format_block(lines: Iterable[str]) -> str:
+    """Return an indented Markdown code block, which no text from a server can end."""
+    return "\n".join(f"    {escape_control_chars(part)}" for line in lines for part in line.splitlines()) or "(none)"
+
+
+def _read_problems(log: Path) -> list[str]:
+    """Return the first occurrence of each warning or error. Messages that differ only in numbers count as one."""
+    first: dict[str, str] = {}
+    with log.open(encoding="utf-8", errors="replace") as lines:
+        for line in takewhile(lambda line: line != END_OF_RUN, lines):
+            if _PROBLEM.search(line) and not _EXPECTED.search(line):
+                text = line.strip().replace(f"{log.parent}/", "")[:_LINE_MAX]
+                first.setdefault(re.sub(r"\d+", "", text), text)
+    return list(first.values())
+
+
+def _read_shared_config(path: Path) -> dict[str, object]:
+    own = {"server_name", "listen", "http", "store_dir", "advertise", "routes"}
+    config: dict[str, object] = json.loads(
+        path.read_bytes(), object_hook=lambda block: {name: block[name] for name in block if name not in own}
+    )
+    return config

@@ -1,0 +1,34 @@
+"""Measures how busy the machine is, so that a search starts another cluster only if there is room for it."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Final, final
+
+_BUSY_MAX: Final = 0.7
+"""A cluster needs most of its CPU time in bursts, so the search leaves this much of the machine in use at most."""
+_WEIGHT: Final = 0.3
+
+
+@final
+class LoadGauge:
+    """A moving average of the share of CPU time in use. Processes with a lowered priority do not count."""
+
+    def __init__(self, statistics: Path = Path("/proc/stat")) -> None:
+        self._statistics = statistics
+        self._free = self._total = 0
+        self._busy = 0.0
+
+    def has_room(self) -> bool:
+        """Take a sample, and return whether another cluster may start. Call this about once a second."""
+        try:
+            ticks = [int(each) for each in self._statistics.read_text("ascii").split()[1:9]]
+        except OSError:  # Only Linux has this file.
+            return os.getloadavg()[0] < _BUSY_MAX * (os.cpu_count() or 1)
+        _, nice, _, idle, waiting, *_ = ticks
+        free, total = nice + idle + waiting, sum(ticks)
+        if total > self._total:
+            self._busy += _WEIGHT * (1 - (free - self._free) / (total - self._total) - self._busy)
+        self._free, self._total = free, total
+        return self._busy < _BUSY_MAX

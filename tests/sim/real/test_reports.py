@@ -1,0 +1,120 @@
+"""The reports and the reproduction scripts of real runs."""
+
+from __future__ import annotations
+
+import ast
+import builtins
+import symtable
+import sys
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from refjs.types.units import SECOND
+from sim import faults as f
+from sim.checkers.verdict import Kind
+from sim.histories.file_change import compare_contents
+from sim.histories.history import History, load
+from sim.histories.records import Began, Completed, Ended, Invoked, Mark, Marked, Observed, Outcome
+from sim.plans import actions as a
+from sim.plans.plan import Plan
+from sim.real.harms import HARM_TYPES, Harm
+from sim.real.report import Report, build_reports
+from sim.real.runner import RealRun, read_installation
+from sim.real.script import NotScriptableError, write_script
+from sim.real.search.trials import judge_run, run_script
+from sim.scenarios.run_checks import check_run
+from sim.scenarios.scenario import Run
+from tests.sim.real.test_search import generate_plans
+
+LOST = Harm("lost", Kind.SAFETY, "A message was lost.", "")
+CHECKED = [Harm(name, Kind.SAFETY, "Harm.", "") for name, each in HARM_TYPES.items() if each.check]
+
+
+@pytest.fixture
+def lossy_run(tmp_path: Path) -> RealRun:
+    """A run in which n1 lacks 14 of 20 messages, and n2 lacks two of those and one other."""
+    faults = f.Partition(2_000, 500, ("n3",), heard=True), f.BitFlips(3_000, 500, "n1")
+    plan = Plan(4_000, 5_000, faults, (a.AddStream(0), a.Publish(0, "p1", 20)))
+    history = History(records=[Began("fuzz", 1, ("n1", "n2", "n3"), ("p1",), plan=plan.as_data(), real=True)])
+    for seq in range(1, 21):
+        history.add(Invoked(2 * seq, "p1", seq, "ORDERS", f"v{seq}"))
+        history.add(Completed(2 * seq + 1, "p1", seq, Outcome.OK, seq))
+    change = compare_contents("$SYS/_js_/S-R3F-x7Yz/msgs/1.blk", b"abc", b"abg")
+    history.add(Marked(2 * SECOND, Mark.CUT, "n3"))
+    history.add(Marked(3 * SECOND, Mark.STRUCK, "n1", detail="bits flipped in 1 files", files=(change,)))
+    for server, held in {"n1": range(15, 21), "n2": range(3, 20)}.items():
+        history.add(Observed(5 * SECOND, server, "ORDERS", 20, server, tuple((seq, f"v{seq}") for seq in held)))
+    history.add(Ended(5 * SECOND, 0, 0))
+    (tmp_path / "n1.conf").write_text(
+        '{"server_name": "n1", "jetstream": {"store_dir": "/x", "sync_interval": "always"}}'
+    )
+    (tmp_path / "n1.log").write_text("[INF] started\n[WRN] bad block 1 \x1b[2J\n[WRN] bad block 2 \x1b[2J\n")
+    run = Run("fuzz", 1, plan, history, check_run(history), 5 * SECOND, 1.0)
+    return RealRun(run, (), (), {"n1": "2.15.4"}, 0, tmp_path)
+
+
+def test_report_starts_with_one_count_and_names_the_damage(lossy_run: RealRun, tmp_path: Path) -> None:
+    """Each step has its own time and direction, and a repeated log line appears once, without control characters."""
+    build_reports(lossy_run)[0].save(tmp_path)
+
+    text = (tmp_path / "report.md").read_text()
+    assert text.startswith("# At least one replica lost 15 acknowledged messages.\n")
+    assert "2.000 s  n3 is cut off: n3 is partitioned from the other servers (inbound only)" in text
+    assert "3.000 s    $SYS/_js_/S-R3F-x7Yz/msgs/1.blk (3 bytes): byte 2 XOR 0x04" in text
+    assert '{"jetstream": {"sync_interval": "always"}}' in text
+    assert [text.count(each) for each in ("n1: 2.15.4", "bad block", "[INF]", "\x1b")] == [1, 1, 0, 0]
+    assert "[('$SYS/_js_/S-R3F-*/msgs/1.blk', 2, 4)]" in (tmp_path / "reproduce.py").read_text()
+
+
+def test_saved_history_keeps_the_damaged_offsets(lossy_run: RealRun, tmp_path: Path) -> None:
+    """The history alone says which bytes a fault changed."""
+    lossy_run.run.history.save(tmp_path / "history.jsonl")
+    assert list(load(tmp_path / "history.jsonl").of(Marked)) == list(lossy_run.run.history.of(Marked))
+
+
+def test_run_on_an_overloaded_machine_gives_no_finding(lossy_run: RealRun) -> None:
+    """The same history is a failure if the proxy and the clients kept up."""
+    assert list(judge_run(lossy_run).reports) == ["lost", "diverged"]
+    stalled = judge_run(replace(lossy_run, lag_ns=2 * SECOND))
+    assert (stalled.reports, stalled.obstacle) == ({}, "the machine was overloaded")
+
+
+def list_globals(table: symtable.SymbolTable) -> set[str]:
+    own = {each.get_name() for each in table.get_symbols() if each.is_global() and each.is_referenced()}
+    return own.union(*map(list_globals, table.get_children()))
+
+
+def test_script_of_a_generated_plan_defines_every_name_and_imports_only_the_standard_library() -> None:
+    """Every kind of step and every check can be part of a script."""
+    for plan, harm in zip(generate_plans(2 * len(CHECKED)), CHECKED * 2, strict=True):
+        script = write_script(plan, History(), harm, {})
+        table, body = symtable.symtable(script, "reproduce.py", "exec"), ast.parse(script).body
+        defined = {each.get_name() for each in table.get_symbols() if each.is_assigned() or each.is_imported()}
+        assert {name for name in list_globals(table) - defined if name[0] != "_"} <= vars(builtins).keys()
+        modules = [ast.unparse(each).split()[1] for each in body if isinstance(each, ast.Import | ast.ImportFrom)]
+        assert {name.partition(".")[0] for name in modules} <= sys.stdlib_module_names
+
+
+def test_plan_with_an_unsupported_step_gets_no_script() -> None:
+    """A script never omits a step silently."""
+    with pytest.raises(NotScriptableError, match="`ring`"):
+        write_script(Plan(5, 9, (f.Ring(1, 1),), a.default_workload()), History(), LOST, {})
+
+
+@pytest.mark.slow
+@pytest.mark.peer
+@pytest.mark.parametrize("lost_disks", [0, 3])
+def test_script_reports_a_loss_only_if_messages_are_gone(
+    nats_server_binary: Path, tmp_path: Path, lost_disks: int
+) -> None:
+    """The script runs in an empty folder, where refjs cannot be imported."""
+    faults = tuple(f.LostDisk(8_000, 500, f"n{number + 1}") for number in range(lost_disks))
+    plan = Plan(9_000, 25_000, faults, a.default_workload(count=10))
+    report = Report(LOST, None, "", write_script(plan, History(), LOST, {"jetstream": {}, "cluster": {"name": "test"}}))
+    installation = replace(read_installation(f"{nats_server_binary} -c {{config}}", "", None), folder=tmp_path)
+
+    (trial,) = run_script(installation, plan, report)
+
+    assert (bool(trial.reports), trial.obstacle) == (bool(lost_disks), "")

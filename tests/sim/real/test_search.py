@@ -1,0 +1,171 @@
+"""The search of real clusters: its plans, its shrinker, its grouping and its command."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import subprocess
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from refjs.cli.main import main
+from refjs.types.rng import Rng
+from sim import faults as f
+from sim.checkers.verdict import Kind
+from sim.plans import actions as a
+from sim.plans.plan import Plan, check, parse_plan
+from sim.real.causes import KnownFailure, list_conditions, read_known_failures
+from sim.real.harms import Harm
+from sim.real.playable import playable_plan
+from sim.real.report import Report
+from sim.real.route_cues import VISIBLE_CUES
+from sim.real.search.findings import Finding, Findings
+from sim.real.search.load import LoadGauge
+from sim.real.search.plans import generate_real_plan, generate_setup
+from sim.real.search.trials import Trial, simulate_plans
+from sim.world.releases import Release
+
+NEEDED = f.LostDisk(2_000, 500, "n2"), f.Kill(3_000, 500, "n1")
+LARGE = Plan(9_001, 59_001, (f.Pause(1_000, 500), *NEEDED, f.Partition(4_000, 5_000)), a.default_workload())
+KNOWN = KnownFailure("old", "An old bug.", frozenset({"lost"}))
+
+
+def generate_plans(count: int) -> list[Plan]:
+    rng = Rng(1)
+    return [generate_real_plan(rng, generate_setup(rng), can_upgrade=True) for _ in range(count)]
+
+
+def fail(plan: Plan, harm: str = "lost", kind: Kind = Kind.SAFETY, known: KnownFailure | None = None) -> Trial:
+    return Trial(plan, {harm: Report(Harm(harm, kind, "Harm.", ""), known, "", "")})
+
+
+def investigate(finding: Finding | None, play: Callable[[Plan], Trial]) -> Finding:
+    assert finding is not None
+    rounds = finding.investigate()
+    with suppress(StopIteration):
+        jobs = next(rounds)
+        while True:
+            jobs = rounds.send([play(job) for job in jobs if isinstance(job, Plan)])
+    return finding
+
+
+def fail_with_needed_faults(plan: Plan) -> Trial:
+    check(plan)
+    return fail(plan) if set(NEEDED) <= set(plan.faults) else Trial(plan)
+
+
+def test_generated_plans_are_playable_and_cover_every_condition_and_event() -> None:
+    """No step of a generated plan is dropped on real servers, and the known failures use existing conditions."""
+    plans = generate_plans(200)
+    for plan in plans:
+        check(plan)
+        assert playable_plan(plan, can_upgrade=True) == (plan, [])
+    assert all(parse_plan(plan.dump()) == plan for plan in plans[:10])
+    conditions = {each for plan in plans for each in list_conditions(plan)}
+    assert len(conditions) == 15
+    assert all(each.conditions <= conditions | {"info requests"} for each in read_known_failures())
+    assert {each.cue for plan in plans for each in plan.faults if isinstance(each, f.Ambush)} == set(VISIBLE_CUES)
+
+
+def test_simulated_refjs_survives_a_generated_plan() -> None:
+    """The simulator returns the plan with its original times, and the behaviour that it covered."""
+    plan = generate_real_plan(Rng(2), generate_setup(Rng(2)), can_upgrade=False)
+    (run,) = simulate_plans([plan], Release.SAFE)
+    assert (run.plan, run.kind, bool(run.coverage)) == (plan, Kind.OK, True)
+
+
+def test_reliable_failure_shrinks_to_the_needed_faults() -> None:
+    """The plan also ends sooner, and its frequency is counted on the shrunk plan alone."""
+    finding = investigate(Finding(1, "lost", fail(LARGE)), fail_with_needed_faults)
+    assert finding.trial.plan == Plan(3_501, 53_501, NEEDED, (a.AddStream(0),))
+    assert finding.describe_frequency() == "The failure recurred in 3 of 3 replays."
+
+
+def test_unreliable_failure_shrinks_without_losing_a_needed_fault() -> None:
+    """If a third of the plays pass by chance, most unnecessary faults are still removed."""
+    random = Random(1)
+
+    def play(plan: Plan) -> Trial:
+        return fail_with_needed_faults(plan) if random.randrange(3) else Trial(plan)
+
+    shrunk = [investigate(Finding(1, "lost", fail(LARGE)), play).trial.plan.faults for _ in range(30)]
+    assert all(set(NEEDED) <= set(faults) for faults in shrunk)
+    assert shrunk.count(NEEDED) > 15
+
+
+def test_new_failure_does_not_shrink_into_a_known_one() -> None:
+    """A smaller plan is rejected if its harm has a known cause."""
+    finding = investigate(
+        Finding(1, "lost", fail(LARGE)), lambda plan: fail(plan, known=None if plan == LARGE else KNOWN)
+    )
+    assert finding.trial.plan == LARGE
+
+
+@pytest.mark.parametrize(("kind", "counts"), [(Kind.LIVENESS, False), (Kind.SAFETY, True)])
+def test_failure_that_never_recurs_counts_only_if_it_violates_safety(kind: Kind, *, counts: bool) -> None:
+    """One missed deadline is no finding."""
+    finding = investigate(Finding(1, "lost", fail(LARGE, kind=kind)), Trial)
+    assert (finding.is_confirmed, finding.replays) == (counts, (0, 6))
+
+
+def test_failures_with_one_cause_merge_after_shrinking() -> None:
+    """Another harm, other conditions and a known cause each keep their own finding."""
+    findings, small = Findings(), Plan(1, 2, NEEDED, (a.AddStream(0), a.Purge(1)))
+    first, second = findings.add_failure(fail(LARGE)), findings.add_failure(fail(small))
+    for other in (fail(small, "crash"), fail(Plan(1, 2, (f.Pause(1, 1),))), fail(small, known=KNOWN)):
+        assert findings.add_failure(other) is not None
+    assert findings.merge_duplicates() == []
+
+    first = investigate(first, fail_with_needed_faults)
+
+    assert findings.merge_duplicates() == [second]
+    assert findings.add_failure(fail(small)) is None
+    assert (first.plans, len(findings.all)) == (3, 4)
+
+
+@pytest.mark.parametrize(("column", "has_room"), [(0, False), (1, True), (3, True), (7, False)])
+def test_only_normal_work_and_stolen_time_fill_the_machine(tmp_path: Path, column: int, *, has_room: bool) -> None:
+    """Idle time and low-priority work leave room for another cluster."""
+    gauge, answers = LoadGauge(tmp_path / "stat"), []
+    for second in range(1, 10):
+        (tmp_path / "stat").write_text("cpu " + " ".join(str(200 * second * (at == column)) for at in range(10)))
+        answers.append(gauge.has_room())
+    assert answers[-1] == has_room
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        (["--start", "false {config}"], "the servers did not start: n1 exited with code 1"),
+        (["--start", "nats-server"], "--start must contain {config}"),
+        (["--start", "true {config}", "--scenario", "fuzz"], "--scenario applies only to simulated servers"),
+        (["--upgrade-to", "true {config}"], "add --start"),
+    ],
+)
+def test_search_with_unusable_options_exits_with_code_2(
+    options: list[str], message: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """The command says what is wrong, and creates no folder."""
+    assert main(["sim", "explore", "--out", str(tmp_path / "out"), *options]) == 2
+    assert message in capsys.readouterr().err
+    assert not (tmp_path / "out").exists()
+
+
+@pytest.mark.slow
+@pytest.mark.peer
+def test_search_reports_servers_that_forget_their_stores(nats_server_binary: Path, tmp_path: Path) -> None:
+    """A wrapper that deletes the store at each start causes a safety finding with a report and a script."""
+    start = shlex.join(["sh", "-c", f'rm -rf "${{0%.conf}}"; exec {nats_server_binary} -c "$0"', "{config}"])
+    options = ["--start", start, "--minutes", "3", "--seed", "1", "--jobs", "8", "--out", str(tmp_path), "--json"]
+
+    done = subprocess.run([sys.executable, "-m", "refjs", "sim", "explore", *options], capture_output=True, check=False)
+
+    assert done.returncode == 3, done.stderr
+    finding = next(each for each in map(json.loads, done.stdout.splitlines()) if each["harm"] == "vanished")
+    assert Path(finding["report"]).read_text().startswith(f"# {finding['finding']}")
+    assert Path(finding["report"]).with_name("reproduce.py").exists()
