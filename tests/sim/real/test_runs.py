@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shlex
 import sys
 from pathlib import Path
@@ -83,7 +84,11 @@ def test_a_server_that_exits_is_a_violation(tmp_path: Path) -> None:
     real = run_real(SCENARIOS["upgrade"], 1, plan, start=REFJS, upgrade_to=broken, keep=tmp_path)
 
     findings = [each for v in real.run.result.verdicts if v.property_id == "server" for each in v.findings]
-    assert findings[0] == "n1 exited with code 1; its log ends with: unknown store format"
+    assert re.fullmatch(
+        r"the run: expected every server to keep running, but at [\d.]+ s, "
+        "n1 exited with code 1; its log ends with: unknown store format",
+        findings[0],
+    )
 
 
 @pytest.mark.slow
