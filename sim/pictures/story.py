@@ -22,7 +22,7 @@ from sim.checkers.scope import summarise_checks
 from sim.checkers.verdict import CheckResult, Kind
 from sim.faults import Ambush, Bridge, Partition, Ring, describe
 from sim.histories.history import History
-from sim.histories.records import Began, Ended, Mark, Marked, Outcome, Quieted
+from sim.histories.records import Action, Began, Ended, Mark, Marked, Outcome, Quieted
 from sim.plans.actions import Converse, Play, describe_action
 from sim.plans.plan import Plan, plan_of
 from sim.wording import format_count
@@ -120,12 +120,14 @@ def narrate(history: History, result: CheckResult) -> list[str]:
 
 
 def list_steps(history: History) -> list[str]:
-    """Return a line for every client action, fault, damaged file and election of a real run, each at its own time."""
+    """Return a line for each action, request, fault, damaged file and election of a real run, at its own time."""
     plan = plan_of(history) or Plan(0, 1)
     steps = [(action.at_ms * MILLISECOND, describe_action(action)) for action in plan.clients or ()]
     steps += [(f.at_ms * MILLISECOND, f"from now on, {f.words()}") for f in plan.faults if isinstance(f, Ambush)]
     for mark in history.of(Marked):
         steps += [(mark.at, text) for text in (_describe_mark(mark, plan), *(f"  {f}" for f in mark.files)) if text]
+    requests = collect(history).asked(*Action)
+    steps += [(each.invoked, f"  {each}") for each in requests if each.invoked > SECOND or each.error]
     steps += [(each.at, "all faults are healed") for each in history.of(Quieted)]
     steps += [(each.at, "the replicas are read") for each in history.of(Ended)]
     return [f"{at / SECOND:7.3f} s  {text}" for at, text in sorted(steps, key=lambda step: step[0])]

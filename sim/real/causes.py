@@ -38,7 +38,8 @@ class KnownFailure(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     title: str
     shows: frozenset[str]
     conditions: frozenset[str] = frozenset()
-    log: str = ""
+    any_of: frozenset[str] = frozenset()
+    pattern: str = ""
 
 
 def list_conditions(plan: Plan) -> frozenset[str]:
@@ -53,6 +54,7 @@ def list_conditions(plan: Plan) -> frozenset[str]:
                 found.add("atomic batches")
             case a.AddStream():
                 found |= {words for value, words in _SETTINGS.items() if value in step.config.values()}
+                found |= {"limits"} if step.config.keys() & {"max_msgs", "max_msgs_per_subject"} else set()
                 found |= {"a mirror or source"} if step.mirror or step.sources else set()
             case _:
                 pass
@@ -66,12 +68,13 @@ def read_known_failures() -> list[KnownFailure]:
     return msgspec.convert(table["failure"], list[KnownFailure])
 
 
-def find_known_failure(symptom: str, plan: Plan, log: str) -> KnownFailure | None:
+def find_known_failure(symptom: str, plan: Plan, report: str) -> KnownFailure | None:
     """Return the first known failure that explains ``symptom``, which is the name of a harm or a property's ID."""
     conditions = list_conditions(plan)
     matches = (
         each
         for each in read_known_failures()
-        if symptom in each.shows and each.conditions <= conditions and re.search(each.log, log)
+        if symptom in each.shows and each.conditions <= conditions and re.search(each.pattern, report)
+        if not each.any_of or each.any_of & conditions
     )
     return next(matches, None)

@@ -16,7 +16,7 @@ from sim.checkers.uptimes import servers_running_at_end
 from sim.checkers.verdict import CheckResult, Kind, Verdict
 from sim.histories.history import History
 from sim.histories.records import Pulled, Sized
-from sim.wording import format_count
+from sim.wording import format_count, join_with_and
 from sim.world.world import NEVER
 
 
@@ -39,7 +39,6 @@ HARM_TYPES: Final = {
     "diverged": HarmType(("R11",), "The replicas of a stream differ in {}", "message", "find_differences"),
     "partial-batch": HarmType(("P10",), "A stream stored only part of {}", "atomic batch", "find_partial_batches"),
     "lost-update": HarmType(("P7",), "A stream accepted {} with a stale revision", "write", "find_lost_updates"),
-    "duplicate": HarmType(("P6",), "Deduplication failed for {}", "publish", "find_duplicates"),
     "phantom": HarmType(("P4",), "A stream holds a refused or extra copy of {}", "message", "find_duplicates"),
     "undeleted": HarmType(("P11", "M6"), "The cluster undid {}", "confirmed removal"),
     "bad-copy": HarmType(("P12",), "A mirror or source differs from its origin on {}", "server", "find_bad_copies"),
@@ -49,6 +48,7 @@ HARM_TYPES: Final = {
     "undelivered": HarmType(("C4",), "A consumer failed to deliver {}", "message", "find_undelivered"),
     "unanswered": HarmType(("L3",), "The healed cluster did not serve {}", "request", "find_unserved"),
     "retained": HarmType(("W3",), "A stream kept {} after the last ack", "message", "find_retained"),
+    "duplicate": HarmType(("P6",), "Deduplication failed for {}", "publish", "find_duplicates"),
 }
 """The types of harm by name, with the worst first."""
 
@@ -66,12 +66,13 @@ class Harm(msgspec.Struct, frozen=True):
 def find_harms(history: History, result: CheckResult) -> list[Harm]:
     """Return the harms of a run, with the worst first. A loss that no cluster could prevent is not a harm."""
     violated = [each for each in result.verdicts if each.kind not in (Kind.OK, Kind.ALLOWED_LOSS)]
-    harms: list[Harm] = []
+    evidence, harms = collect(history, without_deleted=True), list[Harm]()
     for name, harm in HARM_TYPES.items():
         verdicts = [each for each in violated if each.property_id in harm.properties]
-        if count := sum(_count_affected(collect(history, without_deleted=True), each) for each in verdicts):
+        if count := sum(_count_affected(evidence, each) for each in verdicts):
             first, sentence = verdicts[0], harm.sentence.format(format_count(count, harm.noun))
-            harms.append(Harm(name, first.kind, f"{sentence}.", f"{first.property_id}: {first.findings[0]}"))
+            example = _measure_lag(evidence)[1] if name == "behind" else first.findings[0]
+            harms.append(Harm(name, first.kind, f"{sentence}.", f"{first.property_id}: {example}"))
     return harms
 
 
@@ -85,7 +86,7 @@ def _count_affected(evidence: Evidence, verdict: Verdict) -> int:
             differing = {(one.stream, seq) for one, other in pairs for seq, _ in {*one.messages} ^ {*other.messages}}
             return len(differing) or 1  # Only a subject or a timestamp may differ.
         case "L2":
-            return _measure_lag(evidence)
+            return _measure_lag(evidence)[0]
         case "L1":
             return len(verdict.findings) if verdict.examined else 0  # Otherwise the plan was too short to tell.
         case "C6":
@@ -94,15 +95,15 @@ def _count_affected(evidence: Evidence, verdict: Verdict) -> int:
             return verdict.requests
 
 
-def _measure_lag(evidence: Evidence) -> int:
-    """Return the largest lag of a replica. One that answered no direct get is judged by the counters that it reported."""
+def _measure_lag(evidence: Evidence) -> tuple[int, str]:
+    """Return the largest lag of a replica, and the positions. An unreadable replica is judged by its last report."""
     reported = {(each.stream, each.server): each.last_seq for each in evidence.of(Sized)}
-    running, lags = servers_running_at_end(evidence.servers, evidence.marks), [0]
+    running, lags = servers_running_at_end(evidence.servers, evidence.marks), [(0, "")]
     for stream, nodes in evidence.observed.items():
         ends = {n.server: n.last_seq if n.digest else reported.get((stream, n.server), 0) for n in nodes}
-        lags += [
-            max(ends.values()) - ends.get(name, 0) for name in evidence.placed.get(stream, ends) if name in running
-        ]
+        peers = {name: ends.get(name, 0) for name in evidence.placed.get(stream, ends) if name in running}
+        positions = join_with_and(f"{seq} on {name}" for name, seq in (ends | peers).items())
+        lags += [(max(ends.values()) - seq, f"the last sequence of {stream} was {positions}") for seq in peers.values()]
     return max(lags)
 
 

@@ -79,14 +79,15 @@ def _build_report(real: RealRun, harm: Harm, logs: dict[str, list[str]], config:
         "## Steps",
         f"Times count from {format_time(real.epoch_ns)}. A kill is SIGKILL, and a partition keeps connections open.",
         _format_block(list_steps(history)),
+        *(["The run also noted:", _format_block(real.notes)] if real.notes else []),
         "## Warnings and errors in the logs",
         f"Each server's last {_LINES_PER_SERVER} distinct messages are shown, except routine ones.",
         _format_block(f"{name}: {line}" for name, lines in logs.items() for line in lines[-_LINES_PER_SERVER:]),
         "## Reproduction",
         f"{usage} With refjs, use `refjs sim run --plan plan.yaml --start COMMAND`.",
     ]
-    log = "\n".join(line for lines in logs.values() for line in lines)
-    known = find_known_failure(harm.name, plan, log) if real.is_nats_server else None
+    evidence = "\n".join([harm.sentence, *sections, *(line for lines in logs.values() for line in lines)])
+    known = find_known_failure(harm.name, plan, evidence) if real.is_nats_server else None
     return Report(harm, known, "\n\n".join(sections), script)
 
 

@@ -120,7 +120,9 @@ def _generate_change(rng: Rng, scope: Scope, consumers: tuple[str, ...]) -> list
     other = a.AddStream(0, f"T{at}")
     writes = a.Publish(0, f"t{at}", 20, 20, stream=other.stream)
     recreation = replace(other, at_ms=at + 500), replace(writes, at_ms=at + 1_000, client=f"u{at}", count=10)
+    repeated = a.Publish(0, f"r{at}", 3, 20, a.Ids.SHARED, stream=stream, subject=f"{stream.lower()}.a")
     changes: tuple[list[a.Action], ...] = (
+        [repeated, replace(repeated, at_ms=scope.until_ms, client=f"s{at}")],
         [generate_instance(rng, a.Purge, scope, at_ms=at)],
         [a.Purge(at, stream, f"{stream.lower()}.{pick_one(rng, 'ab')}", keep=pick_one(rng, (0, 3)))],
         [a.DeleteMessages(at, random_size(rng, 100), 3, random_size(rng, 10), stream)],

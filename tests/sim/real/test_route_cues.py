@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from sim import faults as f
 from sim.histories.records import Mark, Marked
-from sim.plans.actions import AddStream, Publish, Scale
+from sim.plans.actions import AddStream, Burst, Publish, Scale
 from sim.plans.plan import Plan
 from sim.real.monitoring import Jsz
 from sim.real.route_cues import VISIBLE_CUES, RouteCues
@@ -97,7 +97,8 @@ def test_real_routes_show_every_visible_event(server: str, request: pytest.Fixtu
     """A scale-up, a restart and a step-down trigger an ambush for each event."""
     start = REFJS if server == "refjs" else f"{request.getfixturevalue('nats_server_binary')} -c {{config}}"
     ambushes = [f.Ambush(0, 40_000, cue, f.Blow.PARTITION, down_ms=1) for cue in VISIBLE_CUES]
-    clients = AddStream(0, replicas=1), Publish(0, "p1", 3_000, 5, padding=3_000), Scale(15_000, 3), Scale(35_000, 2)
+    bursts = Burst(0, "b1", 60, 100, 200, headed_one_in=1)  # refjs compacts its log after 10,000 entries.
+    clients = AddStream(0, replicas=1), Publish(0, "p1", 300, 100), bursts, Scale(15_000, 3), Scale(35_000, 2)
     plan = Plan(40_000, 45_000, (*ambushes, f.StepDown(22_000, 1), f.Kill(25_000, 2_000)), clients)
 
     real = run_real(SCENARIOS["fuzz"], 1, plan, start=start, keep=tmp_path)

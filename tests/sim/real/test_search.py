@@ -67,8 +67,8 @@ def test_generated_plans_are_playable_and_cover_every_condition_and_event() -> N
         assert playable_plan(plan, can_upgrade=True) == (plan, [])
     assert all(parse_plan(plan.dump()) == plan for plan in plans[:10])
     conditions = {each for plan in plans for each in list_conditions(plan)}
-    assert len(conditions) == 15
-    assert all(each.conditions <= conditions | {"info requests"} for each in read_known_failures())
+    assert len(conditions) == 16
+    assert all(each.conditions | each.any_of <= conditions | {"info requests"} for each in read_known_failures())
     assert {each.cue for plan in plans for each in plan.faults if isinstance(each, f.Ambush)} == set(VISIBLE_CUES)
 
 
