@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field
 from enum import IntEnum, StrEnum, unique
 from typing import Final, NewType, final
@@ -97,6 +98,12 @@ def violation(at: Nanos, request: object, *, expected: str, actual: str) -> Find
     time at which the wrong result was seen, and ``actual`` is a clause that states this result.
     """
     return Finding(f"{request}: expected {expected}, but at {seconds(at)}, {actual}")
+
+
+def time_of_violation(finding: str) -> Nanos:
+    """Return the time that ``violation`` wrote into a finding, or 0 for any other text."""
+    found = re.search(r", but at (\d+)\.(\d{3}) s, ", finding)
+    return int(found[1] + found[2]) * MILLISECOND if found else 0
 
 
 def verdict_from_findings(

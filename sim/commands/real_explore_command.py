@@ -31,6 +31,8 @@ from sim.wording import format_count, join_with_and
 
 _CLUSTERS_PER_CORE: Final = 12
 _CLUSTERS_MAX: Final = 48
+_CLUSTERS_MIN: Final = 4
+"""The number of clusters that run even on a busy machine. A play that the load delays is not counted."""
 _FINAL_SHARE: Final = 0.2
 """The share of the time limit, at its end, in which replays take precedence over new plans."""
 _OBSTACLES_MAX: Final = 20
@@ -72,7 +74,7 @@ def _run_search(args: Namespace, search: Search, pool: Pool[Any], folders: _Fold
         while (spent := (monotonic() - began) / limit) < 1:
             while pool.has_result():
                 search.take_result()
-            if (gauge.has_room() and pool.pending < jobs) or not pool.pending:
+            if pool.pending < (jobs if gauge.has_room() else min(jobs, _CLUSTERS_MIN)):
                 search.start_task(args.runs or INT64_MAX, is_ending=spent > 1 - _FINAL_SHARE)
             if not pool.pending or (not search.played and search.obstacles.total() >= _OBSTACLES_MAX):
                 return

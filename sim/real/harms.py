@@ -6,14 +6,16 @@ describe stricter behaviour of refjs, such as exact delivery counts across a lea
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Final, NamedTuple, final
 
 import msgspec
 
 from sim.checkers.evidence import Evidence, collect
+from sim.checkers.leadership import election_deadline
 from sim.checkers.lost_messages import count_lost_messages
 from sim.checkers.uptimes import servers_running_at_end
-from sim.checkers.verdict import CheckResult, Kind, Verdict
+from sim.checkers.verdict import CheckResult, Kind, Verdict, time_of_violation
 from sim.histories.history import History
 from sim.histories.records import Pulled, Sized
 from sim.wording import format_count, join_with_and
@@ -67,6 +69,7 @@ def find_harms(history: History, result: CheckResult) -> list[Harm]:
     """Return the harms of a run, with the worst first. A loss that no cluster could prevent is not a harm."""
     violated = [each for each in result.verdicts if each.kind not in (Kind.OK, Kind.ALLOWED_LOSS)]
     evidence, harms = collect(history, without_deleted=True), list[Harm]()
+    violated = [_keep_late_findings(evidence, each) if each.property_id == "L3" else each for each in violated]
     for name, harm in HARM_TYPES.items():
         verdicts = [each for each in violated if each.property_id in harm.properties]
         if count := sum(_count_affected(evidence, each) for each in verdicts):
@@ -74,6 +77,12 @@ def find_harms(history: History, result: CheckResult) -> list[Harm]:
             example = _measure_lag(evidence)[1] if name == "behind" else first.findings[0]
             harms.append(Harm(name, first.kind, f"{sentence}.", f"{first.property_id}: {example}"))
     return harms
+
+
+def _keep_late_findings(evidence: Evidence, verdict: Verdict) -> Verdict:
+    """Drop the requests that went unanswered before the recovery deadline. L3 also expects answers between faults."""
+    late = tuple(each for each in verdict.findings if time_of_violation(each) >= election_deadline(evidence))
+    return replace(verdict, findings=late, requests=verdict.requests if late else 0)
 
 
 def _count_affected(evidence: Evidence, verdict: Verdict) -> int:

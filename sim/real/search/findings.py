@@ -78,11 +78,11 @@ class Finding:
         return " ".join(filter(None, sentences))
 
     def investigate(self) -> Rounds:
-        """Replay the failure, shrink its plan if it recurs, and measure the result."""
+        """Replay the failure, shrink its plan if it recurs and is not known, and measure the result."""
         for _ in range(2):
             if not self.has_recurred:
                 yield from self._replay()
-        if self.has_recurred:
+        if self.has_recurred and not self.report.known:
             for _ in range(_SHRINK_ROUNDS):
                 before = self.trial
                 yield from self._shrink_once()
@@ -133,7 +133,9 @@ class Findings:
         harm = next(iter(trial.reports))
         for finding in self.all:
             # If a finding did not recur, another plan may show its cause more reliably.
-            if finding.explains(trial, harm) and (finding.has_recurred or not finding.is_finished):
+            if finding.explains(trial, harm) and (
+                finding.has_recurred or finding.report.known or not finding.is_finished
+            ):
                 finding.plans += 1
                 return None
         self._created += 1

@@ -13,13 +13,27 @@ import pytest
 
 from refjs.types.units import SECOND
 from sim import faults as f
-from sim.checkers.verdict import Kind
+from sim.checkers.verdict import CheckResult, Kind, verdict_from_findings, violation
 from sim.histories.file_change import compare_contents
 from sim.histories.history import History, load
-from sim.histories.records import Began, Completed, Ended, Invoked, Mark, Marked, Observed, Outcome
+from sim.histories.records import (
+    AckConfirmed,
+    Began,
+    Completed,
+    Delivered,
+    Ended,
+    Invoked,
+    Mark,
+    Marked,
+    Observed,
+    Outcome,
+    Pulled,
+    Quieted,
+    Record,
+)
 from sim.plans import actions as a
 from sim.plans.plan import Plan
-from sim.real.harms import HARM_TYPES, Harm
+from sim.real.harms import HARM_TYPES, Harm, find_harms
 from sim.real.report import Report, build_reports
 from sim.real.runner import RealRun, read_installation
 from sim.real.script import NotScriptableError, write_script
@@ -79,6 +93,22 @@ def test_run_on_an_overloaded_machine_gives_no_finding(lossy_run: RealRun) -> No
     assert list(judge_run(lossy_run).reports) == ["lost", "diverged"]
     stalled = judge_run(replace(lossy_run, lag_ns=2 * SECOND))
     assert (stalled.reports, stalled.obstacle) == ({}, "the machine was overloaded")
+
+
+@pytest.mark.parametrize(("pulled_at", "harms"), [(1, []), (3, ["redelivered"])])
+def test_redelivery_is_a_harm_only_if_it_was_pulled_after_the_confirmed_ack(pulled_at: int, harms: list[str]) -> None:
+    """A delivery for an earlier pull request may have been on its way already."""
+    records: list[Record] = [Pulled(pulled_at, "c1", "S/c", 1, 5), AckConfirmed(2, "c1", "S/c", 7)]
+    history = History(records=[*records, Delivered(4, "c1", "S/c", 7, 2, "v", pull=1)])
+    assert [each.name for each in find_harms(history, check_run(history, ["C6"]))] == harms
+
+
+@pytest.mark.parametrize(("at", "harms"), [(13, []), (40, ["unanswered"])])
+def test_unanswered_request_is_a_harm_only_after_the_recovery_deadline(at: int, harms: list[str]) -> None:
+    """A server may be unavailable while a fault is active."""
+    finding = violation(at * SECOND, "info requests", expected="a response", actual="there was none")
+    result = CheckResult((verdict_from_findings("L3", "", [finding], examined=0, kind=Kind.LIVENESS),))
+    assert [each.name for each in find_harms(History(records=[Quieted(15 * SECOND)]), result)] == harms
 
 
 def list_globals(table: symtable.SymbolTable) -> set[str]:
