@@ -69,7 +69,7 @@ def check_leader_elected(evidence: Evidence) -> Verdict:
     for group in groups:
         limit = election_deadline(evidence, group)
         is_due = limit <= evidence.ended_at and not _may_be_client_disrupted(evidence, group, limit)
-        if is_due and not _leaders_at(evidence.marks, limit).get(group):
+        if is_due and not leaders_at(evidence.marks, limit).get(group):
             findings.append(_no_leader_violation(evidence, limit, f"{group} had no leader"))
     return verdict_from_findings("L1", L1, findings, examined=len(groups), kind=Kind.LIVENESS)
 
@@ -382,7 +382,7 @@ def had_stale_leader(evidence: Evidence, stream: str, since: Nanos, until: Nanos
     return any(
         len(terms) > 1 or min(terms.values()) < _latest_term(evidence.marks, group, moment)
         for moment in moments
-        for group, terms in _leaders_at(evidence.marks, moment).items()
+        for group, terms in leaders_at(evidence.marks, moment).items()
         if terms and f"/{stream}-" in group
     )
 
@@ -392,7 +392,7 @@ def _latest_term(marks: list[Marked], group: str, when: Nanos) -> int:
     return max([mark.term for mark in marks if mark.mark is Mark.LED and mark.group == group and mark.at <= when])
 
 
-def _leaders_at(marks: list[Marked], when: Nanos) -> dict[str, dict[str, int]]:
+def leaders_at(marks: list[Marked], when: Nanos) -> dict[str, dict[str, int]]:
     """Return the servers that act as leader of each group at time ``when``, with their terms."""
     leaders: dict[str, dict[str, int]] = {}
     for mark in marks:

@@ -62,6 +62,8 @@ def explore_real_servers(args: Namespace) -> int:
         while pool.pending:
             search.take_result()
         folders.update(search.findings.all)
+    for name, history in search.other_histories.items():
+        (args.out / f"other-{name}.jsonl").write_bytes(history)
     _print_results(search, folders, as_json=args.json)
     kinds = [each.report.harm.kind for each in search.findings.all if each.is_confirmed]
     worst = min(kinds, key=SEVERITY.index, default=Kind.OK if search.played else Kind.STUCK)
@@ -134,7 +136,7 @@ def _print_results(search: Search, folders: _Folders, *, as_json: bool) -> None:
         _print_note(f"{format_count(times, 'play')} did not count, because {obstacle}")
     if search.other_violations:
         counts = ", ".join(f"{name} ({times})" for name, times in search.other_violations.most_common())
-        _print_note(f"plans also violated these properties, which a search does not investigate: {counts}")
+        _print_note(f"plans also violated these properties, which were not investigated (see other-*.jsonl): {counts}")
     print(_summarize(search), file=sys.stderr if as_json else sys.stdout)
 
 

@@ -11,8 +11,9 @@ from typing import Final, NamedTuple, final
 
 import msgspec
 
+from refjs.cluster.logs import META
 from sim.checkers.evidence import Evidence, collect
-from sim.checkers.leadership import election_deadline
+from sim.checkers.leadership import election_deadline, leaders_at
 from sim.checkers.lost_messages import count_lost_messages
 from sim.checkers.uptimes import servers_running_at_end
 from sim.checkers.verdict import CheckResult, Kind, Verdict, time_of_violation
@@ -97,11 +98,20 @@ def _count_affected(evidence: Evidence, verdict: Verdict) -> int:
         case "L2":
             return _measure_lag(evidence)[0]
         case "L1":
-            return len(verdict.findings) if verdict.examined else 0  # Otherwise the plan was too short to tell.
+            return _count_leaderless(evidence) if verdict.examined else 0  # Otherwise the plan was too short to tell.
         case "C6":
             return _count_redeliveries(evidence)
         case _:
             return verdict.requests
+
+
+def _count_leaderless(evidence: Evidence) -> int:
+    """Count the groups that still have no leader at the end. A scaled stream may get a new group, or need none."""
+    leaders = leaders_at(evidence.marks, evidence.ended_at)
+    led = {group.rsplit("-", 1)[0] for group, servers in leaders.items() if servers}
+    single = {f"$G/{stream}" for stream, servers in evidence.placed.items() if len(servers) == 1}
+    needed = {META, *(f"$G/{stream}" for stream in evidence.observed)}
+    return len(needed - led - single)
 
 
 def _measure_lag(evidence: Evidence) -> tuple[int, str]:

@@ -56,6 +56,8 @@ class Search:
         self.played = self.replayed = 0
         self.obstacles = Counter[str]()
         self.other_violations = Counter[str]()
+        self.other_histories: dict[str, bytes] = {}
+        """The first history that violated each of those properties."""
         self._pool, self._installation, self._rng = pool, installation, Rng(seed)
         self._version = tuple(map(int, re.findall(r"\d+", server[0])))
         self._profile = next(each for first, each in _PROFILES if self._version >= first) if server[1] else Release.SAFE
@@ -119,6 +121,8 @@ class Search:
         for trial in trials:
             self.played += not trial.obstacle
             self.other_violations.update(trial.other_violations)
+            for name in trial.other_violations:
+                self.other_histories.setdefault(name, trial.files["history.jsonl"])
             if trial.reports and (finding := self.findings.add_failure(trial)):
                 rounds = finding.investigate()
                 self._investigations[finding] = _Investigation(rounds, next(rounds))

@@ -48,7 +48,7 @@ class Trial:
     reports: dict[str, Report] = field(default_factory=dict)
     """The report on each harm, by name and with the worst first."""
     files: dict[str, bytes] = field(default_factory=dict)
-    """The plan, history, configurations and logs of a run with a harm."""
+    """The plan, history, configurations and logs of a run with a violation."""
     other_violations: tuple[str, ...] = ()
     """The properties that a run without a harm violated."""
     obstacle: str = ""
@@ -89,12 +89,12 @@ def judge_run(real: RealRun) -> Trial:
     if real.lag_ns > LAG_NS:
         return Trial(run.plan, obstacle="the machine was overloaded")
     reports = {report.harm.name: report for report in build_reports(real)}
-    if not reports or real.folder is None:
-        violated = [each for each in run.result.verdicts if each.kind not in (Kind.OK, Kind.ALLOWED_LOSS)]
-        return Trial(run.plan, other_violations=tuple(each.property_id for each in violated))
+    violated = tuple(each.property_id for each in run.result.verdicts if each.kind not in (Kind.OK, Kind.ALLOWED_LOSS))
+    if not violated or real.folder is None:
+        return Trial(run.plan)
     run.history.save(real.folder / "history.jsonl")
     files = {path.name: path.read_bytes() for path in real.folder.iterdir() if path.is_file()}
-    return Trial(run.plan, reports, files | {"plan.yaml": run.plan.dump().encode()})
+    return Trial(run.plan, reports, files | {"plan.yaml": run.plan.dump().encode()}, () if reports else violated)
 
 
 def run_script(installation: Installation, plan: Plan, report: Report) -> list[Trial]:
