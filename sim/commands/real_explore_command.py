@@ -35,6 +35,7 @@ _CLUSTERS_MIN: Final = 4
 """The number of clusters that run even on a busy machine. A play that the load delays is not counted."""
 _FINAL_SHARE: Final = 0.2
 """The share of the time limit, at its end, in which replays take precedence over new plans."""
+_SIMILAR_MAX: Final = 20
 _OBSTACLES_MAX: Final = 20
 
 
@@ -104,12 +105,14 @@ class _Folders:
             if finding not in self.paths:
                 names = (self._out / f"{finding.harm}-{number}" for number in count(finding.number))
                 self.paths[finding] = next(path for path in names if not path.exists())
-            folder, state = self.paths[finding], (finding.trial, finding.describe_frequency())
+            folder, state = self.paths[finding], (finding.trial, finding.describe_frequency(), finding.plans)
             if self._written.get(finding) != state:
                 shutil.rmtree(folder, ignore_errors=True)
                 folder.mkdir()
                 for name, content in finding.trial.files.items():
                     (folder / name).write_bytes(content)
+                for number, plan in enumerate(finding.similar[:_SIMILAR_MAX], 1):
+                    (folder / f"similar-{number}.yaml").write_text(plan.dump(), encoding="utf-8")
                 finding.report.save(folder, finding.describe_frequency())
                 self._written[finding] = state
 

@@ -63,6 +63,7 @@ def build_reports(real: RealRun) -> list[Report]:
 def _build_report(real: RealRun, harm: Harm, logs: dict[str, list[str]], config: dict[str, object]) -> Report:
     plan, history = real.run.plan, real.run.history
     latency_ms = (plan.setup or Setup()).latency_ns / MILLISECOND
+    violated = [each.property_id for each in real.run.result.verdicts if not each.ok]
     try:
         script = write_script(plan, history, harm, config)
         usage = "`reproduce.py` needs only Python and the server. Its first lines say how to run it."
@@ -71,6 +72,7 @@ def _build_report(real: RealRun, harm: Harm, logs: dict[str, list[str]], config:
     sections = [
         f"The run involved {join_with_and(sorted(list_conditions(plan)) or ['no outage'])}. The first violation was:",
         _format_block([harm.example]),
+        f"The run violated these properties of refjs's catalogue: {', '.join(violated)}.",
         "## Release and configuration",
         _format_block(f"{name}: {version}" for name, version in sorted(real.versions.items())),
         f"All servers ran on one machine, and a proxy delayed their traffic by {latency_ms:g} ms in each direction.",

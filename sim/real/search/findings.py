@@ -7,7 +7,7 @@ treats a passing play as weak evidence: the next round tries that removal again.
 from __future__ import annotations
 
 from collections.abc import Generator, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, TypeAlias, final
 
 from msgspec.structs import replace
@@ -40,13 +40,18 @@ class Finding:
     number: int
     harm: str
     trial: Trial
-    plans: int = 1
-    """The number of generated plans whose failure is attributed to this finding."""
+    similar: list[Plan] = field(default_factory=list)
+    """The other generated plans whose failures are attributed to this finding."""
     replays: tuple[int, int] = 0, 0
     script_runs: tuple[int, int] = 0, 0
     has_recurred: bool = False
     is_shrunk: bool = False
     is_finished: bool = False
+
+    @property
+    def plans(self) -> int:
+        """The number of generated plans that have shown the failure."""
+        return 1 + len(self.similar)
 
     @property
     def report(self) -> Report:
@@ -60,18 +65,20 @@ class Finding:
         return self.has_recurred or (is_final and self.trial.is_cluster_new)
 
     def explains(self, trial: Trial, harm: str) -> bool:
-        """Return whether a harm is the same known failure, or the same harm under all of this finding's conditions."""
+        """Return whether a play shows the same known failure, or the same harms under all of these conditions."""
         known = trial.reports[harm].known
         if known or self.report.known:
             return known == self.report.known
-        return harm in self.trial.reports and list_conditions(self.trial.plan) <= list_conditions(trial.plan)
+        is_alike = harm == self.harm and _list_safety_harms(trial) == _list_safety_harms(self.trial)
+        return is_alike and list_conditions(self.trial.plan) <= list_conditions(trial.plan)
 
     def describe_frequency(self) -> str:
         """Say how often the failure recurs, and how far the plan was shrunk."""
         sentences = [
             "The failure recurred in {} of {} replays.".format(*self.replays) * bool(self.replays[1]),
             "The script reproduced it in {} of {} attempts.".format(*self.script_runs) * bool(self.script_runs[1]),
-            "The plan was not replayed." * (not self.replays[1]),
+            "The failure recurred with a larger plan." * (self.has_recurred and not self.replays[0]),
+            "This plan was not replayed." * (not self.replays[1]),
             "The cluster had played other plans before." * (not self.trial.is_cluster_new),
             "The plan may have steps that the failure does not need." * (not self.is_shrunk),
         ]
@@ -136,7 +143,7 @@ class Findings:
             if finding.explains(trial, harm) and (
                 finding.has_recurred or finding.report.known or not finding.is_finished
             ):
-                finding.plans += 1
+                finding.similar.append(trial.plan)
                 return None
         self._created += 1
         self.all.append(Finding(self._created, harm, trial))
@@ -148,10 +155,15 @@ class Findings:
         for finding in sorted(self.all, key=lambda each: (each.is_shrunk, -each.number)):
             others = (each for each in self.all if each is not finding and each.has_recurred)
             if general := next((each for each in others if each.explains(finding.trial, finding.harm)), None):
-                general.plans += finding.plans
+                general.similar += [finding.trial.plan, *finding.similar]
                 self.all.remove(finding)
                 merged.append(finding)
         return merged
+
+
+def _list_safety_harms(trial: Trial) -> list[str]:
+    """Return the harms that tell causes apart. A loss on one replica, for example, also makes the replicas differ."""
+    return [name for name, each in trial.reports.items() if each.harm.kind is Kind.SAFETY and not each.known]
 
 
 def _list_parts(plan: Plan) -> Iterator[_Part]:

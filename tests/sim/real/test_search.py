@@ -128,6 +128,14 @@ def test_failures_with_one_cause_merge_after_shrinking() -> None:
     assert (first.plans, len(findings.all)) == (3, 4)
 
 
+def test_loss_with_reused_sequences_is_not_attributed_to_a_plain_loss() -> None:
+    """A finding that needs no fault must not absorb every other loss."""
+    findings = Findings()
+    findings.add_failure(fail(Plan(1, 2)))
+    assert findings.add_failure(fail(LARGE)) is None
+    assert findings.add_failure(Trial(LARGE, fail(LARGE).reports | fail(LARGE, "reused").reports)) is not None
+
+
 @pytest.mark.parametrize(("column", "has_room"), [(0, False), (1, True), (3, True), (7, False)])
 def test_only_normal_work_and_stolen_time_fill_the_machine(tmp_path: Path, column: int, *, has_room: bool) -> None:
     """Idle time and low-priority work leave room for another cluster."""
