@@ -22,7 +22,7 @@ from sim.checkers.scope import summarise_checks
 from sim.checkers.verdict import CheckResult, Kind
 from sim.faults import Ambush, Bridge, Partition, Ring, describe
 from sim.histories.history import History
-from sim.histories.records import Action, Began, Ended, Mark, Marked, Outcome, Quieted
+from sim.histories.records import Began, Completed, Ended, Mark, Marked, Outcome, Quieted, Requested
 from sim.plans.actions import Converse, Play, describe_action
 from sim.plans.plan import Plan, plan_of
 from sim.wording import format_count
@@ -126,8 +126,11 @@ def list_steps(history: History) -> list[str]:
     steps += [(f.at_ms * MILLISECOND, f"from now on, {f.words()}") for f in plan.faults if isinstance(f, Ambush)]
     for mark in history.of(Marked):
         steps += [(mark.at, text) for text in (_describe_mark(mark, plan), *(f"  {f}" for f in mark.files)) if text]
-    requests = collect(history).asked(*Action)
-    steps += [(each.invoked, f"  {each}") for each in requests if each.invoked > SECOND or each.error]
+    requests = {each.operation: each for each in history.of(Requested)}
+    for end in history.of(Completed):
+        if request := requests.get(end.operation):
+            result = f"fails: {end.error}" if end.error else "succeeds"
+            steps.append((end.at, f"the request `{request.action}` for {request.target} {result}"))
     steps += [(each.at, "all faults are healed") for each in history.of(Quieted)]
     steps += [(each.at, "the replicas are read") for each in history.of(Ended)]
     return [f"{at / SECOND:7.3f} s  {text}" for at, text in sorted(steps, key=lambda step: step[0])]
@@ -139,7 +142,7 @@ def _describe_mark(mark: Marked, plan: Plan) -> str:
         case Mark.LED:
             return f"{mark.server} is seen to lead {mark.group} in term {mark.term}"
         case Mark.KILLED if mark.detail:
-            return f"{mark.server} has exited on its own"
+            return f"{mark.server} has exited"
         case Mark.CUT:
             causes = [f for f in plan.faults if isinstance(f, Partition | Bridge | Ring)]
             words = [describe(f).partition(": ")[2] for f in causes if f.at_ms * MILLISECOND == mark.at]

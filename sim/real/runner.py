@@ -22,7 +22,7 @@ from sim.checkers.verdict import Kind, seconds
 from sim.clients.real_time import Live
 from sim.faults import Ambush, Upgrade
 from sim.histories.history import History
-from sim.histories.records import Began, Completed, Copies, Ended, Failed, Invoked, Mark, Marked, Quieted, Record
+from sim.histories.records import Began, Copies, Ended, Failed, Mark, Marked, Quieted, Record
 from sim.plans.actions import AddStream, Ask, Meddle, Send, clients_of
 from sim.plans.nemesis import Nemesis
 from sim.plans.plan import BadPlanError, Plan, check
@@ -32,7 +32,7 @@ from sim.real.final_state import FinalState
 from sim.real.fleet import Fleet, Installation
 from sim.real.playable import NotPlayed, playable_plan
 from sim.real.processes import Supervisor, parse_command
-from sim.real.settling import has_all_leaders, has_converged
+from sim.real.settling import has_all_leaders, has_converged, has_open_requests
 from sim.scenarios.run_checks import check_run
 from sim.scenarios.scenario import DRAIN_NS, Run, Scenario, complete, generate_plan, promised
 from sim.world.setup import Setup
@@ -256,10 +256,8 @@ def _run_until_settled(live: Live, history: History, fleet: Fleet, cluster: Real
             streak = streak + 1 if condition() else 0
 
     def is_idle() -> bool:
-        unanswered = {each.operation for each in history.of(Invoked)} - {e.operation for e in history.of(Completed)}
-        return (
-            not unanswered and not workload.undone() and has_converged(fleet.pages(live), workload.consumers, origins)
-        )
+        is_busy = has_open_requests(history) or workload.undone()
+        return not is_busy and has_converged(fleet.pages(live), workload.consumers, origins)
 
     wait_for(lambda: has_all_leaders(fleet.pages(live)), live.end - 2 * DRAIN_NS)
     workload.finish()

@@ -26,7 +26,7 @@ REPRODUCED: Final = 3
 """The exit code of a script that has reproduced its failure."""
 _HEADER: Final = '''"""{sentence}
 
-Usage: python3 reproduce.py ['nats-server -c {{config}}'{upgrade}]
+Usage: python3 SCRIPT ['nats-server -c {{config}}'{upgrade}]
 
 The script needs Python 3.11 or newer, and uses only loopback. It makes up to five attempts of {seconds:.0f} s each, or
 as many as the environment variable ATTEMPTS says. The exit code is 3 if the failure occurred, and 0 if it did not.

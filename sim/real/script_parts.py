@@ -140,7 +140,7 @@ async def exchange(messages: Sequence[tuple[str, str, str]], server: str = "", r
 
 async def api(request: str, body: object = None, tries: int = 1) -> Any:
     """Send a JetStream API request until it succeeds, and return the last response."""
-    response = {}
+    response: Any = {}
     for _ in range(tries):
         responses = await exchange([(f"$JS.API.{request}", "", json.dumps(body) if body else "")])
         response = json.loads(responses[0][2]) if responses and responses[0][2] else {"error": "no response"}

@@ -1,11 +1,19 @@
-"""Decides from the servers' ``/jsz`` pages whether a real cluster has recovered, so that a run can end early."""
+"""Decides whether a real cluster has recovered, so that a run can end early."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
 from sim.clients.info_responses import Placement
+from sim.histories.history import History
+from sim.histories.records import Completed, Invoked, Requested
 from sim.real.monitoring import Jsz, StreamDetail
+
+
+def has_open_requests(history: History) -> bool:
+    """Return whether a publish or an API request has no outcome yet, and may therefore still change the replicas."""
+    sent = {each.operation for each in history.records if isinstance(each, Invoked | Requested)}
+    return bool(sent - {each.operation for each in history.of(Completed)})
 
 
 def has_all_leaders(pages: Mapping[str, Jsz | None]) -> bool:

@@ -32,7 +32,7 @@ from sim.histories.records import (
     Record,
 )
 from sim.plans import actions as a
-from sim.plans.plan import Plan
+from sim.plans.plan import Plan, plan_of
 from sim.real.harms import HARM_TYPES, Harm, find_harms
 from sim.real.report import Report, build_reports
 from sim.real.runner import RealRun, read_installation
@@ -80,6 +80,20 @@ def test_report_starts_with_one_count_and_names_the_damage(lossy_run: RealRun, t
     assert '{"jetstream": {"sync_interval": "always"}}' in text
     assert [text.count(each) for each in ("n1: 2.15.4", "bad block", "[INF]", "\x1b")] == [1, 1, 0, 0]
     assert "[('$SYS/_js_/S-R3F-*/msgs/1.blk', 2, 4)]" in (tmp_path / "reproduce.py").read_text()
+
+
+@pytest.mark.parametrize(("is_nats_server", "known"), [(True, "replayed-delete"), (False, None)])
+def test_recorded_loss_is_known_only_on_nats_server(
+    lossy_run: RealRun, known: str | None, *, is_nats_server: bool
+) -> None:
+    """The same failure is a new finding in any other implementation."""
+    history = load(Path(__file__).parents[3] / "notebooks/real_runs/replayed_delete.jsonl")
+    run = replace(lossy_run.run, plan=plan_of(history), history=history, result=check_run(history))
+
+    report = build_reports(replace(lossy_run, run=run, is_nats_server=is_nats_server))[0]
+
+    assert "the request `delete message` for ORDERS fails: stream store EOF" in report.body
+    assert (report.known and report.known.id) == known
 
 
 def test_saved_history_keeps_the_damaged_offsets(lossy_run: RealRun, tmp_path: Path) -> None:

@@ -12,13 +12,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from sim import faults as f
-from sim.histories.records import Mark, Marked
-from sim.plans.actions import AddStream, Burst, Publish, Scale
+from sim.histories.history import History
+from sim.histories.records import Action, Mark, Marked, Outcome, Requested
+from sim.plans.actions import AddStream, Publish, Scale
 from sim.plans.plan import Plan
 from sim.real.monitoring import Jsz
 from sim.real.route_cues import VISIBLE_CUES, RouteCues
 from sim.real.runner import run_real
-from sim.real.settling import has_converged
+from sim.real.settling import has_converged, has_open_requests
 from sim.scenarios.registry import SCENARIOS
 from sim.world.cues import Cue, Cues
 from tests.sim.real.test_runs import REFJS
@@ -91,14 +92,22 @@ def test_cluster_has_not_settled_while_one_server_disagrees(page: Jsz | None) ->
     assert not has_converged({"n1": make_page(), "n2": page}, ["S/c"], {})
 
 
+def test_run_does_not_end_while_a_deletion_is_being_retried() -> None:
+    """A follower that is read just after the confirmation would still list the consumer."""
+    history = History(records=[Requested(0, "admin", 1, Action.DELETE_CONSUMER, "S/c")])
+    assert has_open_requests(history)
+    history.complete("admin", 1, Outcome.OK)
+    assert not has_open_requests(history)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("server", ["refjs", pytest.param("nats-server", marks=pytest.mark.peer)])
 def test_real_routes_show_every_visible_event(server: str, request: pytest.FixtureRequest, tmp_path: Path) -> None:
     """A scale-up, a restart and a step-down trigger an ambush for each event."""
     start = REFJS if server == "refjs" else f"{request.getfixturevalue('nats_server_binary')} -c {{config}}"
     ambushes = [f.Ambush(0, 40_000, cue, f.Blow.PARTITION, down_ms=1) for cue in VISIBLE_CUES]
-    bursts = Burst(0, "b1", 60, 100, 200, headed_one_in=1)  # refjs compacts its log after 10,000 entries.
-    clients = AddStream(0, replicas=1), Publish(0, "p1", 300, 100), bursts, Scale(15_000, 3), Scale(35_000, 2)
+    large = Publish(0, "p2", 400, 0, padding=60_000)  # refjs sends a snapshot only after it has compacted its log.
+    clients = AddStream(0, replicas=1), Publish(0, "p1", 300, 100), large, Scale(15_000, 3), Scale(35_000, 2)
     plan = Plan(40_000, 45_000, (*ambushes, f.StepDown(22_000, 1), f.Kill(25_000, 2_000)), clients)
 
     real = run_real(SCENARIOS["fuzz"], 1, plan, start=start, keep=tmp_path)
