@@ -1,0 +1,12 @@
+# A failure of nats-server 2.15.4: see docs/study-failures/findings.md. Its report included replayed_delete.py.
+scenario: fuzz
+seed: 1
+setup: {servers: 3}
+clients:
+- {at_ms: 0, do: add_stream}
+- {at_ms: 2000, do: delete_messages, first: 1}
+- {at_ms: 3000, do: publish, client: p1, count: 5}
+faults:
+- {at_ms: 7000, fault: kill, lasting_ms: 500, target: n2}
+heal_ms: 8000
+end_ms: 38000
