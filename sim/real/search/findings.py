@@ -17,6 +17,7 @@ from sim.plans.actions import AddStream
 from sim.plans.plan import Plan
 from sim.real.causes import list_conditions
 from sim.real.report import Report
+from sim.real.search.plans import find_end_ms
 from sim.real.search.trials import Trial
 from sim.shrinking import without_actions
 
@@ -187,6 +188,5 @@ def _remove_parts(plan: Plan, parts: Sequence[_Part]) -> Plan:
     less = replace(plan, faults=faults, clients=actions)
     for index in sorted((index for kind, index in parts if kind == "action"), reverse=True):
         less = without_actions(less, index, index + 1)
-    ends = [step.at_ms + getattr(step, "lasting_ms", 0) for step in (*less.faults, *(less.clients or ()))]
-    saved = max(0, plan.heal_ms - max(ends) - 1)
+    saved = max(0, plan.heal_ms - find_end_ms([*less.faults, *(less.clients or ())]) - 1)
     return replace(less, heal_ms=plan.heal_ms - saved, end_ms=plan.end_ms - saved)

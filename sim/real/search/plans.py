@@ -57,7 +57,7 @@ def generate_real_plan(rng: Rng, setup: Setup, stream: str = "S1", *, can_upgrad
         for _ in range(rng.between(1, 3)):
             scope = Scope(shuffled(rng, setup.server_names), (), (stream,), (), start, start)
             steps += pick_one(rng, sequences)(rng, scope) if start < _LAST_START_MS else []
-            end = max(step.at_ms + getattr(step, "lasting_ms", 0) for step in steps)
+            end = find_end_ms(steps)
             start = pick_one(rng, (rng.between(min(start, end), end), end + random_size(rng, 3_000)))
         faults = tuple(step for step in steps if isinstance(step, f.Fault))
         actions = (
@@ -67,6 +67,11 @@ def generate_real_plan(rng: Rng, setup: Setup, stream: str = "S1", *, can_upgrad
         plan = Plan(end + 1, end + RECOVERY_MS, faults, actions, setup, SCENARIO, rng.below(1 << 32))
         if _is_survivable(plan, setup):
             return plan
+
+
+def find_end_ms(steps: Steps) -> int:
+    """Return the time by which every action has started and every fault has ended."""
+    return max(step.at_ms + getattr(step, "lasting_ms", 0) for step in steps)
 
 
 def _is_survivable(plan: Plan, setup: Setup) -> bool:
@@ -217,7 +222,7 @@ def _set_ambush(rng: Rng, scope: Scope) -> Steps:
     """Return an event-triggered fault, and steps that provoke its event."""
     cue = pick_one(rng, VISIBLE_CUES)
     provoking = _PROVOCATIONS.get(cue, _hand_over)(rng, scope)
-    end = max(step.at_ms + getattr(step, "lasting_ms", 0) for step in provoking) + 4_000
+    end = find_end_ms(provoking) + 4_000
     given: dict[str, object] = {
         "lasting_ms": end - scope.from_ms,
         "blow": pick_one(rng, (f.Blow.KILL, f.Blow.KILL, f.Blow.PARTITION, f.Blow.PAUSE)),

@@ -69,14 +69,14 @@ class Search:
         self._promising = deque[Plan]()
         self._simulate_at = monotonic()
 
-    def start_task(self, plans_max: int, *, is_ending: bool) -> bool:
-        """Start one task, or return false if there is none. Replays get half of the clusters, and all near the end."""
+    def start_task(self, plans_max: int, *, is_ending: bool) -> None:
+        """Start one task, if there is any. Replays get half of the clusters, and all near the end."""
         wanted = plans_max - self.played - self._planned
         waiting = [finding for finding, each in self._investigations.items() if each.started < len(each.jobs)]
         if waiting and (is_ending or wanted <= 0 or 2 * self._replaying < self._pool.pending + self.played % 2):
             self._start_replay(min(waiting, key=_rank_finding))
         elif wanted <= 0:
-            return False
+            return
         elif self._planned and monotonic() > self._simulate_at:
             self._simulate_at = float("inf")
             candidates = [self._generate_plan(generate_setup(self._rng)) for _ in range(_CANDIDATES)]
@@ -88,7 +88,6 @@ class Search:
                 plans.append(self._generate_plan(plans[0].setup or Setup(), f"S{len(plans) + 1}"))
             self._planned += len(plans)
             self._submit(partial(play_plans, self._installation, plans), partial(self._record_new_plans, len(plans)))
-        return True
 
     def take_result(self) -> None:
         """Wait for a task to finish, and update the findings."""
