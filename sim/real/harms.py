@@ -1,7 +1,7 @@
 """States the harm of a failed run in one sentence with one count.
 
-A harm breaks a guarantee that applications rely on with any JetStream server. The properties that are not listed here
-describe stricter behaviour of refjs, such as exact delivery counts across a leader change.
+A harm breaks a guarantee that applications rely on with any JetStream server. Some of the properties that are not
+listed here describe stricter behaviour of refjs, such as exact delivery counts across a leader change.
 """
 
 from __future__ import annotations

@@ -268,7 +268,8 @@ def _collect_warnings(live: Live, fleet: Fleet, cluster: RealCluster, plan: Plan
     notes = [f"the request {request} never succeeded: {error}" for request, error in cluster.refusals.items() if error]
     awaited = {fault.cue for fault in plan.faults if isinstance(fault, Ambush)}
     notes += [
-        f"no route showed the event `{cue}`, so its ambush did nothing" for cue in sorted(awaited - fleet.cues.seen)
+        f"the ambush for `{cue}` never fired, because the proxy did not see that event"
+        for cue in sorted(awaited - fleet.cues.seen)
     ]
     if fleet.is_cluster and not fleet.relay.identified:
         notes.append("no route handshake contained a server_name, so network faults did not affect the routes")

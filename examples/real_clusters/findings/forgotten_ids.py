@@ -278,7 +278,7 @@ async def lame_duck(target: str, seconds: float, grace: float) -> None:
 
 
 async def read_replicas() -> dict[str, dict[str, dict[int, str | None]]]:
-    """Return each sequence of each replica, by stream and server. Closed routes make each server answer for itself."""
+    """Return the payloads by stream, server and sequence. The routes are closed, so no peer answers for a server."""
     for name, config in assets.items():
         if "." not in name and not config.get("allow_direct"):
             await api(f"STREAM.UPDATE.{name}", config | {"allow_direct": True}, tries=5)
