@@ -34,6 +34,7 @@ from refjs.conform.traces.trace import (
     decode,
     has_restarts,
 )
+from sim.clients.lagging_mirrors import find_lagging_mirror_positions
 from sim.plans.actions import RECORDED_TRACES, Play
 from sim.plans.plan import BadPlanError
 
@@ -201,8 +202,8 @@ def safe_restart_points(trace: Trace, heard: Observations, *, is_handover: bool 
     """Return the positions in a script at which a restart (or a step-down, if ``is_handover``) changes no response.
 
     ``heard`` holds the responses from a run without restarts. A restart is safe if no pull request is waiting, no
-    publish batch is open, and no memory-only state has been created. A handover keeps pull requests, pins and fast
-    batches, but sends an extra heartbeat.
+    publish batch is open, no mirror would skip sequences, and no memory-only state has been created. A handover keeps
+    pull requests, pins and fast batches, but sends an extra heartbeat.
     """
     written = [msgspec.json.encode(step) for step in trace.steps]
     written = [_HANDED_OVER.sub(b"", each) for each in written] if is_handover else written
@@ -221,10 +222,12 @@ def safe_restart_points(trace: Trace, heard: Observations, *, is_handover: bool 
     limited = {step.lane: step.at for step in trace.steps if isinstance(step, Unsubscribe) and step.max > 0}
     counted = [step for step in trace.steps if isinstance(step, Subscribe) and step.lane in limited]
     waits += [(step.at, limited[step.lane]) for step in counted if not is_handover]
+    lagging = find_lagging_mirror_positions(trace)
     return [
         position
         for position, step in enumerate(trace.steps[: last + 1])
         if position
+        and position not in lagging
         and not isinstance(step, Restart)
         and not (batches and batches[0] < position <= batches[-1])
         and not any(since < step.at <= until for since, until in waits)

@@ -8,7 +8,7 @@ import re
 import pytest
 
 from refjs.conform.traces.run import normalized_refjs_replies
-from refjs.conform.traces.trace import Request, decode
+from refjs.conform.traces.trace import Request, Trace, decode
 from refjs.types.rng import Rng
 from sim import SCENARIOS, Plan, run
 from sim.clients.scripts import messages_received_by, recorded_scripts, safe_restart_points, scripts_matching
@@ -177,6 +177,20 @@ def test_no_server_is_killed_after_it_has_refused_a_subscription() -> None:
     trace = decode(json.dumps({"end": 200, "steps": steps}))
 
     assert 5 not in safe_restart_points(trace, normalized_refjs_replies(trace))
+
+
+@pytest.mark.parametrize(("subject", "unsafe"), [("%.a", {4}), ("%.*", set())])
+def test_no_server_is_killed_while_a_mirror_is_behind_the_start_of_its_origin(subject: str, unsafe: set[int]) -> None:
+    """The mirror would skip the message that it has filtered out and that the origin has removed (STR-MIR-014)."""
+    requests = [
+        ("$JS.API.STREAM.CREATE.%S", {"name": "%S", "subjects": ["%.*"], "max_msgs": 1}),
+        ("$JS.API.STREAM.CREATE.%C", {"name": "%C", "mirror": {"name": "%S", "filter_subject": subject}}),
+        *((f"%.{token}", {}) for token in "bbaa"),
+    ]
+    steps = [Request(at=50 * n, lane=f"ask{n}", subject=to, json=body) for n, (to, body) in enumerate(requests)]
+    trace = Trace(steps=steps, end=400)
+
+    assert {*safe_restart_points(trace, normalized_refjs_replies(trace))} == {1, 2, 3, 4, 5} - unsafe
 
 
 def test_unknown_script_name_is_refused() -> None:
