@@ -223,6 +223,13 @@ def decode(data: bytes, last_target: LastTarget | None = None) -> PeerMessage:
     return message
 
 
+def restore_sender(message: PeerMessage, sender: str) -> PeerMessage:
+    """Complete a decoded message with the name of the server at the other end of its route, and return it."""
+    if isinstance(message, RouteTo):
+        message.sender = sender
+    return message
+
+
 def sender_and_recipient(message: PeerMessage) -> tuple[str, str]:
     """Return the sender and the recipient of ``message``, with an empty string for a name that is not included."""
     match message:

@@ -351,6 +351,11 @@ class ClusterInterest(AccountWatcher):
             for subscription in subscriptions:
                 account.unsubscribe(subscription)
 
+    def is_silent(self, server: str) -> bool:
+        """Return whether a server has been silent, and has not sent its interest since."""
+        peer = self._peers.get(ServerId(server))
+        return peer is not None and peer.is_silent
+
     def _drop_silent_peers(self, now: Nanos) -> None:
         for server, peer in self._peers.items():
             if peer.known and now - peer.heard > SILENCE_MAX:

@@ -10,7 +10,6 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Final, assert_never, final
 
-from refjs.account.account import Account
 from refjs.account.crypto import Crypto
 from refjs.account.external_services import ExternalServices
 from refjs.broker.broker import Broker
@@ -215,6 +214,7 @@ class Node:
 
     def _send_routed_messages(self, effects: list[NodeEffect], now: Nanos) -> None:
         for routed in self.broker.engine.router.take_outbound_routed():
+            routed.sender = self.cluster.me
             effects.append(SendPeer(ServerId(routed.peer), routed))
             if routed.message.reply and routed.message.target.startswith(NEXT):
                 self._pulls.track_routed_pull_request(routed, now)
@@ -365,8 +365,8 @@ class Node:
         account = self.broker.accounts.get(routed.account)
         if self._pulls.inboxes:
             self._pulls.track_delivery_or_status(routed)
-        if self._interest.has_silent and account is not None and _is_request_from_silent_peer(account, routed.message):
-            return
+        if self._interest.has_silent and _is_api_request(routed.message) and self._interest.is_silent(routed.sender):
+            return  # The client may have repeated the request through another server long ago (CLU-RD-006).
         if account is not None and routed.traced is None:
             self.broker.engine.router.receive_routed(account, routed)
         elif account is not None and routed.traced is not None:
@@ -661,9 +661,5 @@ class Node:
             group.raft.check()
 
 
-def _is_request_from_silent_peer(account: Account, message: Message) -> bool:
-    """Return whether an API request comes from a server that has been silent, judging by its unknown inbox.
-
-    Another server may have served or refused the request long ago (CLU-RD-006).
-    """
-    return message.target.startswith(b"$JS.API.") and message.reply != b"" and not account.has_interest(message.reply)
+def _is_api_request(message: Message) -> bool:
+    return message.target.startswith(b"$JS.API.") and message.reply != b""

@@ -173,7 +173,8 @@ class Sandbox:
         """Pass a message to another member, unless a partition separates the two."""
         for receiver in self.members:
             if receiver.name == effect.peer and self._are_connected(sender, receiver):
-                event = PeerReceived(codec.decode(codec.encode(effect.message)))  # Members must share no state.
+                copy = codec.decode(codec.encode(effect.message))  # Members must share no state.
+                event = PeerReceived(codec.restore_sender(copy, sender.name))
                 self._immediate.append(partial(receiver.handle_or_queue_event, event))
 
     def _are_connected(self, one: Member, other: Member) -> bool:

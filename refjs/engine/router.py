@@ -60,13 +60,15 @@ class RouteTo:
     ``queues`` lists the queue groups to which the other server must deliver the message.
     """
 
-    __slots__ = ("account", "client", "leaf_cluster", "message", "peer", "queues", "traced")
+    __slots__ = ("account", "client", "leaf_cluster", "message", "peer", "queues", "sender", "traced")
 
     def __init__(self, peer: str, account: str, message: Message, queues: list[bytes]) -> None:
         self.peer = peer
         self.account = account
         self.message = message
         self.queues = queues
+        self.sender = ""
+        """The server that routed the message. The name is not encoded, because the route identifies that server."""
         self.leaf_cluster = ""
         """The leaf cluster that the message came from and must not return to, or an empty string."""
         self.traced: TracedHop | None = None

@@ -694,7 +694,7 @@ class JetStreamCluster(Served):
     def send(self, link: _PeerLink, messages: list[PeerMessage]) -> None:
         """Send the messages that a server produced for one peer while processing one event."""
         if self.as_served:
-            messages = _encode_and_decode(messages)
+            messages = [codec.restore_sender(each, link.source) for each in _encode_and_decode(messages)]
         event = PeerReceived(messages[0]) if len(messages) == 1 else PeersReceived(messages)
         deliver: Deliver = Arrival(link.server, event)
         if self.as_served and link.pipe is not None:

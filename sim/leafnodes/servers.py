@@ -146,7 +146,7 @@ class SiteServer(Machine[NodeEvent]):
     def receive_route_frame(self, peer: str, mine: int, theirs: int, frame: bytes) -> None:
         """Receive a frame, unless its route has been closed or replaced."""
         if self._has_route(peer, mine, theirs):
-            self.host.receive(PeerReceived(codec.decode(frame)))
+            self.host.receive(PeerReceived(codec.restore_sender(codec.decode(frame), peer)))
 
     def _has_route(self, peer: str, mine: int, theirs: int) -> bool:
         return mine == self.host.generation and peer in self._routes and self._routes[peer][2] == theirs

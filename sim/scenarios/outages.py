@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
+from msgspec.structs import replace
+
 from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND
 from sim.checkers.availability import STEP_DOWN_NS
 from sim.faults import LEADER, Bridge, Clog, Fault, HandOver, Kill, Partition, Pause, PowerFailure
-from sim.plans.actions import AddConsumer, AddStream, Publish, Pull
+from sim.plans.actions import AddConsumer, AddStream, Publish, Pull, Purge
 from sim.plans.plan import Plan
 from sim.scenarios.field_generator import pick_one, random_log_uniform, shuffled
 from sim.scenarios.plan_generator import BEGIN_MS, QUIET_MS, SNAPSHOTS
@@ -18,6 +20,8 @@ _ELECTIONS_MS: Final = 6_500
 """A time that exceeds the limit of property L6 for electing a leader."""
 _SERVING_MS: Final = 16_500
 """A time that exceeds the limit of property L6 for acknowledging a publish."""
+_RETRY_MS: Final = 5_000
+"""The extra time in which a client gives up on its server, and repeats a request through another one."""
 _ACK_WAIT_MS: Final = QUIET_MS // 4
 """An ack wait that is short enough for a lost delivery to be repeated before the run ends."""
 
@@ -46,7 +50,17 @@ def generate_outage_plan(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
         Publish(0, "p1", 1_000, 400, stream="S1"),
         Pull(0, "q1", stream="S1", consumer="c"),
     )
-    return Plan(heal_ms, heal_ms + QUIET_MS, (*pick_one(rng, before), *outage), clients, setup)
+    prelude = pick_one(rng, before)
+    plan = Plan(heal_ms, heal_ms + QUIET_MS, (*prelude, *outage), clients, setup)
+    if isinstance(outage[0], Kill | PowerFailure) or rng.below(2):
+        return plan
+    # The purge may wait on a route until the outage ends. It has its own subject, so it excuses no loss by p1.
+    purging = (
+        Publish(0, "p2", 1_000, 400, stream="S1", subject="s1.purged"),
+        Purge(at + random_log_uniform(rng, 2_000), "S1", "s1.purged"),
+    )
+    longer = [replace(fault, lasting_ms=fault.lasting_ms + _RETRY_MS) for fault in outage]
+    return Plan(heal_ms + _RETRY_MS, plan.end_ms + _RETRY_MS, (*prelude, *longer), (*clients, *purging), setup)
 
 
 def _generate_outage(rng: Rng, at: int, minority: tuple[str, ...]) -> tuple[Fault, ...]:

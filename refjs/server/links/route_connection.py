@@ -11,7 +11,7 @@ from typing import Final, Protocol, assert_never, final
 
 from refjs.account.connection_kind import TlsState
 from refjs.cluster import frames
-from refjs.cluster.codec import describe_misaddressed_message
+from refjs.cluster.codec import describe_misaddressed_message, restore_sender
 from refjs.cluster.frames import (
     Answered,
     Greeted,
@@ -169,7 +169,7 @@ class RouteConnection(SocketConnection):
             return
         self.in_msgs += len(batch.messages)
         self.in_bytes += batch.size
-        messages += batch.messages
+        messages += [restore_sender(message, theirs) for message in batch.messages]
 
     def _log_error(self, text: str) -> None:
         self.log(self._cluster.handshake_error_log_level(self._peer[0], text), text)

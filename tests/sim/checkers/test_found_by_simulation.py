@@ -34,7 +34,7 @@ from sim.faults import (
     StepDown,
 )
 from sim.histories.history import History
-from sim.histories.records import Completed, Logged
+from sim.histories.records import Action, Completed, Logged, Requested
 from sim.plans.actions import (
     AddConsumer,
     AddStream,
@@ -324,3 +324,13 @@ FOUND = sorted(Path(__file__).with_name("found").glob("*.yaml"))
 def test_plans_that_once_failed_in_exploration_now_pass(path: Path) -> None:
     """Each plan is a shrunk failure. Its first line says what was wrong with the core or with a checker."""
     assert run_plan(load_plan(path)).result.kind in {Kind.OK, Kind.ALLOWED_LOSS}
+
+
+@pytest.mark.req("CLU-RD-006")
+@pytest.mark.parametrize("seed", [19, 35], ids=["partition", "pause"])
+def test_purge_that_waits_out_an_outage_removes_no_later_message(seed: int) -> None:
+    """The client repeats the purge through another server, and keeps its inbox."""
+    done = run(SCENARIOS["outages"], seed)
+    (purge,) = (each.operation for each in done.history.of(Requested) if each.action is Action.PURGE)
+    assert [each.attempts > 1 for each in done.history.of(Completed) if each.operation == purge] == [True]
+    assert done.result.kind is Kind.OK

@@ -93,10 +93,8 @@ def test_late_copy_of_a_served_request_is_dropped_by_the_new_leader() -> None:
     assert messages(client) == 1
 
 
-_INBOX_HIDES_SENDER = pytest.mark.xfail(reason="A late request is recognised only by its inbox.", raises=AssertionError)
-
-
-@pytest.mark.parametrize("inbox", ["_INBOX.new", pytest.param("_INBOX.old", marks=_INBOX_HIDES_SENDER)])
+@pytest.mark.req("CLU-RD-006")
+@pytest.mark.parametrize("inbox", ["_INBOX.new", "_INBOX.old"])
 def test_purge_that_a_partition_delayed_is_dropped_after_its_client_has_reconnected(inbox: str) -> None:
     """The official clients keep their inbox when they reconnect to another server."""
     net, (leader, entry, _), _ = stocked(3)
