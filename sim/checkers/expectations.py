@@ -193,6 +193,27 @@ class Interest:
         return not self._filter or matches(self._filter, publish.subject.encode() or self._unspecified)
 
 
+def may_remove_without_purge(evidence: Evidence, stream: str) -> bool:
+    """Return whether a limit, a message delete or a rollup may have removed a message from a stream."""
+    purges = [each for each in evidence.asked(Action.PURGE) if each.record.target == stream]
+    return len(evidence.removals(stream)) > len(purges) or any(map(_has_limits, evidence.all_terms(stream)))
+
+
+def may_be_purged_late(evidence: Evidence, stream: str, lost: Publish) -> bool:
+    """Return whether a late attempt at a retried purge would explain the loss of a message on every server."""
+    held = {seq for node in evidence.observed.get(stream, []) for seq, _ in node.messages}
+    kept = [each for each in evidence.publishes[stream] if each.seq <= lost.seq and each.seq in held]
+    filters = [
+        each.record.subject.encode()
+        for each in evidence.asked(Action.PURGE)
+        if each.record.target == stream and each.attempts > 1 and not each.record.seq
+    ]
+    return any(
+        _may_match_subject(subject, lost) and not any(_may_match_subject(subject, each) for each in kept)
+        for subject in filters
+    )
+
+
 def _may_match_subject(pattern: bytes, publish: Publish) -> bool:
     """Return whether a message may match a subject pattern. A message with no recorded subject matches any pattern."""
     return not pattern or not publish.subject or matches(pattern, publish.subject.encode())

@@ -14,7 +14,7 @@ from typing import Final
 
 from refjs.types.units import Seq
 from sim.checkers.evidence import Evidence, Publish
-from sim.checkers.expectations import Removals, Test
+from sim.checkers.expectations import Removals, Test, may_be_purged_late
 from sim.checkers.leadership import had_time_to_recover
 from sim.checkers.origins import mirror_and_source_origins
 from sim.checkers.uptimes import servers_running_at_end
@@ -54,12 +54,12 @@ def check_no_lost_messages(evidence: Evidence) -> Verdict:
                 format_violation(evidence.ended_at, acked[0], expected="the message to be stored", actual=actual)
             )
         last_seq = {node.server: node.last_seq for node in nodes}
-        findings += [
-            format_violation(
-                nodes[0].at, first, expected=f"every replica of {stream} to hold the message", actual=actual
+        expected = f"every replica of {stream} to hold the message"
+        for first, actual in _describe_loss_groups(acked, lost_on, last_seq):
+            cause = (
+                "; a retried purge may have been applied again" if may_be_purged_late(evidence, stream, first) else ""
             )
-            for first, actual in _describe_loss_groups(acked, lost_on, last_seq)
-        ]
+            findings.append(format_violation(nodes[0].at, first, expected=expected, actual=actual + cause))
     return verdict_from_findings("P3", P3, findings, examined=examined)
 
 

@@ -12,7 +12,7 @@ from refjs.types.peer_id import peer_id
 from refjs.types.units import MILLISECOND, SECOND
 from sim import faults as f
 from sim.checkers.evidence import collect
-from sim.checkers.expectations import Removals
+from sim.checkers.expectations import may_remove_without_purge
 from sim.clients.workload import stream_config_of
 from sim.histories.history import History
 from sim.histories.records import Marked
@@ -60,7 +60,7 @@ def generate_reproduction_script(plan: Plan, history: History, harm: Harm, confi
         "CONFIG": config,
         "STREAM": streams[0],
         "LATENCY": setup.latency_ns / SECOND,
-        "MAY_REMOVE": [name for name in streams if Removals(evidence, name).by_request_or_limit],
+        "MAY_REMOVE": [name for name in streams if may_remove_without_purge(evidence, name)],
     }
     schedule = "\n".join(["def schedule_steps() -> None:", '    """The steps, with their times in seconds."""', *calls])
     last_line = f"reproduce(schedule_steps, {plan.end_ms / 1000}, {check})"
@@ -132,7 +132,7 @@ def _action_to_script_call(action: a.Action) -> str:
             return _format_call("delete", f"{action.stream}.{action.consumer}".rstrip("."))
         case a.Purge():
             body = {"filter": action.subject, "keep": action.keep, "seq": action.seq}
-            return _format_call("api", f"STREAM.PURGE.{action.stream}", {k: v for k, v in body.items() if v}, tries=30)
+            return _format_call("purge", action.stream, {k: v for k, v in body.items() if v})
         case a.DeleteMessages():
             sequences = range(action.first, action.first + action.count * action.step, action.step)
             return _format_call("delete_messages", action.stream, sequences)

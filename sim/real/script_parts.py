@@ -42,6 +42,7 @@ tasks: list[asyncio.Future[None]] = []
 taps: list[Callable[[str, object, bytes], None]] = []
 route_ends: list[asyncio.StreamWriter] = []
 assets: dict[str, dict[str, Any]] = {}  # the configuration of each STREAM and STREAM.CONSUMER
+purged: list[tuple[str, float]] = []  # the stream of each purge, and the last sequence that it may remove
 acked: list[tuple[str, int, str]] = []  # stream, sequence and payload
 revisions: list[tuple[str, int]] = []  # the key and the expected revision of each accepted write
 delivered: set[tuple[str, int]] = set()
@@ -202,6 +203,17 @@ async def delete(name: str) -> None:
     assets.pop(name, None)
     acked[:] = [each for each in acked if each[0] != name]
     await api(f"{'CONSUMER' if '.' in name else 'STREAM'}.DELETE.{name}", tries=30)
+
+
+async def purge(stream: str, options: dict[str, Any]) -> None:
+    """Purge a stream through the first server, and retry through any. A message that is stored later must stay."""
+    request, unlimited = f"STREAM.PURGE.{stream}", (stream, float("inf"))
+    purged.append(unlimited)
+    first = await exchange([(f"$JS.API.{request}", "", json.dumps(options))], SERVERS[0])
+    if '"success":true' in str(first) or "error" not in await api(request, options, tries=30):
+        info = await api(f"STREAM.INFO.{stream}", tries=30)
+        if info.get("cluster", {}).get("leader"):
+            purged[purged.index(unlimited)] = stream, info["state"]["last_seq"]
 
 
 async def delete_messages(stream: str, sequences: range) -> None:
@@ -417,7 +429,8 @@ async def find_lost() -> list[str]:
         consumers = [(name, seq) for name in assets if name.startswith(f"{stream}.")]
         retention = assets[stream].get("retention")
         is_consumed = (retention == "interest" or (retention and consumers)) and delivered.issuperset(consumers)
-        allowed = {value, None} if is_consumed or (stream in MAY_REMOVE and value not in copies.values()) else {value}
+        is_removable = stream in MAY_REMOVE or any(name == stream and seq <= last for name, last in purged)
+        allowed = {value, None} if is_consumed or (is_removable and value not in copies.values()) else {value}
         if set(copies.values()) - allowed or all(e["state"]["last_seq"] < seq for name, e in ends if name == stream):
             found.append(f"{value} was acknowledged as {stream} sequence {seq}, but the replicas hold {copies}")
     return found
@@ -541,7 +554,11 @@ def reproduce(schedule: Callable[[], None], seconds: float, check: Callable[[], 
         await asyncio.sleep(seconds - 15)
         held["writes"] = 1
         await asyncio.sleep(15)
-        return await check()
+        violations = await check()
+        for process in processes.values():  # A running server would reconnect while the event loop is closing.
+            process.kill()
+        await asyncio.sleep(0.5)
+        return violations
 
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:

@@ -298,7 +298,11 @@ def reproduce(schedule: Callable[[], None], seconds: float, check: Callable[[], 
         await asyncio.sleep(seconds - 15)
         held["writes"] = 1
         await asyncio.sleep(15)
-        return await check()
+        violations = await check()
+        for process in processes.values():  # A running server would reconnect while the event loop is closing.
+            process.kill()
+        await asyncio.sleep(0.5)
+        return violations
 
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:

@@ -132,6 +132,22 @@ def test_unanswered_request_is_a_harm_only_after_the_recovery_deadline(at: int, 
     assert [each.name for each in find_harms(History(records=[Quieted(15 * SECOND)]), result)] == harms
 
 
+@pytest.mark.parametrize(("attempts", "kept", "is_suspected"), [(2, 2, True), (1, 2, False), (2, 1, False)])
+def test_loss_is_blamed_on_a_purge_only_if_it_was_retried_and_no_older_message_remains(
+    attempts: int, kept: int, *, is_suspected: bool
+) -> None:
+    """The loss is a violation in every case."""
+    records: list[Record] = [
+        Requested(1, "a", 9, Action.PURGE, "S"),
+        Completed(2, "a", 9, Outcome.OK, attempts=attempts),
+    ]
+    for seq in (1, 2):
+        records += [Invoked(3 * seq, "p1", seq, "S", f"v{seq}"), Completed(3 * seq + 1, "p1", seq, Outcome.OK, seq)]
+    history = History(records=[*records, Observed(9, "n1", "S", 2, "x", ((kept, f"v{kept}"),)), Ended(9, 0, 0)])
+    (finding,) = (each for verdict in check_run(history, ["P3"]).verdicts for each in verdict.findings)
+    assert ("a retried purge" in finding) == is_suspected
+
+
 def test_duplicate_ack_with_the_sequence_zero_is_not_reported_as_a_loss() -> None:
     """nats-server 2.10 sends such an ack while the original is being replicated."""
     records: list[Record] = [Invoked(number, f"p{number}", number, "S", "v", "id") for number in (1, 2)]
@@ -232,7 +248,7 @@ def test_script_reports_a_loss_only_if_messages_are_gone(
 ) -> None:
     """The script runs in an empty folder, where refjs cannot be imported."""
     faults = tuple(f.LostDisk(8_000, 500, f"n{number + 1}") for number in range(lost_disks))
-    plan = Plan(9_000, 25_000, faults, a.default_workload(count=10))
+    plan = Plan(9_000, 25_000, faults, (*a.default_workload(count=10), a.Purge(5_000, keep=3)))
     report = Report(
         LOST,
         None,
