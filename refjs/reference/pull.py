@@ -171,6 +171,8 @@ class PullQueue:
             woken, size = True, consumer.measure_delivery(seq)
             if 0 < request.max_bytes < request.received_bytes + size:  # CON-PUL-009
                 self._end_request_over_max_bytes(request)
+                if not self.requests and seq in consumer.ack_pending:  # CON-DLV-010
+                    consumer.redelivery_queue.append(consumer.redelivery_queue.pop(0))
                 continue
             request.contents.append(self._pin_client_and_add_header(request, consumer.read_content(seq), now))
             request.messages.append(consumer.deliver(seq, now))

@@ -421,9 +421,9 @@ class Stream:
 
     def remove(self, selected: list[Message]) -> int:
         """Remove the selected messages, and return their number. Every removal goes through this method."""
-        seqs = {message.seq for message in selected}
+        seqs, count = {message.seq for message in selected}, len(self.messages)
         self.messages = [message for message in self.messages if message.seq not in seqs]
-        return len(seqs)
+        return count - len(self.messages)
 
 
 def _equals_number(text: str, number: int) -> bool:

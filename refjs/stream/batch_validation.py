@@ -38,24 +38,9 @@ def check_batch(stream: Stream, messages: list[Publish], *, admits_rollups: bool
 
 
 def check_schedule_conflicts(stream: Stream, messages: list[Publish]) -> ApiError | None:
-    """Return the batch's first error if a schedule would replace an earlier message of the batch (STR-BAT-012).
+    """Return the batch's first error if a schedule or a cancellation conflicts with an earlier message of the batch.
 
-    The leader asks this before it proposes the batch. Replicas cannot, because older logs contain such batches.
-    """
-    if not stream.config.allow_msg_schedules:
-        return None
-    written: set[Subject] = set()
-    for index, message in enumerate(messages):
-        if message.subject in written and schedules.needs_rollup_header(message.body[: message.header_size]):
-            rollup = schedules.with_rollup_header(message, Conditions([]))
-            return check_batch(stream, [*messages[:index], rollup])
-        written.add(message.subject)
-    return None
-
-
-def check_schedule_cancels(stream: Stream, messages: list[Publish]) -> ApiError | None:
-    """Return the batch's first error if it cancels a subject on which it has put an ordinary message (STR-SCH-008).
-
+    A cancellation must not remove an ordinary message (STR-SCH-008), and a schedule must not replace any (STR-BAT-012).
     The leader asks this before it proposes the batch. Replicas cannot, because older logs contain such batches.
     """
     is_schedule: dict[Subject, bool] = {}
@@ -66,6 +51,8 @@ def check_schedule_cancels(stream: Stream, messages: list[Publish]) -> ApiError 
             if own is None or own.code in _AFTER_SCHEDULES:
                 own = table.MESSAGE_SCHEDULES_SCHEDULER_INVALID
             return check_batch(stream, messages[:index]) or own
+        if message.subject in is_schedule and schedules.needs_rollup_header(block):
+            return check_batch(stream, [*messages[:index], schedules.with_rollup_header(message, Conditions([]))])
         is_schedule[message.subject] = schedules.has_schedule_pattern(block)
     return None
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import product
+
 import pytest
 from msgspec.structs import replace
 
@@ -339,3 +341,45 @@ def test_a_next_ack_counts_although_its_pull_request_is_refused(batch: int, body
     builder.publish("%.a")
     comparison = Comparison(builder.trace())
     assert (comparison.decide().failure, comparison.stopped_by) == ("", "")
+
+
+@pytest.mark.req("STR-BAT-006", "STR-BAT-012", "STR-SCH-008")
+def test_any_batch_of_schedules_and_cancellations_gets_the_error_of_its_first_invalid_message() -> None:
+    """Every order of four messages is tried, in which each one writes, schedules or cancels the same subject."""
+    kinds: list[tuple[str, dict[str, str]]] = [
+        ("%.a", {}),
+        ("%.a", {"Nats-Schedule": "0 0 0 29 2 *", "Nats-Schedule-Target": "%.t"}),
+        ("%.b", {"Nats-Schedule-Next": "purge", "Nats-Scheduler": "%.a"}),
+    ]
+    for batch in product(kinds, repeat=4):
+        builder = TraceBuilder()
+        builder.create(allow_atomic=True, allow_msg_schedules=True)
+        for seq, (subject, headers) in enumerate(batch, 1):
+            commit = {"Nats-Batch-Commit": "1"} if seq == len(batch) else {}
+            builder.publish(subject, headers={"Nats-Batch-Id": "b", "Nats-Batch-Sequence": str(seq)} | headers | commit)
+        assert_agreement(builder)
+
+
+@pytest.mark.req("STR-SDM-003")
+def test_expired_message_that_a_marker_evicts_leaves_no_marker() -> None:
+    """Two messages expire in one check, and the marker of the first one exceeds ``max_bytes``."""
+    builder = TraceBuilder()
+    builder.create(storage="memory", max_bytes=60, max_age=SECOND, subject_delete_marker_ttl=SECOND)
+    for token in "abc":
+        builder.publish(f"%.{token}", "x")
+    assert_agreement(builder)
+
+
+@pytest.mark.req("CON-DLV-010")
+def test_redelivery_that_exceeds_the_only_request_moves_to_the_back() -> None:
+    """The next request receives the second message first."""
+    builder = TraceBuilder()
+    builder.create()
+    put_consumer(builder, "C", ack_wait=SECOND)
+    for _ in range(2):
+        builder.publish("%.a")
+    builder.ask("CONSUMER.MSG.NEXT.%S.C", {"batch": 2})
+    builder.wait(1_500)
+    builder.ask("CONSUMER.MSG.NEXT.%S.C", {"max_bytes": 10})
+    builder.ask("CONSUMER.MSG.NEXT.%S.C", {"batch": 1})
+    assert_agreement(builder)

@@ -12,7 +12,6 @@ from refjs.replica.outcomes import GroupOutcome
 from refjs.stream.batch_validation import (
     check_counters,
     check_headers_against_config,
-    check_schedule_cancels,
     check_schedule_conflicts,
     fast_batch_rejection,
 )
@@ -27,8 +26,7 @@ def make_batch_entry(
     """Return the log entry for an atomic batch that is committed at ``timestamp``, or an error that refuses it."""
     stamped = [Publish(each.subject, each.header_size, each.body, timestamp) for each in messages]
     entry = PublishBatch(stamped, admits_rollups=has_format_7 and stream.config.discard_new_per_subject)
-    error = check_schedule_cancels(stream, stamped) or check_schedule_conflicts(stream, stamped)
-    return error or check_counters(stream, stamped) or entry
+    return check_schedule_conflicts(stream, stamped) or check_counters(stream, stamped) or entry
 
 
 def propose_fast_message(
