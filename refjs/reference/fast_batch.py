@@ -155,14 +155,12 @@ class FastBatches:
         """Publish a message. If it is not stored, the order of an atomic batch's checks decides on the reason."""
         # Unlike an atomic batch, a fast batch may have Nats-Expected-Last-Msg-Id, and may replace a subject's message.
         error = atomic_batch.check_member(stream, [], message.without_headers("Nats-Expected-Last-Msg-Id"))
-        if message.header("Nats-Expected-Last-Msg-Id") and error and error.err_code not in (10060, 10165, 10166):
-            error = None  # With that header, only a wrong stream name or TTL comes before a single publish's errors.
         if error and error.err_code == 10201:  # noqa: PLR2004 (a duplicate is not an error in a fast batch)
             return PubAck(stream.find_duplicate(message.header("Nats-Msg-Id"), message.timestamp), duplicate=True)
         if error and error.err_code != 10077:  # noqa: PLR2004 (the stream is full)
             return error
         outcome = self._publish(message)
-        return error if isinstance(outcome, ApiError) and error and error.err_code == outcome.err_code else outcome
+        return error if isinstance(outcome, ApiError) and error else outcome
 
     def _finish_batch(self, batch: FastBatch) -> PubAck:
         del self.open[batch.first.batch]

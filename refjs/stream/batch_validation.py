@@ -74,8 +74,8 @@ def fast_batch_rejection(stream: Stream, message: Publish, outcome: Refused | Du
 
     If there are several reasons, the order of an atomic batch's checks decides (STR-FST-007).
     """
-    first = check_batch(stream, [message])
-    if first is None or first.code == table.ATOMIC_PUBLISH_UNSUPPORTED_HEADER_BATCH.code:
+    first = _BatchChecker(stream, admits_rollups=True, admits_last_msg_id=True).check(message)
+    if first is None:
         return outcome
     if first.code != table.ATOMIC_PUBLISH_CONTAINS_DUPLICATE_MESSAGE.code:
         return Refused(first)
@@ -110,9 +110,10 @@ def _check_expected_stream_ttl(stream: Stream, conditions: Conditions) -> ApiErr
 class _BatchChecker:
     """Checks a batch message by message, and tracks the effect that the earlier messages would have on the stream."""
 
-    def __init__(self, stream: Stream, *, admits_rollups: bool) -> None:
+    def __init__(self, stream: Stream, *, admits_rollups: bool, admits_last_msg_id: bool = False) -> None:
         self._stream = stream
         self._admits_rollups = admits_rollups
+        self._admits_last_msg_id = admits_last_msg_id
         self._count = 0
         self._bytes = 0
         self._written: dict[Subject, int] = {}
@@ -133,7 +134,7 @@ class _BatchChecker:
         publish.
         """
         stream = self._stream
-        if conditions is not None and conditions.expected_last_msg_id:
+        if conditions is not None and conditions.expected_last_msg_id and not self._admits_last_msg_id:
             return table.ATOMIC_PUBLISH_UNSUPPORTED_HEADER_BATCH.filled(_LAST_MSG_ID)
         error = self._check_sealed_and_header_size(message) or _error_of_refusal(
             stream.check_increment(message, conditions)

@@ -27,6 +27,7 @@ from refjs.conform.traces.replay import find
 from refjs.conform.traces.trace import MARK, Request, Restart, Step, Trace, encode
 from refjs.reference import MILLISECOND, SECOND, Server
 from refjs.reference.inactivity import find_deadline
+from refjs.reference.push import PushQueue
 from refjs.wire import client
 from tests.search import reference
 from tests.search.judge import Judge, Verdict
@@ -102,13 +103,17 @@ class ServerComparison(Comparison):
         raise UnmodelledError("timers that leave no room for a step")
 
     def _check_races(self, due: int) -> None:
-        """Stop if a timer that nats-server fires up to a second late could be overtaken by another one."""
+        """Stop if nats-server could fire two timers in the other order. It fires some up to a second late."""
         for js in self._reference.streams.values():
             late = [js.stream.next_deadline() or 0, js.scheduler.timer, *map(find_deadline, js.queues.values())]
             others = [each for queue in js.queues.values() for each in queue.deadlines()]
             if any(0 < each <= due + _MARGIN for each in late):
                 self._may_lag = True
                 require(sum(due <= each < due + SECOND for each in late + others) == 1, "a race between timers")
+            for queue in js.queues.values():  # A redelivery postpones a heartbeat only if its timer fires first.
+                if isinstance(queue, PushQueue) and queue.has_client() and due in queue.consumer.timers().values():
+                    heartbeat = queue.last_sent + queue.consumer.config.idle_heartbeat
+                    require(heartbeat != due, "a race between timers")
 
     def _finish(self) -> None:
         self._pass_timers(self._playback.due())

@@ -4,15 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from itertools import combinations
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from refjs.conform.generator.generate import random_trace
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.trace import read
 from refjs.reference import Stream
 from refjs.testing.peer import RealServer
+from tests.search.reference import JUDGE
 from tests.search.reference_on_server import ServerJudge
 
 pytestmark = [pytest.mark.long, pytest.mark.peer("2.15.4")]
@@ -66,3 +69,21 @@ def test_race_between_timers_is_no_difference_while_a_source_connects(judge: Ser
     """Messages expire between their redeliveries, and nats-server's expiry timer fires late."""
     found = read(Path(__file__).with_name("found") / "reference-expiry-while-source-connects.json")
     assert (judge.decide(found, 0).failure, judge.known) == ("", {})
+
+
+@pytest.mark.req("STR-FST-007")
+def test_fast_batch_message_with_two_faults_and_the_right_last_id_gets_the_batch_error(judge: ServerJudge) -> None:
+    """The core, the reference and nats-server agree on every pair, and no known bug is needed to explain one."""
+    faults = {"Nats-Expected-Stream": "N", "Nats-Incr": "1", "Nats-TTL": "5s", "Nats-Msg-Id": "1", "Nats-Rollup": "sub"}
+    faults |= {"Nats-Expected-Last-Sequence": "9", "Nats-Schedule": "@hourly", "Nats-Stream-Source": "x"}
+    traces = []
+    for pair in combinations(faults.items(), 2):
+        builder = TraceBuilder()
+        builder.create(allow_batched=True, storage="memory")
+        builder.publish("%.a", headers={"Nats-Msg-Id": "1"})
+        builder.publish("%.a", headers={"Nats-Expected-Last-Msg-Id": "1", **dict(pair)})
+        builder.steps[-1] = replace(builder.steps[-1], lane="fast.b.1.fail.1.0.$FI")
+        traces.append(builder.trace())
+    verdicts = [each.decide(trace, 0) for trace in traces for each in (JUDGE, judge)]
+    assert {(each.failure, len(each.judged.steps)) for each in verdicts} == {("", 3)}
+    assert not judge.known
