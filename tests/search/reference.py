@@ -263,7 +263,9 @@ class Comparison:
             # Only the last copy of a message has a reply, so the earlier copies may have been accepted.
             self._await_replies(messages[0].inbox, 1)
             is_refused = len(messages) == 1 and _is_refusal(self._playback.received(messages[0].inbox))
-            if not is_refused and not _is_read(messages[0]):
+            # A refused message still advances or ends its batch.
+            is_batched = messages[0].inbox.endswith("$FI") or "Nats-Batch-Id" in messages[0].headers
+            if (is_batched or not is_refused) and not _is_read(messages[0]):
                 raise
             answers = [None]
         if answers[-1] is not None:

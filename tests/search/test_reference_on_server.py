@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from itertools import combinations
+from itertools import combinations, product
 from pathlib import Path
 
 import pytest
@@ -77,11 +77,11 @@ def test_fast_batch_message_with_two_faults_and_the_right_last_id_gets_the_batch
     faults = {"Nats-Expected-Stream": "N", "Nats-Incr": "1", "Nats-TTL": "5s", "Nats-Msg-Id": "1", "Nats-Rollup": "sub"}
     faults |= {"Nats-Expected-Last-Sequence": "9", "Nats-Schedule": "@hourly", "Nats-Stream-Source": "x"}
     traces = []
-    for pair in combinations(faults.items(), 2):
+    for pair, is_counter in product(combinations(faults.items(), 2), (False, True)):
         builder = TraceBuilder()
-        builder.create(allow_batched=True, storage="memory")
-        builder.publish("%.a", headers={"Nats-Msg-Id": "1"})
-        builder.publish("%.a", headers={"Nats-Expected-Last-Msg-Id": "1", **dict(pair)})
+        builder.create(allow_batched=True, allow_msg_counter=is_counter, storage="memory")
+        builder.publish("%.a", "", headers={"Nats-Msg-Id": "1"} | ({"Nats-Incr": "1"} if is_counter else {}))
+        builder.publish("%.a", "", headers={"Nats-Expected-Last-Msg-Id": "1", **dict(pair)})
         builder.steps[-1] = replace(builder.steps[-1], lane="fast.b.1.fail.1.0.$FI")
         traces.append(builder.trace())
     verdicts = [each.decide(trace, 0) for trace in traces for each in (JUDGE, judge)]
