@@ -847,6 +847,7 @@
   module: refjs.jetstream.api.request
   function: ApiRequest.answer
   insert: self._send(text, block)
+  scenario: vectors
   killed_by: [M5, M7]
 
 - name: an expired ack wait restarts
