@@ -39,7 +39,7 @@ from refjs.types.units import MICROSECOND
 from refjs.wire.client import MsgReceived
 from tests.search.judge import Judge, Verdict
 from tests.search.reference_account import CONSUMER_ENVELOPE, Account, Publish, Reply, read_ack_subject
-from tests.search.reference_expiry import PacedServer
+from tests.search.reference_expiry import CHECK_INTERVAL, PacedServer
 from tests.search.reference_fields import WITHOUT_EFFECT, UnmodelledError, field_types, require
 from tests.search.reference_playback import Playback
 from tests.search.reference_replies import (
@@ -147,13 +147,15 @@ class Comparison:
     def _check_expiry_race(self, due: int) -> None:
         """Stop if a stream and its copy both expire a message at ``due``, and the origin then stores a marker.
 
-        The copy stores a marker of its own only if its timer fires before the origin's marker arrives.
+        The copy stores a marker of its own only if its timer fires before the origin's marker arrives. In that
+        order, the copy is also briefly empty, so its next check is not delayed.
         """
         for copier in self._reference.copiers.values():
             if copier.origin and copier.origin.stream.config.subject_delete_marker_ttl:
                 deadlines = copier.origin.stream.next_deadline(), copier.destination.stream.next_deadline()
-                has_markers = copier.destination.stream.config.subject_delete_marker_ttl
-                require(not has_markers or deadlines != (due, due), "a race between two delete markers")
+                config = copier.destination.stream.config
+                shows_order = config.subject_delete_marker_ttl or 0 < config.max_age < CHECK_INTERVAL
+                require(not shows_order or deadlines != (due, due), "a race with a delete marker")
 
     def _finish(self) -> None:
         self._pass_timers(self._playback.due())

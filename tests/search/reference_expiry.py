@@ -7,7 +7,7 @@ from typing import Final
 from refjs.reference import MILLISECOND, ApiError, JetStream, PubAck, Server, Stream, StreamConfig
 from refjs.reference.message import Message
 
-_INTERVAL: Final = 250 * MILLISECOND
+CHECK_INTERVAL: Final = 250 * MILLISECOND
 
 
 class PacedStream(Stream):
@@ -24,7 +24,7 @@ class PacedStream(Stream):
     def next_deadline(self) -> int | None:
         """Schedule the next check and return its time. Removing a message does not postpone a scheduled check."""
         if (expiry := super().next_deadline()) is not None:
-            earliest = max(expiry, self._last_check + _INTERVAL)
+            earliest = max(expiry, self._last_check + CHECK_INTERVAL)
             self._next_check = min(self._next_check or earliest, earliest)
         elif self._next_check is None:
             self._last_check = 0

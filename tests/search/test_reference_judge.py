@@ -217,7 +217,7 @@ def test_durable_consumer_of_a_copy_in_memory_outlasts_a_restart(copies: dict[st
     assert_agreement(builder)
 
 
-@pytest.mark.parametrize(("ttl", "stopped_by"), [(SECOND, "a race between two delete markers"), (0, "")])
+@pytest.mark.parametrize(("ttl", "stopped_by"), [(SECOND, "a race with a delete marker"), (0, "")])
 def test_judge_stops_only_if_a_copy_and_its_origin_both_store_a_marker(ttl: int, stopped_by: str) -> None:
     """Both streams expire the message at the same time, and either timer may fire first."""
     builder = TraceBuilder()
