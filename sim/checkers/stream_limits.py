@@ -145,7 +145,8 @@ def check_replica_seqs_and_counts(evidence: Evidence) -> Verdict:
         before[sized.server, sized.stream] = sized
         if lives.last_start_before(sized.server, sized.at) > earlier.at:
             earlier = sized  # A restarted server may report lower sequences until it has replayed its log.
-        if sized.first_seq < earlier.first_seq or sized.last_seq < earlier.last_seq:
+        has_decreased = sized.first_seq < earlier.first_seq or sized.last_seq < earlier.last_seq
+        if has_decreased and not _is_of_deleted_stream(evidence, earlier):
             expected = f"no decrease from the sequence range {earlier.first_seq} to {earlier.last_seq}"
             findings.append(
                 _replica_state_violation(sized, expected, f"the range {sized.first_seq} to {sized.last_seq}")
@@ -176,6 +177,13 @@ def _check_byte_counts_agree(counts: list[Sized]) -> list[Finding]:
             expected = f"{format_count(other.size, 'byte')}, which {messages} occupy on {other.server}"
             findings.append(_replica_state_violation(sized, expected, format_count(sized.size, "byte")))
     return findings
+
+
+def _is_of_deleted_stream(evidence: Evidence, sized: Sized) -> bool:
+    """Return whether a server has missed a stream's deletion, because it has more sequences than the new stream."""
+    deletions = [each for each in evidence.asked(Action.DELETE_STREAM) if each.record.target == sized.stream]
+    sent = sum(each.attempts for each in evidence.publishes.get(sized.stream, []) if each.invoked <= sized.at)
+    return bool(deletions) and sized.last_seq > sent
 
 
 def _replica_state_violation(sized: Sized, expected: str, held: str) -> Finding:

@@ -10,13 +10,13 @@ from typing import Final, final
 
 import msgspec
 
-from refjs.errors import table
 from refjs.types.units import SECOND, Nanos
 from refjs.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS, RETRY_NS, Application
 from sim.clients.info_responses import Placement, Sequences
 from sim.clients.session import Answer, NoAnswer, Session, no_responders
 from sim.histories.records import FloorSeen, Outcome
+from sim.histories.refusals import INDEFINITE_ERRORS
 from sim.histories.requests import history_record_for_request
 from sim.histories.response import read_response
 
@@ -184,7 +184,7 @@ class _Order:
                 self._request.done()
                 return
             error = response.error.description
-            self._in_doubt |= error == table.NOT_ENABLED_FOR_ACCOUNT.text  # the leader may still have applied it
+            self._in_doubt |= response.error.err_code in INDEFINITE_ERRORS  # the leader may still have applied it
             if response.error.code != _UNAVAILABLE:
                 self._record_outcome(Outcome.UNKNOWN if self._in_doubt else Outcome.FAIL, error)
                 return

@@ -15,7 +15,7 @@ from sim.histories.response import read_response
 _OF_READS: Final = (b"_info_response", b"_names_response", b"_list_response", b"_get_response")
 _TYPE_MAX: Final = 80
 """The number of bytes at the start of a response that hold its type, and show whether it is an error."""
-_INDEFINITE: Final = (table.CLUSTER_NOT_AVAIL.code, table.NOT_ENABLED_FOR_ACCOUNT.code)
+INDEFINITE_ERRORS: Final = (table.CLUSTER_NOT_AVAIL.code, table.NOT_ENABLED_FOR_ACCOUNT.code)
 """The errors that describe only the server that sends them, so that another server may still serve the request."""
 
 
@@ -32,7 +32,7 @@ class Refusals:
     ) -> tuple[str, str, str] | None:
         """Note a client's first response. Return the client, the request and the error if the error was wrong."""
         error = read_response(response).error if b'"error":' in response[: _TYPE_MAX + 20] else None
-        if error is None or error.err_code in _INDEFINITE or not request.startswith(b"$JS.API."):
+        if error is None or error.err_code in INDEFINITE_ERRORS or not request.startswith(b"$JS.API."):
             self._served.discard(inbox)
             return None
         self._refused[inbox] = client, request.decode(errors="replace"), error.description

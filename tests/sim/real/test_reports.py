@@ -33,6 +33,7 @@ from sim.histories.records import (
     Quieted,
     Record,
     Requested,
+    Sized,
 )
 from sim.plans import actions as a
 from sim.plans.plan import Plan, plan_of
@@ -146,6 +147,19 @@ def test_loss_is_blamed_on_a_purge_only_if_it_was_retried_and_no_older_message_r
     history = History(records=[*records, Observed(9, "n1", "S", 2, "x", ((kept, f"v{kept}"),)), Ended(9, 0, 0)])
     (finding,) = (each for verdict in check_run(history, ["P3"]).verdicts for each in verdict.findings)
     assert ("a retried purge" in finding) == is_suspected
+
+
+@pytest.mark.parametrize(
+    ("deleted", "last_seq", "kind"), [("S", 9, Kind.OK), ("S", 2, Kind.SAFETY), ("T", 9, Kind.SAFETY)]
+)
+def test_replica_sequence_may_decrease_only_from_that_of_a_deleted_stream(
+    deleted: str, last_seq: int, kind: Kind
+) -> None:
+    """A partitioned server reports the old stream until it learns of the new one, which has two messages."""
+    records: list[Record] = [Requested(1, "a", 9, Action.DELETE_STREAM, deleted), Completed(2, "a", 9, Outcome.OK)]
+    records += [Invoked(3, "p1", number, "S", f"v{number}") for number in (1, 2)]
+    records += [Sized(4, "n1", "S", 1, last_seq, last_seq, 99), Sized(5, "n1", "S", 1, 1, 1, 9), Ended(6, 0, 0)]
+    assert check_run(History(records=records), ["P9"]).kind is kind
 
 
 def test_duplicate_ack_with_the_sequence_zero_is_not_reported_as_a_loss() -> None:
