@@ -98,8 +98,12 @@ def remove_api_level(message: Message) -> Message:
 
 def check_commit(stream: Stream, batch: list[Message]) -> ApiError | None:
     """Return the error of the first message that the stream cannot store, or None (STR-BAT-006)."""
-    errors = (check_member(stream, batch[:position], message) for position, message in enumerate(batch))
-    return next((error for error in errors if error), None)
+    for position, message in enumerate(batch):
+        if message.header("Nats-Expected-Last-Msg-Id"):  # STR-BAT-009
+            return ApiError(10177, "atomic publish unsupported header used: Nats-Expected-Last-Msg-Id")
+        if error := check_member(stream, batch[:position], message):
+            return error
+    return None
 
 
 def check_member(stream: Stream, earlier: list[Message], message: Message) -> ApiError | None:
@@ -108,8 +112,6 @@ def check_member(stream: Stream, earlier: list[Message], message: Message) -> Ap
     is_duplicate = stream.find_duplicate(msg_id, message.timestamp) or msg_id in (
         m.header("Nats-Msg-Id") for m in earlier
     )
-    if message.header("Nats-Expected-Last-Msg-Id"):  # STR-BAT-009
-        return ApiError(10177, "atomic publish unsupported header used: Nats-Expected-Last-Msg-Id")
     return (
         counters.check_increment(config, message)
         or first_error(

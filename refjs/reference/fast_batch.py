@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Final, Literal, NamedTuple, TypeAlias
 
-from refjs.reference import atomic_batch, counters
+from refjs.reference import atomic_batch
 from refjs.reference.atomic_batch import API_LEVEL_REQUIRED, ID_LENGTH_MAX, TIMEOUT
 from refjs.reference.errors import ApiError, first_error
 from refjs.reference.message import Message
@@ -154,8 +154,7 @@ class FastBatches:
     def _publish_with_batch_checks(self, stream: Stream, message: Message) -> PubAck | ApiError:
         """Publish a message. If it is not stored, the order of an atomic batch's checks decides on the reason."""
         # Unlike an atomic batch, a fast batch may have Nats-Expected-Last-Msg-Id, and may replace a subject's message.
-        error = counters.check_increment(stream.config, message)
-        error = error or atomic_batch.check_member(stream, [], message.without_headers("Nats-Expected-Last-Msg-Id"))
+        error = atomic_batch.check_member(stream, [], message)
         if error and error.err_code == 10201:  # noqa: PLR2004 (a duplicate is not an error in a fast batch)
             return PubAck(stream.find_duplicate(message.header("Nats-Msg-Id"), message.timestamp), duplicate=True)
         if error and error.err_code != 10077:  # noqa: PLR2004 (the stream is full)

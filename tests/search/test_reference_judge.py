@@ -249,6 +249,20 @@ def test_a_fast_batch_checks_the_ttl_before_the_expected_last_message_id() -> No
     assert_agreement(builder)
 
 
+@pytest.mark.req("STR-FST-007", "STR-BAT-014")
+@pytest.mark.parametrize(
+    "name", ["Nats-Expected-Last-Msg-Id", "Nats-Expected-Last-Sequence", "Nats-Required-Api-Level"]
+)
+def test_fast_batch_header_counts_towards_max_bytes_as_in_the_reference(name: str) -> None:
+    """Some of the limits leave room for the message only without its header."""
+    for max_bytes in range(20, 120, 10):
+        builder = TraceBuilder()
+        builder.create(allow_batched=True, discard="new", max_bytes=max_bytes)
+        builder.publish("%.a", headers={name: "2"})
+        builder.steps[-1] = replace(builder.steps[-1], lane="fast.b.10.fail.1.0.$FI")
+        assert_agreement(builder)
+
+
 @pytest.mark.req("STR-MIR-014")
 @pytest.mark.parametrize("limit", [{"max_msg_size": 4}, {"max_msgs": 1, "discard": "new"}])
 @pytest.mark.parametrize("later", [[], ["too long"], ["x"]])
