@@ -47,7 +47,7 @@ _H: Final = 72
 _SPACE: Final = 32
 _CRLF: Final = b"\r\n"
 _BLANKS: Final = b" \t"
-# The value of the cached control line when nothing is cached. No valid operation starts with LF.
+# The value of the cached control line when nothing is cached. A client can send it too, so test for it first.
 _NO_LINE: Final = b"\n"
 _UNBOUNDED: Final = 1 << 62
 # A message size with more than nine digits is invalid, even if it has leading zeros [observed 2.15.1].
@@ -171,7 +171,7 @@ class Parser:
         length = len(data)
         while 0 <= position < length:
             start = position + len(self._line)
-            if data[position:start] != self._line:
+            if self._line is _NO_LINE or data[position:start] != self._line:
                 if not self._parse_pub_like_previous(data, position) and not self._parse_pub_line(data, position):
                     position = self._parse_control_line(data, position)
                     continue

@@ -75,6 +75,15 @@ def test_any_split_gives_the_same_operations(conversation: bytes, data: st.DataO
     assert parse([conversation[at : at + 1] for at in range(len(conversation))]) == whole
 
 
+@pytest.mark.req("PRO-OPS-011")
+@pytest.mark.parametrize("body", [b"\r\n", b"x\r\n", b"hi\r\n"])
+def test_any_two_fragments_before_a_body_parse_as_they_do_byte_by_byte(body: bytes) -> None:
+    """Single bytes never take the fast path, so they show whether it accepts a body that has no control line."""
+    for first, second in product([b"", *FRAGMENTS], FRAGMENTS):
+        conversation = first + second + body
+        assert parse([conversation]) == parse([bytes([each]) for each in conversation]), conversation
+
+
 @pytest.mark.req("PRO-OPS-002")
 @pytest.mark.parametrize("line", [b"PUB ab 2\r\n", b"PUB ab cd 2\r\n", b"HPUB ab 0 2\r\n", b"HPUB ab cd 0 2\r\n"])
 def test_line_similar_to_the_previous_one_is_parsed_independently(line: bytes) -> None:
