@@ -49,7 +49,7 @@ class JetStream:
         # The further chapters of the guide explain the remaining attributes.
         self.pubsub = PubSub()
         self.atomic_batches = AtomicBatches()
-        self.fast_batches = FastBatches(self._publish_one)
+        self.fast_batches = FastBatches(self._publish_fast_member)
         self.scheduler = schedules.Scheduler()
         self.readers: list[Consumer] = []
         """The consumers through which mirrors and sources copy this stream."""
@@ -235,12 +235,12 @@ class JetStream:
         if queue is None:
             return CONSUMER_NOT_FOUND
         before = queue.consumer.undelivered()
-        if (until or None) != queue.consumer.config.pause_until:
+        if has_changed := (until or None) != queue.consumer.config.pause_until:
             queue.consumer.config, queue.idle_since = (
                 replace(queue.consumer.config, pause_until=until or None),
                 self.now,
             )
-        queue.pause(until if until > self.now else 0, self.now)  # CON-PAU-004
+        queue.pause(until if until > self.now else 0, self.now, woken=has_changed)  # CON-PAU-004
         self._apply_ack_none_retention(queue.consumer, before)
         self.on_change()
         return None
@@ -381,6 +381,14 @@ class JetStream:
         replies = self.fast_batches.receive(self.stream, self._build_message(subject, payload, headers), step)
         self.propagate()
         return replies
+
+    def _publish_fast_member(self, message: Message) -> PubAck | ApiError:
+        """Publish a message. Without interest, added headers do not count towards ``max_msg_size`` (STR-FST-007)."""
+        outcome = self._publish_one(message)
+        has_grown_too_large = isinstance(outcome, ApiError) and outcome.err_code == 10054  # noqa: PLR2004
+        if has_grown_too_large and not self.has_interest(message.subject):
+            return self.stream.store(message, has_interest=False)
+        return outcome
 
     def _fire_schedules(self) -> None:
         for schedule in self.scheduler.take_due(self.now):

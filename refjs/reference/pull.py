@@ -225,14 +225,15 @@ class PullQueue:
 
     # -- pausing and priority groups ----------------------------------------------------------------------------
 
-    def pause(self, until: int, now: int) -> None:
+    def pause(self, until: int, now: int, *, woken: bool = False) -> None:
         """Pause delivery until the time ``until``, or resume delivery if ``until`` is 0.
 
         The consumer's timers keep running while the consumer is paused (CON-PAU-002). A new pause ends the ``no_wait``
-        requests that ``max_ack_pending`` blocks (CON-PUL-020).
+        requests that ``max_ack_pending`` blocks (CON-PUL-020). ``woken`` means that ``pause_until`` has changed, which
+        makes the server look for messages even if both values are in the past.
         """
         changed, self.paused_until = until != self.paused_until, until
-        self.serve(now, woken=changed)
+        self.serve(now, woken=woken or changed)
 
     def unpin(self, now: int) -> None:
         """Unpin the pinned client, so that the next pull request without a pin ID is pinned (CON-PRI-004)."""

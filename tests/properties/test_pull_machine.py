@@ -110,7 +110,7 @@ class PullsAreTheirModel(RuleBasedStateMachine):
         """Pause or resume the consumer."""
         until = self.server.now + seconds * SECOND if seconds else 0
         self.api("CONSUMER.PAUSE.S.c", {"pause_until": format_time(until)} if until else {})
-        self.queue.pause(until, self.server.now)
+        self.model.pause_consumer("c", until)
 
     @rule()
     def unpin(self) -> None:

@@ -258,8 +258,31 @@ def test_fast_batch_header_counts_towards_max_bytes_as_in_the_reference(name: st
     for max_bytes in range(20, 120, 10):
         builder = TraceBuilder()
         builder.create(allow_batched=True, discard="new", max_bytes=max_bytes)
-        builder.publish("%.a", headers={name: "2"})
-        builder.steps[-1] = replace(builder.steps[-1], lane="fast.b.10.fail.1.0.$FI")
+        builder.publish_fast("%.a", "", "b.10.fail.1.0", headers={name: "2"})
+        assert_agreement(builder)
+
+
+@pytest.mark.req("STR-FST-007", "STR-SEQ-002")
+@pytest.mark.parametrize("retention", ["limits", "interest"])
+@pytest.mark.parametrize(
+    ("config", "headers"),
+    [
+        ({"allow_msg_schedules": True}, {"Nats-Schedule": "@hourly", "Nats-Schedule-Target": "%.b"}),
+        ({"subject_delete_marker_ttl": 10**6 * SECOND}, {"Nats-TTL": "9"}),
+    ],
+)
+def test_message_that_grows_past_max_msg_size_gets_the_reply_of_the_reference(
+    retention: str, config: dict[str, Json], headers: dict[str, str]
+) -> None:
+    """The server adds to each of these messages, which is published alone and in both kinds of batch."""
+    commit = {"Nats-Batch-Id": "b", "Nats-Batch-Sequence": "1", "Nats-Batch-Commit": "1"}
+    for limit in range(20, 170, 6):
+        builder = TraceBuilder()
+        builder.create(allow_batched=True, allow_atomic=True, retention=retention, max_msg_size=limit, **config)
+        builder.publish("%.a", headers=headers)
+        builder.publish("%.a", headers=headers | commit)
+        builder.publish_fast("%.a", "", "b.1.ok.1.2", headers=headers)
+        builder.ask("STREAM.DELETE.%S")  # Otherwise, the judge would wait for the stream's timers.
         assert_agreement(builder)
 
 
@@ -396,4 +419,21 @@ def test_redelivery_that_exceeds_the_only_request_moves_to_the_back() -> None:
     builder.wait(1_500)
     builder.ask("CONSUMER.MSG.NEXT.%S.C", {"max_bytes": 10})
     builder.ask("CONSUMER.MSG.NEXT.%S.C", {"batch": 1})
+    assert_agreement(builder)
+
+
+@pytest.mark.req("CON-DLV-010", "CON-PAU-004")
+def test_clearing_a_pause_that_has_ended_rotates_redeliveries_as_in_the_reference() -> None:
+    """Any change of ``pause_until`` makes the server offer a redelivery, which the waiting request may not take."""
+    builder = TraceBuilder()
+    builder.create()
+    overflow: dict[str, Json] = {"priority_policy": "overflow", "priority_groups": ["g"]}
+    put_consumer(builder, "C", ack_wait=SECOND, pause_until="2020-01-01T00:00:00Z", **overflow)
+    builder.publish("%.a")
+    builder.publish("%.a")
+    builder.ask("CONSUMER.MSG.NEXT.%S.C", {"batch": 2, "group": "g"})
+    builder.ask("CONSUMER.MSG.NEXT.%S.C", {"batch": 1, "group": "g", "min_pending": 2})
+    builder.wait(1200)
+    builder.ask("CONSUMER.PAUSE.%S.C", {})
+    builder.publish("%.a")
     assert_agreement(builder)
