@@ -352,7 +352,8 @@ class Stream:
         """Remove the expired messages, whatever the discard policy, and return their number (STR-LIM-010)."""
         self._expire_old_msg_ids(now)
         expired = [message for message in self.messages if (time := self.expires_at(message)) and time <= now]
-        for message in sorted(expired, key=lambda message: self.expires_at(message) or 0):
+        # The messages that exceed ``max_age`` come first, which decides the order of delete markers (STR-SDM-006).
+        for message in sorted(expired, key=lambda message: not 0 < self.config.max_age <= now - message.timestamp):
             if self.remove([message]) and (marker := markers.build_marker(self.config, message, self.messages)):
                 self._store_delete_marker(replace(marker, seq=self.last_seq + 1, timestamp=now), message)
         return len(expired)

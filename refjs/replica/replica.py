@@ -379,7 +379,7 @@ class Replica:
             self.stream.store.clear()
             self.positions = Positions()
         self.revision = entry.revision
-        return self._apply_stream_config(Configure(entry.config, entry.timestamp))
+        return self._apply_stream_config(Configure(entry.config, entry.timestamp, is_format_9=entry.is_format_9))
 
     def _affected_consumers(self, subject: Subject) -> list[Consumer]:
         """Return the consumers that can be affected by the removal of a message on ``subject``."""

@@ -42,12 +42,18 @@ def with_body(entry: Publish, header_size: int, body: bytes) -> Publish:
 
 @final
 class Expire:
-    """Advance the stream's time to ``timestamp``, and remove the messages that have expired (STR-LIM-010)."""
+    """Advance the stream's time to ``timestamp``, and remove the messages that have expired (STR-LIM-010).
 
-    __slots__ = ("timestamp",)
+    With ``is_format_9``, delete markers follow STR-SDM-003 and STR-SDM-006. It needs ``Capability.STORE_FORMAT_9``.
+    Without it, TTLs apply before ``max_age``, and an empty ``Nats-Marker-Reason`` identifies a marker. Older logs must
+    replay in that way, because a different number of markers would change all later sequences.
+    """
 
-    def __init__(self, timestamp: Nanos) -> None:
+    __slots__ = ("is_format_9", "timestamp")
+
+    def __init__(self, timestamp: Nanos, *, is_format_9: bool = False) -> None:
         self.timestamp = timestamp
+        self.is_format_9 = is_format_9
 
 
 @final
@@ -167,14 +173,15 @@ class TrimPerSubject:
 class Configure:
     """Apply a new stream configuration, and remove the messages that exceed its limits (STR-UPD-007).
 
-    ``config`` is in the canonical encoding of ``types.plain``.
+    ``config`` is in the canonical encoding of ``types.plain``. ``Expire`` explains ``is_format_9``.
     """
 
-    __slots__ = ("config", "timestamp")
+    __slots__ = ("config", "is_format_9", "timestamp")
 
-    def __init__(self, config: bytes, timestamp: Nanos) -> None:
+    def __init__(self, config: bytes, timestamp: Nanos, *, is_format_9: bool = False) -> None:
         self.config = config
         self.timestamp = timestamp
+        self.is_format_9 = is_format_9
 
 
 Removal: TypeAlias = Purge | PurgeRange | DeleteMessage | MessageLost | TrimRange | TrimPerSubject
@@ -193,6 +200,8 @@ _PURGE_RANGE: Final = 10
 _TRIM_RANGE: Final = 11
 _TRIM_PER_SUBJECT: Final = 12
 _ERASE_WITH_ID: Final = 13
+_EXPIRE_9: Final = 14
+_CONFIGURE_9: Final = 15
 
 
 def write_stream_entry(writer: Writer, entry: StreamEntry) -> None:
@@ -205,12 +214,12 @@ def write_stream_entry(writer: Writer, entry: StreamEntry) -> None:
             writer.blob(entry.body)
             writer.i64(entry.timestamp)
         case Expire():
-            writer.u64(_EXPIRE)
+            writer.u64(_EXPIRE_9 if entry.is_format_9 else _EXPIRE)
             writer.i64(entry.timestamp)
         case Purge() | PurgeRange() | DeleteMessage() | MessageLost() | TrimRange() | TrimPerSubject():
             _write_removal(writer, entry)
         case Configure():
-            writer.u64(_CONFIGURE)
+            writer.u64(_CONFIGURE_9 if entry.is_format_9 else _CONFIGURE)
             writer.blob(entry.config)
             writer.i64(entry.timestamp)
         case Fire():
@@ -301,10 +310,10 @@ def read_stream_entry(reader: Reader) -> StreamEntry:
     kind = reader.u64()
     if kind == _PUBLISH:
         return Publish(reader.blob(), reader.u64(), reader.blob(), reader.i64())
-    if kind == _EXPIRE:
-        return Expire(reader.i64())
-    if kind == _CONFIGURE:
-        return Configure(reader.blob(), reader.i64())
+    if kind in {_EXPIRE, _EXPIRE_9}:
+        return Expire(reader.i64(), is_format_9=kind == _EXPIRE_9)
+    if kind in {_CONFIGURE, _CONFIGURE_9}:
+        return Configure(reader.blob(), reader.i64(), is_format_9=kind == _CONFIGURE_9)
     if kind == _FIRE:
         return Fire(reader.u64(), reader.blob(), reader.i64())
     if kind == _FIRE_AT:

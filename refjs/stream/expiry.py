@@ -6,6 +6,7 @@ Messages reach ``max_age`` in sequence order, so a single cursor is enough to fi
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from heapq import heappop, heappush
 from typing import Final, final
 
@@ -91,8 +92,27 @@ class Expiry:
         self._own = [(reader.i64(), reader.u64()) for _ in range(reader.count())]
         self._forever = dict.fromkeys(reader.u64s())
 
+    def iterate_by_ttl_then_age(self, now: Nanos, max_age: Nanos) -> Iterator[StoredMessage]:
+        """Yield each result of ``next_too_old``."""
+        while (message := self.next_too_old(now, max_age)) is not None:
+            yield message
+
+    def iterate_by_age_then_ttl(self, now: Nanos, max_age: Nanos) -> Iterator[StoredMessage]:
+        """Yield the messages that exceed ``max_age`` and then those past their TTL, each by sequence (STR-SDM-006).
+
+        The caller must remove each message from the store before it takes the next one, and must take them all.
+        """
+        while (message := self._next_past_max_age(now, max_age)) is not None:
+            yield message
+        due: list[Seq] = []
+        while self._own and self._own[0][0] <= now:
+            due.append(heappop(self._own)[1])
+        for seq in sorted(due):
+            if (message := self._store.get(seq)) is not None:
+                yield message
+
     def next_too_old(self, now: Nanos, max_age: Nanos) -> StoredMessage | None:
-        """Return a message that has expired at ``now``, or None.
+        """Return a message that has expired at ``now``, or None. The earliest TTL comes first, and ``max_age`` last.
 
         The caller must remove the expired message from the store before it asks for the next expired message.
         """
@@ -101,6 +121,9 @@ class Expiry:
             message = self._store.get(seq)
             if message is not None:
                 return message
+        return self._next_past_max_age(now, max_age)
+
+    def _next_past_max_age(self, now: Nanos, max_age: Nanos) -> StoredMessage | None:
         first = self._oldest_expirable_message() if max_age else None
         return first if first is not None and now - first.ts >= max_age else None
 

@@ -247,7 +247,7 @@ class Stream:
             case Publish():
                 return self.publish(entry, wanted=True)
             case Expire():
-                return self._expire_messages(entry.timestamp)
+                return self._expire_messages(entry)
             case Purge():
                 return self._purge(entry)
             case PurgeRange():
@@ -447,26 +447,28 @@ class Stream:
             assert first is not None
             self._remove_message(first)
 
-    def _expire_messages(self, timestamp: Nanos) -> Removed:
+    def _expire_messages(self, entry: Expire | Configure) -> Removed:
+        timestamp, expiry, count = entry.timestamp, self.expiry, 0
         self.timestamp = max(self.timestamp, timestamp)
         self.window.forget(timestamp)
-        count, message = 0, self.expiry.next_too_old(timestamp, self.config.max_age)
+        iterate = expiry.iterate_by_age_then_ttl if entry.is_format_9 else expiry.iterate_by_ttl_then_age
         markers: list[Stored] = []
-        while message is not None:
+        for message in iterate(timestamp, self.config.max_age):
             self._remove_message(message)
             count += 1
             if self.config.subject_delete_marker_ttl:
-                self._mark(message, timestamp, markers)
-            message = self.expiry.next_too_old(timestamp, self.config.max_age)
+                self._mark(message, entry, markers)
         return Removed(count, markers)
 
-    def _mark(self, gone: StoredMessage, timestamp: Nanos, markers: list[Stored]) -> None:
+    def _mark(self, gone: StoredMessage, entry: Expire | Configure, markers: list[Stored]) -> None:
         """Store a delete marker if the expired message was the last message on its subject (STR-SDM-001)."""
-        if gone.subject in self.store.subjects or gone.find_loss() is not None or _is_delete_marker(gone.headers()):
+        if gone.subject in self.store.subjects or gone.find_loss() is not None:
+            return
+        if _is_delete_marker(gone.headers(), is_format_9=entry.is_format_9):
             return
         ttl = format_duration(self.config.subject_delete_marker_ttl).encode()
         block = build(b"", [(b"Nats-Marker-Reason", b"MaxAge"), (b"Nats-TTL", ttl), (b"Nats-Rollup", b"sub")])
-        marker = self.store.append(gone.subject, len(block), block, timestamp)
+        marker = self.store.append(gone.subject, len(block), block, entry.timestamp)
         self.expiry.add(marker)
         self._enforce_stream_limits()
         markers.append(Stored(marker, previous=gone.seq))
@@ -620,10 +622,10 @@ class Stream:
         markers: list[Stored] = []
         for limit in ENFORCEMENT_ORDER:
             if is_enforced(limit, old, self.config):
-                markers += self._enforce_limit(limit, entry.timestamp)
+                markers += self._enforce_limit(limit, entry)
         return Removed(before - len(self.store), markers)
 
-    def _enforce_limit(self, limit: Limit, timestamp: Nanos) -> list[Stored]:
+    def _enforce_limit(self, limit: Limit, entry: Configure) -> list[Stored]:
         """Remove the messages that exceed one limit, and return the delete markers that replace them."""
         match limit:
             case Limit.SIZE:
@@ -631,7 +633,7 @@ class Stream:
             case Limit.PER_SUBJECT:
                 self._enforce_subject_limits()
             case Limit.AGE:
-                return self._expire_messages(timestamp).markers
+                return self._expire_messages(entry).markers
             case _:
                 assert_never(limit)
         return []
@@ -726,9 +728,10 @@ def _parse_publish_headers(entry: Publish) -> Conditions | None:
     return parse_publish_conditions(entry.body[: entry.header_size]) if entry.header_size else None
 
 
-def _is_delete_marker(block: bytes) -> bool:
+def _is_delete_marker(block: bytes, *, is_format_9: bool) -> bool:
     """Return whether the headers belong to a delete marker or a key-value purge marker (STR-SDM-003)."""
-    return has_header(block, b"Nats-Marker-Reason") or get(block, b"KV-Operation") == b"PURGE"
+    has_reason = bool(get(block, b"Nats-Marker-Reason")) if is_format_9 else has_header(block, b"Nats-Marker-Reason")
+    return has_reason or get(block, b"KV-Operation") == b"PURGE"
 
 
 def _with_header(entry: Publish, name: bytes, value: bytes) -> Publish:

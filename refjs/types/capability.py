@@ -40,6 +40,8 @@ class Capability(Enum):
     """API requests that name the only server that may act on them (``engine.decider``)."""
     STORE_FORMAT_8 = "store-format-8"
     """The log entry with ``Copied.remembers_id``."""
+    STORE_FORMAT_9 = "store-format-9"
+    """The log entries with ``is_format_9``, which corrects the rules for delete markers (``stream.entries.Expire``)."""
 
 
 Capabilities: TypeAlias = frozenset[Capability]

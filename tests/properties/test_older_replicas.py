@@ -1,4 +1,4 @@
-"""A replica of refjs 0.2.0, from the Git history, applies each log entry to the same state.
+"""A replica of refjs 0.2.0 or 0.3.0, from the Git history, applies each log entry to the same state.
 
 See docs/run-the-server/upgrading.md.
 """
@@ -26,7 +26,7 @@ from refjs.replica.entries import (
     RemoveUnneeded,
 )
 from refjs.replica.replica import Replica
-from refjs.stream.entries import MessageLost, PurgeRange, TrimPerSubject, TrimRange
+from refjs.stream.entries import Configure, Expire, MessageLost, PurgeRange, Removed, TrimPerSubject, TrimRange
 from refjs.types.config import StreamConfig
 from refjs.types.plain import encode_config
 from refjs.types.profile import DEFAULT
@@ -38,9 +38,10 @@ _OLD_REPLICA: Final = """
 import sys
 from refjs.replica.entries import GroupCodec
 from refjs.replica.replica import Replica
+from refjs.stream.entries import Expire
 from refjs.types.profile import DEFAULT
 
-assert DEFAULT.release == "2.15.3"
+assert not hasattr(Expire(0), "is_format_9"), "this must be the older version"
 for line in sys.stdin:
     snapshot, entry = map(bytes.fromhex, line.split())
     replica = Replica.restore(snapshot, DEFAULT)
@@ -64,10 +65,10 @@ further_entries: Final[st.SearchStrategy[GroupEntry]] = st.one_of(
 )
 
 
-@pytest.fixture(scope="module", name="apply_as_0_2_0")
-def _apply_as_0_2_0(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Apply]:
-    """Provide a function that lets 0.2.0 apply an encoded entry to a snapshot."""
-    root = check_out("0.2.0", tmp_path_factory.mktemp("old"))
+@pytest.fixture(scope="module", name="apply_as_older")
+def _apply_as_older(version: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Apply]:
+    """Provide a function that lets an older version apply an encoded entry to a snapshot."""
+    root = check_out(version, tmp_path_factory.mktemp("old"))
     command, environment = [sys.executable, "-c", _OLD_REPLICA], {**os.environ, "PYTHONPATH": str(root)}
     with subprocess.Popen(command, cwd=root, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as old:
 
@@ -81,21 +82,31 @@ def _apply_as_0_2_0(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Apply]
         yield apply
 
 
-def without_format_7(entry: GroupEntry) -> GroupEntry:
-    """Return the entry that a leader proposes while a replica lacks ``Capability.STORE_FORMAT_7``."""
+def without_newer_formats(entry: GroupEntry) -> GroupEntry:
+    """Return the entry that a leader proposes while a replica runs an older version."""
+    if isinstance(entry, Expire):
+        return Expire(entry.timestamp)
+    if isinstance(entry, Configure):
+        return Configure(entry.config, entry.timestamp)
     if isinstance(entry, DeleteConsumer):
         return DeleteConsumer(entry.name)
     return PublishBatch(entry.messages) if isinstance(entry, PublishBatch) else entry
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("version", ["0.2.0", "0.3.0"], scope="module")
 @given(config=stream_configs, log=entries(), further=st.lists(further_entries, min_size=1, max_size=4))
-def test_version_0_2_0_applies_each_entry_identically(
-    apply_as_0_2_0: Apply, config: StreamConfig, log: list[GroupEntry | Send], further: list[GroupEntry]
+def test_older_version_applies_each_entry_identically(
+    version: str, apply_as_older: Apply, config: StreamConfig, log: list[GroupEntry | Send], further: list[GroupEntry]
 ) -> None:
-    """Version 0.2.0 reads this version's snapshots and entries, and reaches a byte-identical state."""
+    """The older version reads this version's snapshots and entries, and reaches a byte-identical state."""
     replica = Replica(config, 0, DEFAULT)
     for step in (*log, *further):
-        entry, before = step.entry(replica) if isinstance(step, Send) else without_format_7(step), replica.snapshot()
-        replica.apply(entry)
-        assert apply_as_0_2_0(before, CODEC.encode(entry)) == replica.snapshot(), type(entry).__name__
+        entry, before = (
+            step.entry(replica) if isinstance(step, Send) else without_newer_formats(step),
+            replica.snapshot(),
+        )
+        outcome = replica.apply(entry)
+        if version == "0.2.0" and isinstance(outcome, Removed) and outcome.markers:
+            continue  # That version left some markers out of ``num_pending``, which 0.3.0 corrected.
+        assert apply_as_older(before, CODEC.encode(entry)) == replica.snapshot(), type(entry).__name__

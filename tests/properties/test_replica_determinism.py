@@ -62,6 +62,7 @@ stream_configs = st.builds(
     allow_rollup_hdrs=st.just(value=True),
     allow_msg_ttl=st.just(value=True),
     allow_msg_schedules=st.just(value=True),
+    subject_delete_marker_ttl=st.sampled_from([0, SECOND]),
 )
 consumer_configs = st.builds(
     ConsumerConfig,
@@ -76,6 +77,7 @@ pairs = st.sampled_from([
     [(b"Nats-Rollup", b"sub")],
     [(b"Nats-TTL", b"1s")],
     [(b"Nats-TTL", b"never")],
+    [(b"Nats-TTL", b"1s"), (b"Nats-Marker-Reason", b"")],
     [(b"Nats-Schedule", b"@every 1s"), (b"Nats-Schedule-Target", b"b.z"), (b"Nats-Schedule-Source", b"b.y")],
     [(b"Nats-Schedule-Next", b"purge"), (b"Nats-Scheduler", b"a")],
 ])  # fmt: skip
@@ -139,9 +141,9 @@ KINDS: Final[st.SearchStrategy[Kind]] = st.sampled_from([
     lambda now: st.builds(Purge, st.sampled_from([b"", b"a", b"b.>"]), seqs, st.just(0), st.just(now)),
     lambda now: st.builds(DeleteMessage, seqs, st.just(now)),
     lambda _: st.builds(PassOver, seqs),
-    lambda now: st.builds(Expire, st.just(now)),
+    lambda now: st.builds(Expire, st.just(now), is_format_9=st.booleans()),
     lambda now: st.builds(Fire, seqs, st.sampled_from([b"purge", b"2030-01-01T00:00:00Z"]), st.just(now)),
-    lambda now: st.builds(Configure, stream_configs.map(encode_config), st.just(now)),
+    lambda now: st.builds(Configure, stream_configs.map(encode_config), st.just(now), is_format_9=st.booleans()),
 ])  # fmt: skip
 """Functions that build the strategy for an entry at a given time, so that only the chosen strategy is built."""
 

@@ -112,6 +112,7 @@ def fill(ask: Ask, replicas: int, storage: str = "file", *, sweeps: bool = True)
         leave_strays(ask, kept_as)
         use_format_7(ask, kept_as)
         use_format_8(ask, kept_as)
+        use_format_9(ask, kept_as)
 
 
 def use_format_7(ask: Ask, kept_as: Json) -> None:
@@ -137,6 +138,20 @@ def use_format_8(ask: Ask, kept_as: Json) -> None:
     assert "error" not in api(ask, "STREAM.CREATE.PROMOTED", {**config, "mirror": mirror})
     assert any(api(ask, "STREAM.INFO.PROMOTED")["state"]["last_seq"] == last for _ in range(1000))
     assert "error" not in api(ask, "STREAM.UPDATE.PROMOTED", config)
+
+
+def use_format_9(ask: Ask, kept_as: Json) -> None:
+    """Store two delete markers that earlier formats would omit: one through an update, and one through the timer."""
+    config: Json = {"name": "MARKED", "subjects": ["marked.*"], "subject_delete_marker_ttl": 3600 * SECOND, **kept_as}
+    assert "error" not in api(ask, "STREAM.CREATE.MARKED", config)
+    for subject in ("marked.update", "marked.timer"):
+        ask(subject, b"", headers.build(b"", [(b"Nats-Marker-Reason", b"")]))
+        if subject == "marked.update":
+            for _ in range(300):  # Each request takes at least a millisecond.
+                api(ask, "STREAM.INFO.MARKED")
+            assert "error" not in api(ask, "STREAM.UPDATE.MARKED", {**config, "max_age": SECOND // 5})
+    assert any(api(ask, "STREAM.INFO.MARKED")["state"]["last_seq"] == 4 for _ in range(1000))
+    assert "error" not in api(ask, "STREAM.UPDATE.MARKED", config)
 
 
 def leave_strays(ask: Ask, kept_as: Json) -> None:

@@ -3,7 +3,7 @@
 ``version_1`` was written by commit 786e1ac, with the program in ``samples``. ``version_2`` adds incremental removals,
 ``version_3`` a columnar index, and ``version_4`` the messages of memory streams beside the logs of their groups.
 ``version_5`` has salted checksums, Raft log files as segments, compact index pages and compressed segments.
-``version_7`` and ``version_8`` add only kinds of log entry, so each has two samples.
+``version_7`` to ``version_9`` add only kinds of log entry, so each has two samples.
 
 A version that changes the format adds a folder here and a line to docs/run-the-server/durability.md. The older folders
 stay.

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Final, final
 
 from refjs.engine.timers import Timer
+from refjs.jetstream.streams.expiring_entries import make_expire_entry
 from refjs.jetstream.streams.incremental import SweptStream, next_expire_timestamp
-from refjs.stream.entries import Expire
 from refjs.types.units import MILLISECOND, Nanos
 
 _PACE: Final = 250 * MILLISECOND
@@ -64,6 +64,7 @@ class ExpiryTimer:
         # If expired messages remain, remove them in the next event loop turn.
         self._checked_at = now if until == now else now + 1 - _PACE
         # Delete markers get the timestamp of the ``Expire`` entry.
-        leaves_markers = host.replica.stream.config.subject_delete_marker_ttl > 0
-        host.propose(Expire(host.timestamp() if leaves_markers else until))
+        config = host.replica.stream.config
+        timestamp = host.timestamp() if config.subject_delete_marker_ttl > 0 else until
+        host.propose(make_expire_entry(host.engine, config, timestamp))
         self.schedule_next_expiry()

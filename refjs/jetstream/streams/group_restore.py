@@ -23,8 +23,9 @@ from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.jetstream.account_quota import AccountQuota
 from refjs.jetstream.backups.restore import OnDone, Restore, RestoreTarget
+from refjs.jetstream.streams.expiring_entries import make_adopt_entry
 from refjs.jetstream.streams.sources import SourcingGroup
-from refjs.replica.entries import Adopt, GroupEntry, RestorePart
+from refjs.replica.entries import GroupEntry, RestorePart
 from refjs.replica.metadata_entries import AssignStream, Upload
 from refjs.stream.store import MessageStore
 from refjs.types.log_line import Level
@@ -118,8 +119,7 @@ class GroupRestore(RestoreTarget):
 
         for entry in last:
             self._group.propose(entry)
-        known = self._group.assignment
-        self._group.propose(Adopt(known.config, known.revision, self._group.timestamp()), announce)
+        self._group.propose(make_adopt_entry(self._engine, self._group.assignment, self._group.timestamp()), announce)
 
     def discard_partial_stream(self, dropped: OnDone) -> None:
         self._dropped = dropped

@@ -32,6 +32,7 @@ from refjs.jetstream.streams.atomic_batches import AtomicBatches
 from refjs.jetstream.streams.background_work import BackgroundWork
 from refjs.jetstream.streams.batch_entries import make_batch_entry, propose_fast_message
 from refjs.jetstream.streams.direct_get import DirectGet, direct_get_subscriptions
+from refjs.jetstream.streams.expiring_entries import make_adopt_entry
 from refjs.jetstream.streams.expiry_timer import ExpiryTimer
 from refjs.jetstream.streams.fast_batches import FastBatches
 from refjs.jetstream.streams.group_restore import GroupRestore, begin_restore
@@ -202,7 +203,7 @@ class StreamHost(SweptStream):
             self._pending_answers.flush(leading=self.leading)
 
     def _propose_config(self) -> None:
-        self.propose(Adopt(self.assignment.config, self.assignment.revision, self.timestamp()))
+        self.propose(make_adopt_entry(self.engine, self.assignment, self.timestamp()))
 
     def stop_serving(self) -> None:
         """Stop serving clients, because this replica is no longer the leader or the stream was removed."""

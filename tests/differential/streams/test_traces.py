@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import gzip
 from collections.abc import Iterator, Mapping
+from itertools import product
 from pathlib import Path
 from typing import Final
 
@@ -20,6 +21,7 @@ from refjs.conform.traces import trace
 from refjs.conform.traces.run import normalized_refjs_replies
 from refjs.conform.traces.trace import Trace
 from refjs.testing.peer import RealServer
+from tests.search.test_expiry_order import HEADERS, expire_together
 
 CORPUS: Final = sorted((Path(__file__).parent / "traces").glob("*.json"))
 MIXED: Final = Path(__file__).with_name("mixed_traces.jsonl.gz")
@@ -58,6 +60,16 @@ def test_random_traces_show_no_difference(target: Target) -> None:
 def test_regression_traces_show_no_difference(target: Target) -> None:
     """refjs and nats-server agree on every saved trace in which they once differed."""
     _assert_same(target._replace(factors=UNSTRETCHED), {path.name: trace.read(path) for path in CORPUS})
+
+
+@pytest.mark.peer("2.15.4")
+@pytest.mark.req("STR-SDM-003", "STR-SDM-006")
+@pytest.mark.long
+def test_messages_that_expire_together_leave_the_same_markers(target: Target) -> None:
+    """Each trace expires two messages in one check, by ``max_age``, by their TTLs or by both."""
+    cases = product(HEADERS, HEADERS, ["%.a", "%.b"])
+    traces = {str(case): expire_together(*case, by_update=False) for case in cases}
+    _assert_same(target._replace(factors=UNSTRETCHED), traces)
 
 
 def test_trace_round_trips_through_json() -> None:

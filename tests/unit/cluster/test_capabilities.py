@@ -127,3 +127,23 @@ def test_a_mirror_remembers_message_ids_only_if_all_replicas_read_format_8(lacki
     answer = client.request("M", b"retry", block)
     assert answer is not None
     assert json.loads(answer.payload)["seq"] == seq
+
+
+@pytest.mark.req("STR-SDM-003")
+@pytest.mark.parametrize("max_age", [0, 10**9], ids=["update", "timer"])
+@pytest.mark.parametrize(("lacking", "last_seq"), [(set(), 2), ({Capability.STORE_FORMAT_9}, 1)])
+def test_empty_marker_reason_leaves_a_marker_only_if_all_servers_read_format_9(
+    lacking: set[Capability], last_seq: int, max_age: int
+) -> None:
+    """The older server has no replica of the stream yet, but it must be able to read the log if it gets one."""
+    net = cluster()
+    client = net.connect("n1")
+    config = {"name": "S", "subject_delete_marker_ttl": 3600 * 10**9}
+    client.api("STREAM.CREATE.S", {**config, "max_age": max_age})
+    leader = net.elect("/S")
+    other = next(name for name in net.names if name != leader)
+    net.step(leader, PeerFound(ServerId(other), ALL_CAPABILITIES - lacking))
+    client.request("S", b"", headers.build(b"", [(b"Nats-Marker-Reason", b"")]))
+    net.run(2 * 10**9)
+    client.api("STREAM.UPDATE.S", {**config, "max_age": 10**9})
+    assert client.api("STREAM.INFO.S")["state"]["last_seq"] == last_seq

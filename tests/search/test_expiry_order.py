@@ -1,0 +1,51 @@
+"""If several messages expire in one check, the core and the reference store the same delete markers.
+
+Random traces rarely expire such a group, so these tests generate the groups directly.
+"""
+
+from __future__ import annotations
+
+from itertools import product
+from typing import Final
+
+import pytest
+
+from refjs.conform.matching import Json
+from refjs.conform.traces.builder import TraceBuilder
+from refjs.conform.traces.trace import Trace
+from refjs.types.units import SECOND
+from tests.search.reference import JUDGE
+
+pytestmark = pytest.mark.req("STR-SDM-003", "STR-SDM-006")
+
+_KINDS: Final[list[dict[str, str]]] = [{}, {"KV-Operation": "PURGE"}, {"Nats-Marker-Reason": ""}]
+HEADERS: Final = [kind | ttl for kind in _KINDS for ttl in ({}, {"Nats-TTL": "2s"})]
+
+
+def expire_together(first: dict[str, str], second: dict[str, str], subject: str, *, by_update: bool) -> Trace:
+    """Return a trace in which two messages with these headers expire in one check, and which reads the markers."""
+    config: dict[str, Json] = {"storage": "file", "subject_delete_marker_ttl": 2 * SECOND, "max_age": 2 * SECOND}
+    builder = TraceBuilder()
+    builder.create(**config | ({"max_age": 0} if by_update else {}))
+    builder.publish("%.early", headers={"Nats-TTL": "2s"})  # Its expiry postpones the next check by 250 ms.
+    builder.wait(50)
+    builder.publish("%.a", headers=first)
+    builder.publish(subject, headers=second)
+    builder.wait(2050)
+    if by_update:
+        builder.update(**config)
+    builder.wait(500)
+    builder.request_stream_info()
+    for seq in (5, 6):
+        builder.ask("STREAM.MSG.GET.%S", {"seq": seq})
+    return builder.trace()
+
+
+@pytest.mark.parametrize("by_update", [False, True])
+@pytest.mark.parametrize("subject", ["%.a", "%.b"])
+def test_two_messages_that_expire_together_leave_the_markers_of_the_reference(subject: str, *, by_update: bool) -> None:
+    """Both the timer and an update that sets ``max_age`` check for expired messages."""
+    for first, second in product(HEADERS, repeat=2):
+        trace = expire_together(first, second, subject, by_update=by_update)
+        verdict = JUDGE.decide(trace, 0)
+        assert (verdict.failure, verdict.judged.steps) == ("", trace.steps), (first, second)
