@@ -148,8 +148,8 @@
 
 - name: rule 29
   module: refjs.stream.stream
-  sound: return has_header(block, b"Nats-Marker-Reason") or get(block, b"KV-Operation") == b"PURGE"
-  faulty: return has_header(block, b"Nats-Marker-Reason")
+  sound: return has_reason or get(block, b"KV-Operation") == b"PURGE"
+  faulty: return has_reason
 
 - name: rule 30
   module: refjs.stream.stream

@@ -230,9 +230,13 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
             backoff=given.backoff[:1] if given.max_deliver == 1 else given.backoff,
         )
         self.apply(CreateConsumer(name, encode_config(consumer_config_of(given)), now))
+        before = self.list_exhausted()
         assert self.model.add_consumer(name, given) is None
         if known is None:
             self.watched[name] = Watch(self.consumers[name])
+        else:  # A shorter ack wait can make timers due. The reference fires them at once, and so does a leader.
+            self.apply(Expire(now))
+            self.fire_ack_timers(before)
 
     def remove(self, name: str) -> None:
         """Delete a consumer."""
@@ -367,8 +371,17 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
         """Apply the current time to the stream and every consumer."""
         now = self.model.now
         assert self.answer(Expire(now)) == copy(self.model.stream).expire(now)
-        before = {name: set(consumer.exhausted) for name, consumer in self.consumers.items()}
+        before = self.list_exhausted()
         self.model.fire_timers()
+        self.fire_ack_timers(before)
+
+    def list_exhausted(self) -> dict[str, set[int]]:
+        """Return the sequences that have reached ``max_deliver`` in each consumer of the reference."""
+        return {name: set(consumer.exhausted) for name, consumer in self.consumers.items()}
+
+    def fire_ack_timers(self, before: dict[str, set[int]]) -> None:
+        """Fire the core's timers, which must exhaust the messages that the reference has exhausted since ``before``."""
+        now = self.model.now
         for name, consumer in self.consumers.items():
             applied = self.apply_to(name, AdvanceTime(now))
             # As a leader does, give up on each message whose last allowed delivery has timed out (CON-ACK-013).
