@@ -100,7 +100,7 @@ class Expiry:
     def iterate_by_age_then_ttl(self, now: Nanos, max_age: Nanos) -> Iterator[StoredMessage]:
         """Yield the messages that exceed ``max_age`` and then those past their TTL, each by sequence (STR-SDM-006).
 
-        The caller must remove each message from the store before it takes the next one, and must take them all.
+        The caller must remove each message from the store before it continues, and must exhaust the iterator.
         """
         while (message := self._next_past_max_age(now, max_age)) is not None:
             yield message

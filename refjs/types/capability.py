@@ -41,7 +41,7 @@ class Capability(Enum):
     STORE_FORMAT_8 = "store-format-8"
     """The log entry with ``Copied.remembers_id``."""
     STORE_FORMAT_9 = "store-format-9"
-    """The log entries with ``is_format_9``, which corrects the rules for delete markers (``stream.entries.Expire``)."""
+    """The log entries that apply the corrected rules for delete markers (``stream.entries.Expire.is_format_9``)."""
 
 
 Capabilities: TypeAlias = frozenset[Capability]

@@ -47,7 +47,7 @@ _H: Final = 72
 _SPACE: Final = 32
 _CRLF: Final = b"\r\n"
 _BLANKS: Final = b" \t"
-# The value of the cached control line when nothing is cached. A client can send it too, so test for it first.
+# The value of the cached control line when nothing is cached. Input that equals it is not a cache hit.
 _NO_LINE: Final = b"\n"
 _UNBOUNDED: Final = 1 << 62
 # A message size with more than nine digits is invalid, even if it has leading zeros [observed 2.15.1].

@@ -24,5 +24,5 @@ def make_adopt_entry(engine: Engine, assignment: AssignStream, timestamp: Nanos)
 
 
 def _should_use_format_9(engine: Engine, config: StreamConfig) -> bool:
-    # The question covers every server, because the stream may get a replica on an older one during an upgrade.
+    # Check every server, because an older server may receive a replica of this stream during an upgrade.
     return config.subject_delete_marker_ttl > 0 and engine.cluster_view.all_understand(Capability.STORE_FORMAT_9)
