@@ -47,8 +47,9 @@ class ConsumerDetail(msgspec.Struct, frozen=True):
 
 
 @final
-class _Replicas(msgspec.Struct, frozen=True):
+class _StreamConfig(msgspec.Struct, frozen=True):
     num_replicas: int = 1
+    retention: str = "limits"
 
 
 @final
@@ -60,7 +61,7 @@ class StreamDetail(msgspec.Struct, frozen=True):
     cluster: Placement = Placement()
     stream_raft_group: str = ""
     consumer_detail: tuple[ConsumerDetail, ...] = ()
-    config: _Replicas = _Replicas()
+    config: _StreamConfig = _StreamConfig()
 
     def has_reliable_counters(self) -> bool:
         """Return whether a restarted server's counters are reliable. They are reliable after its group has a leader.

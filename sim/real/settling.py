@@ -46,6 +46,9 @@ def has_converged(pages: Mapping[str, Jsz | None], consumers: Collection[str], o
         served = [each for one in replicas for each in one.consumer_detail if f"{name}/{each.name}" in consumers]
         if any(each.num_pending or each.num_ack_pending for each in served):
             return False
+        # The servers remove an acknowledged message some time after the ack, and may take until the deadline (W3).
+        if served and replicas[0].config.retention != "limits" and replicas[0].state.messages:
+            return False
     return has_all_leaders_and_replicas(pages)
 
 

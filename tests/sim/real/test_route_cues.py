@@ -75,10 +75,10 @@ def test_malformed_route_messages_do_not_hide_a_later_event(messages: list[tuple
     assert read_cues([*chunks, encode_message(b"$NRG.V.g", b""), rest])[len(read_cues(chunks))] is Cue.CAMPAIGNS
 
 
-def make_page(leader: str = "n1", last_seq: int = 5, pending: int = 0, replicas: int = 2) -> Jsz:
+def make_page(leader: str = "n1", pending: int = 0, replicas: int = 2, retention: str = "limits", **state: int) -> Jsz:
     consumer = {"name": "c", "num_pending": pending, "cluster": {"leader": "n2"}}
-    stream = {"name": "S", "state": {"last_seq": last_seq}, "cluster": {"leader": leader}}
-    details = [{**stream, "config": {"num_replicas": replicas}, "consumer_detail": [consumer]}]
+    stream = {"name": "S", "state": {"last_seq": 5} | state, "cluster": {"leader": leader}}
+    details = [{**stream, "config": {"num_replicas": replicas, "retention": retention}, "consumer_detail": [consumer]}]
     return msgspec.convert({"meta_cluster": {"leader": "n1"}, "account_details": [{"stream_detail": details}]}, Jsz)
 
 
@@ -90,6 +90,15 @@ def test_cluster_has_not_settled_while_one_server_disagrees(page: Jsz | None) ->
     """A run goes on while a leader, a replica or a delivery is missing."""
     assert has_converged({"n1": make_page(), "n2": make_page()}, ["S/c"], {})
     assert not has_converged({"n1": make_page(), "n2": page}, ["S/c"], {})
+
+
+@pytest.mark.parametrize(("retention", "is_settled"), [("limits", True), ("workqueue", False), ("interest", False)])
+def test_run_does_not_end_while_an_acknowledged_message_awaits_removal(retention: str, *, is_settled: bool) -> None:
+    """W3 is a liveness property, so a server has until the plan's deadline to remove the message."""
+    page = make_page(retention=retention, messages=1)
+    assert has_converged({"n1": page, "n2": page}, ["S/c"], {}) == is_settled
+    assert has_converged({"n1": page, "n2": page}, [], {})
+    assert has_converged(dict.fromkeys(("n1", "n2"), make_page(retention=retention)), ["S/c"], {})
 
 
 def test_run_does_not_end_while_a_deletion_is_being_retried() -> None:
