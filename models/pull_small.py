@@ -258,7 +258,9 @@ class Pulls:
             self.now = min(time for time in [end, *self.queue.deadlines()] if time > self.now)
             self.model.advance(self.now - self.model.now)
             if self.consumer.next_deadline() is not None:
-                self._apply_entry(AdvanceTime(self.now))
+                # ``ConsumerHost`` gives up on these messages before it plans the next deliveries (CON-ACK-013).
+                for seq in self._apply_entry(AdvanceTime(self.now)).at_limit or ():
+                    self._apply_entry(ExhaustDeliveries(seq, self.now))
             self._serve_and_compare_to_model()
 
     def fingerprint(self) -> tuple[object, ...]:

@@ -92,3 +92,20 @@ class PlansAreTheirModel(RuleBasedStateMachine):
 def test_pull_planner_matches_the_reference_model() -> None:
     """Whatever is waiting or due, each request gets the messages and the status that the model prescribes."""
     run_state_machine_as_test(PlansAreTheirModel, settings=settings(stateful_step_count=30, report_multiple_bugs=False))
+
+
+@pytest.mark.req("CON-ACK-013", "CON-PRI-002")
+def test_message_that_reaches_max_deliver_no_longer_counts_towards_min_ack_pending() -> None:
+    """Two ack waits end together. Only one message stays pending, so a request that needs two receives nothing."""
+    pulls = Pulls("overflow", most=2)
+    pulls.publish()
+    pulls.publish()
+    pulls.add_pull_request(Asking("first", 1))
+    pulls.add_pull_request(Asking("overflow", 1, min_ack_pending=2))
+    pulls.answer(1, acks=False)
+    pulls.add_pull_request(Asking("second", 2))
+
+    pulls.advance_clock(3 * SECOND)
+
+    assert pulls.heard["overflow"] == []
+    assert pulls.heard == pulls.expected_responses
