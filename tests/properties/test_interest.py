@@ -15,7 +15,7 @@ from tests.properties.subjects import patterns, wild_literals
 items = st.integers(0, 3)
 
 
-class InterestIsTheObviousMatcher(RuleBasedStateMachine):
+class InterestMatchingMachine(RuleBasedStateMachine):
     """After any insertions and removals, cached and uncached lookups match a linear search of all pairs."""
 
     def __init__(self) -> None:
@@ -65,7 +65,7 @@ class InterestIsTheObviousMatcher(RuleBasedStateMachine):
             assert self.index.has_interest(literal) == bool(expected)
 
 
-TestInterest = pytest.mark.req("PRO-SUB-001", "PRO-SUB-003", "PRO-SUB-009")(InterestIsTheObviousMatcher.TestCase)
+TestInterest = pytest.mark.req("PRO-SUB-001", "PRO-SUB-003", "PRO-SUB-009")(InterestMatchingMachine.TestCase)
 
 
 @given(st.lists(st.tuples(patterns, items), max_size=20), wild_literals)

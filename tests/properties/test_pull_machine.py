@@ -25,7 +25,7 @@ PIN_TIMEOUT: Final = 4 * SECOND
 ACK_WAIT: Final = 3 * SECOND
 
 
-class PullsAreTheirModel(RuleBasedStateMachine):
+class ServerPullMachine(RuleBasedStateMachine):
     """One stream, one consumer, and clients that pull, acknowledge, pause and unpin."""
 
     def __init__(self) -> None:
@@ -128,7 +128,7 @@ class PullsAreTheirModel(RuleBasedStateMachine):
     # -- what clients receive -----------------------------------------------------------------------------------
 
     @invariant()
-    def everybody_hears_what_the_model_says(self) -> None:
+    def responses_match_the_reference(self) -> None:
         """Each request has received exactly what the model prescribes, in the same order."""
         for event in self.parser.feed(self.client.receive()):
             if isinstance(event, MsgReceived):
@@ -157,4 +157,4 @@ class PullsAreTheirModel(RuleBasedStateMachine):
 @pytest.mark.long
 def test_server_serves_pulls_like_the_reference_model() -> None:
     """After any operations, each request gets the messages and the status that the model prescribes."""
-    run_state_machine_as_test(PullsAreTheirModel, settings=settings(stateful_step_count=30, report_multiple_bugs=False))
+    run_state_machine_as_test(ServerPullMachine, settings=settings(stateful_step_count=30, report_multiple_bugs=False))

@@ -14,7 +14,7 @@ from refjs.reference.config import PriorityPolicy
 from refjs.types.units import SECOND
 
 
-class PlansAreTheirModel(RuleBasedStateMachine):
+class PullPlannerMachine(RuleBasedStateMachine):
     """One stream, one consumer and its waiting requests. Each decision is carried out at once."""
 
     @initialize(
@@ -78,7 +78,7 @@ class PlansAreTheirModel(RuleBasedStateMachine):
             self.pulls.unpin_client()
 
     @invariant()
-    def each_request_gets_what_the_model_says(self) -> None:
+    def responses_match_the_reference(self) -> None:
         """Each request has received exactly what the model prescribes, in the same order."""
         assert self.pulls.heard == self.pulls.expected_responses
         assert self.pulls.fault == ""
@@ -91,7 +91,7 @@ class PlansAreTheirModel(RuleBasedStateMachine):
 @pytest.mark.long
 def test_pull_planner_matches_the_reference_model() -> None:
     """Whatever is waiting or due, each request gets the messages and the status that the model prescribes."""
-    run_state_machine_as_test(PlansAreTheirModel, settings=settings(stateful_step_count=30, report_multiple_bugs=False))
+    run_state_machine_as_test(PullPlannerMachine, settings=settings(stateful_step_count=30, report_multiple_bugs=False))
 
 
 @pytest.mark.req("CON-ACK-013", "CON-PRI-002")

@@ -90,7 +90,7 @@ def consumer_config_of(given: reference.ConsumerConfig) -> ConsumerConfig:
     return config
 
 
-class ReplicaIsItsModel(RuleBasedStateMachine):
+class ReplicaMachine(RuleBasedStateMachine):
     """Entries have the same effect on the model, on the replica, and on a twin that receives them as bytes."""
 
     def __init__(self) -> None:
@@ -507,4 +507,4 @@ def image_of_model(model: ConsumerModel) -> dict[str, object]:
 @pytest.mark.long
 def test_replica_matches_the_reference_model() -> None:
     """After any operations, a stream, its consumers and their copies have the same state as the model."""
-    run_state_machine_as_test(ReplicaIsItsModel, settings=settings(stateful_step_count=30, report_multiple_bugs=False))
+    run_state_machine_as_test(ReplicaMachine, settings=settings(stateful_step_count=30, report_multiple_bugs=False))

@@ -14,7 +14,7 @@ from tests.properties.subjects import patterns, wild_literals
 queues = st.sampled_from([b"", b"", b"q", b"r"])
 
 
-class RoutesAreTheSubscriptions(RuleBasedStateMachine):
+class RouteInterestMachine(RuleBasedStateMachine):
     """After any subscribes and unsubscribes, each route has exactly the subscriptions whose pattern matches."""
 
     def __init__(self) -> None:
@@ -55,4 +55,4 @@ class RoutesAreTheSubscriptions(RuleBasedStateMachine):
             }
 
 
-TestRoutes = pytest.mark.req("PRO-SUB-001", "PRO-DLV-001")(RoutesAreTheSubscriptions.TestCase)
+TestRoutes = pytest.mark.req("PRO-SUB-001", "PRO-DLV-001")(RouteInterestMachine.TestCase)

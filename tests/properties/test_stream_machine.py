@@ -55,7 +55,7 @@ def shelved(stream: Stream) -> Stream:
     return read_stream(Reader(writer.to_bytes()), stream.profile, StreamBodies(segments))
 
 
-class StreamIsAList(RuleBasedStateMachine):
+class StreamMachine(RuleBasedStateMachine):
     """Any entries in any order have the same effect on the model, the stream, and a twin that receives them as bytes.
 
     The twin keeps its messages on disk some of the time.
@@ -262,4 +262,4 @@ class StreamIsAList(RuleBasedStateMachine):
 @pytest.mark.long
 def test_stream_matches_the_reference_model() -> None:
     """After any entries, the stream and its copies have the same replies and messages as the model."""
-    run_state_machine_as_test(StreamIsAList, settings=settings(stateful_step_count=40, report_multiple_bugs=False))
+    run_state_machine_as_test(StreamMachine, settings=settings(stateful_step_count=40, report_multiple_bugs=False))

@@ -10,7 +10,7 @@ from refjs.subject.index import SubjectTree
 from tests.properties.subjects import literals, patterns
 
 
-class SubjectTreeIsADict(RuleBasedStateMachine):
+class SubjectTreeMachine(RuleBasedStateMachine):
     """After any changes the tree holds what a dict would, and a pattern finds exactly the subjects it matches."""
 
     def __init__(self) -> None:
@@ -46,7 +46,7 @@ class SubjectTreeIsADict(RuleBasedStateMachine):
         assert not self.tree.all_subjects_match(pattern) or len(found) == len(self.expected)
 
     @invariant()
-    def all_are_there(self) -> None:
+    def tree_has_the_same_items_as_the_dict(self) -> None:
         """The tree has the subjects of the dict and no nodes beyond theirs."""
         assert len(self.tree) == len(self.expected)
         assert sorted(self.tree.items_matching(b">")) == sorted(self.expected.items())
@@ -55,7 +55,7 @@ class SubjectTreeIsADict(RuleBasedStateMachine):
             assert not self.tree._root.leaves
 
 
-TestSubjectTree = SubjectTreeIsADict.TestCase
+TestSubjectTree = SubjectTreeMachine.TestCase
 
 
 def test_subjects_under_one_prefix_are_listed_in_insertion_order() -> None:

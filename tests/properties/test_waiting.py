@@ -15,7 +15,7 @@ SOON = 8
 times = st.integers(1, SOON)
 
 
-class RequestsWaitInLine(RuleBasedStateMachine):
+class WaitQueueMachine(RuleBasedStateMachine):
     """The queue holds, serves and wakes requests like a list that is searched linearly."""
 
     def __init__(self) -> None:
@@ -108,7 +108,7 @@ class RequestsWaitInLine(RuleBasedStateMachine):
         assert self.queue.next_deadline() == (min(deadlines) if deadlines else None)
 
 
-class DeliveriesWaitForAcks(RuleBasedStateMachine):
+class PendingAcksMachine(RuleBasedStateMachine):
     """The pending messages and their deadlines match a plain dict."""
 
     def __init__(self) -> None:
@@ -181,7 +181,7 @@ class DeliveriesWaitForAcks(RuleBasedStateMachine):
         assert self.pending.latest_ack_deadline() == max(armed, default=0)
 
 
-class TimersRingInOrder(RuleBasedStateMachine):
+class TimerOrderMachine(RuleBasedStateMachine):
     """Timers fire by deadline, and timers with the same deadline fire in the order in which they were set."""
 
     def __init__(self) -> None:
@@ -223,6 +223,6 @@ class TimersRingInOrder(RuleBasedStateMachine):
         assert self.timers.next_deadline() == min(self.wanted.values(), default=None)
 
 
-TestRequests = RequestsWaitInLine.TestCase
-TestPending = DeliveriesWaitForAcks.TestCase
-TestTimers = TimersRingInOrder.TestCase
+TestRequests = WaitQueueMachine.TestCase
+TestPending = PendingAcksMachine.TestCase
+TestTimers = TimerOrderMachine.TestCase

@@ -245,7 +245,7 @@ def test_random_consumer_config_is_validated_like_nats_server(server: Requester,
     judge()
 
 
-def without_nothings(fields: Fields) -> Fields:
+def without_empty_lists(fields: Fields) -> Fields:
     """Return ``fields`` without empty lists, which the two servers treat differently.
 
     See docs/reference/divergences.md.
@@ -266,7 +266,7 @@ def test_random_consumer_update_is_validated_like_nats_server(
 ) -> None:
     """An update of a durable changes the updatable fields, or both servers reject it for the same reason."""
     stream = stream_of_consumers(server, {})
-    before, after = without_nothings(before), without_nothings(after)
+    before, after = without_empty_lists(before), without_empty_lists(after)
     old_body: Fields = {"stream_name": "A", "config": {**before, "durable_name": "C"}}
     old = our_consumer(json.dumps(old_body).encode(), stream, FORMS[0])
     if error_of(server.ask("CONSUMER.CREATE.A.C", old_body)) is not None or isinstance(old, ApiError):

@@ -124,7 +124,7 @@ def pinned_client_is_served_alone() -> Scenario:
     return script
 
 
-def pinned_client_asks_under_its_name() -> Scenario:
+def request_with_the_pin_id_keeps_the_pin() -> Scenario:
     """A request with the pin ID keeps the pin. A request with another ID is rejected immediately."""
     script = _grouped("pinned_client", 500)
     script.publish()
@@ -145,7 +145,7 @@ def pinned_client_asks_under_its_name() -> Scenario:
     return script
 
 
-def nobody_is_pinned_under_a_former_name() -> Scenario:
+def request_with_an_unknown_pin_id_waits_for_a_message() -> Scenario:
     """A request with an unknown pin ID waits until there is a message."""
     script = _grouped("pinned_client", 400)
     _ask(script, "stranger", 1, id="nobody")
@@ -157,7 +157,7 @@ def nobody_is_pinned_under_a_former_name() -> Scenario:
     return script
 
 
-def unpinned_by_an_operator() -> Scenario:
+def unpin_lets_the_next_client_be_pinned() -> Scenario:
     """UNPIN lets the next client be pinned, and is rejected if it names no group."""
     script = _grouped("pinned_client", 900)
     script.listen("advisories", "$JS.EVENT.ADVISORY.CONSUMER.*.%S.C")
@@ -173,7 +173,7 @@ def unpinned_by_an_operator() -> Scenario:
     return script
 
 
-def requests_of_priority_groups() -> Scenario:
+def priority_policy_determines_the_valid_request_fields() -> Scenario:
     """The fields that a pull request may have depend on the priority policy."""
     script = Scenario()
     for policy in ("overflow", "pinned_client", "prioritized"):
@@ -228,7 +228,7 @@ def reset_to_a_sequence() -> Scenario:
     return script
 
 
-def resets_that_are_refused() -> Scenario:
+def reset_outside_the_deliver_policy_is_rejected() -> Scenario:
     """A consumer can be reset only to a position at which its deliver policy allows it to start."""
     script = Scenario()
     script.publish(6)
@@ -275,7 +275,7 @@ def flow_control_acknowledges() -> Scenario:
     return script
 
 
-def flow_control_without_numbers() -> Scenario:
+def flow_control_response_without_sequences_acks_nothing() -> Scenario:
     """A response without sequences acknowledges nothing, and the next heartbeat repeats the request."""
     script = Scenario()
     script.consumer(ack_policy="flow_control", deliver_subject="d.%", max_ack_pending=3)
@@ -296,14 +296,14 @@ CASES: Final = (
     Case(overflow_without_waiting, ("CON-PRI-001", "CON-PRI-002")),
     Case(prioritized_serves_lower_numbers_first, ("CON-PRI-007",)),
     Case(pinned_client_is_served_alone, ("CON-PRI-003", "CON-PRI-004", "CON-PRI-006", "EVT-ADV-008")),
-    Case(pinned_client_asks_under_its_name, ("CON-PRI-003", "CON-PRI-004")),
-    Case(nobody_is_pinned_under_a_former_name, ("CON-PRI-003",)),
-    Case(unpinned_by_an_operator, ("CON-PRI-004", "CON-PRI-005", "ERR-10160", "EVT-ADV-008")),
-    Case(requests_of_priority_groups, ("CON-PRI-001",)),
+    Case(request_with_the_pin_id_keeps_the_pin, ("CON-PRI-003", "CON-PRI-004")),
+    Case(request_with_an_unknown_pin_id_waits_for_a_message, ("CON-PRI-003",)),
+    Case(unpin_lets_the_next_client_be_pinned, ("CON-PRI-004", "CON-PRI-005", "ERR-10160", "EVT-ADV-008")),
+    Case(priority_policy_determines_the_valid_request_fields, ("CON-PRI-001",)),
     Case(reset_to_the_ack_floor, ("CON-RST-001",)),
     Case(reset_to_a_sequence, ("CON-RST-001",)),
-    Case(resets_that_are_refused, ("CON-RST-002", "ERR-10204")),
+    Case(reset_outside_the_deliver_policy_is_rejected, ("CON-RST-002", "ERR-10204")),
     Case(reset_of_a_push_consumer, ("CON-RST-001",)),
     Case(flow_control_acknowledges, ("CON-PSH-007", "CON-CFG-030")),
-    Case(flow_control_without_numbers, ("CON-PSH-007",)),
+    Case(flow_control_response_without_sequences_acks_nothing, ("CON-PSH-007",)),
 )

@@ -38,7 +38,7 @@ def _pin(script: Scenario) -> None:
 # -- priority groups
 
 
-def a_pin_outlives_its_policy() -> Scenario:
+def pin_lasts_until_its_timeout_after_a_policy_change() -> Scenario:
     """A client stays pinned after a policy change, until the timeout that applied to its request expires."""
     script = _watched()
     _pin(script)
@@ -49,7 +49,7 @@ def a_pin_outlives_its_policy() -> Scenario:
     return script
 
 
-def a_pin_is_there_when_its_policy_comes_back() -> Scenario:
+def pin_id_is_valid_after_the_policy_is_restored() -> Scenario:
     """A request with the pin ID is served after the policy was briefly removed and then restored."""
     script = _watched()
     _pin(script)
@@ -60,7 +60,7 @@ def a_pin_is_there_when_its_policy_comes_back() -> Scenario:
     return script
 
 
-def nobody_waits_who_would_not() -> Scenario:
+def ineligible_no_wait_request_ends_immediately() -> Scenario:
     """A ``no_wait`` request is ended if there are messages but it is not eligible for any."""
     script = Scenario()
     _grouped(script, "overflow")
@@ -74,7 +74,7 @@ def nobody_waits_who_would_not() -> Scenario:
     return script
 
 
-def who_would_not_wait_for_acks() -> Scenario:
+def blocked_no_wait_request_ends_at_its_first_heartbeat() -> Scenario:
     """A partly served ``no_wait`` request that is blocked by ``max_ack_pending`` ends at its first heartbeat."""
     script = Scenario()
     script.publish(3)
@@ -87,7 +87,7 @@ def who_would_not_wait_for_acks() -> Scenario:
     return script
 
 
-def who_says_nothing_is_served_last() -> Scenario:
+def request_without_a_priority_is_served_last() -> Scenario:
     """A request that is not JSON has no priority, and is served after the lowest priority."""
     script = Scenario()
     _grouped(script, "prioritized")
@@ -101,7 +101,7 @@ def who_says_nothing_is_served_last() -> Scenario:
 # -- requests
 
 
-def who_left_is_not_counted() -> Scenario:
+def num_waiting_ignores_abandoned_requests() -> Scenario:
     """Consumer info counts only the requests whose inbox still has a subscriber."""
     script = Scenario()
     script.consumer()
@@ -114,7 +114,7 @@ def who_left_is_not_counted() -> Scenario:
     return script
 
 
-def a_replay_keeps_those_who_would_not_wait() -> Scenario:
+def no_wait_request_waits_during_an_original_replay() -> Scenario:
     """During an original replay, a message that is not due yet counts as available, so no request gets a 404."""
     script = Scenario()
     script.publish()
@@ -129,7 +129,7 @@ def a_replay_keeps_those_who_would_not_wait() -> Scenario:
 # -- pauses and the same configuration again
 
 
-def a_pause_says_until_when() -> Scenario:
+def pause_advisories_contain_the_deadline() -> Scenario:
     """Each pause advisory has the deadline, even the one that reports the end. A cancelled pause has the zero time."""
     script = _watched()
     script.consumer()
@@ -140,7 +140,7 @@ def a_pause_says_until_when() -> Scenario:
     return script
 
 
-def a_pause_that_is_over_is_changed() -> Scenario:
+def changing_an_expired_pause_causes_an_advisory() -> Scenario:
     """Every change of the deadline causes an advisory, even if the consumer stays active. No change causes none."""
     script = _watched()
     script.consumer()
@@ -150,7 +150,7 @@ def a_pause_that_is_over_is_changed() -> Scenario:
     return script
 
 
-def created_again_while_paused() -> Scenario:
+def repeated_create_keeps_the_pause() -> Scenario:
     """Creating an existing consumer changes nothing: its pause continues and is announced again."""
     script = _watched()
     script.consumer()
@@ -164,7 +164,7 @@ def created_again_while_paused() -> Scenario:
     return script
 
 
-def a_negative_priority_timeout() -> Scenario:
+def negative_priority_timeout_requires_an_api_level() -> Scenario:
     """A negative timeout requires an API level like any other, also in an update, but not in a repeated create."""
     script = Scenario()
     script.consumer()
@@ -180,7 +180,7 @@ def a_negative_priority_timeout() -> Scenario:
 # -- resets and acks
 
 
-def acks_of_what_a_reset_took_back() -> Scenario:
+def ack_of_an_undelivered_message_after_a_reset_is_not_confirmed() -> Scenario:
     """An ack that would settle an undelivered message is not confirmed. All other kinds of ack are confirmed."""
     script = _watched()
     script.publish(3)
@@ -195,7 +195,7 @@ def acks_of_what_a_reset_took_back() -> Scenario:
     return script
 
 
-def a_reset_takes_back_all_that_is_pending() -> Scenario:
+def reset_clears_all_pending_acks() -> Scenario:
     """After a reset, naked and pending messages do not count towards ``max_ack_pending`` and have no ack deadline."""
     script = Scenario()
     script.publish(6)
@@ -220,7 +220,7 @@ def a_reset_takes_back_all_that_is_pending() -> Scenario:
     return script
 
 
-def given_up_for_good() -> Scenario:
+def reset_without_a_sequence_skips_a_message_at_max_deliver() -> Scenario:
     """A reset without a sequence skips a message that reached ``max_deliver``. A reset with one delivers it again."""
     script = _watched()
     script.publish()
@@ -235,7 +235,7 @@ def given_up_for_good() -> Scenario:
     return script
 
 
-def acks_from_before_a_reset() -> Scenario:
+def work_queue_removes_a_message_acked_after_a_reset() -> Scenario:
     """A work queue removes a message that was delivered before a reset, skipped by it, and acknowledged afterwards."""
     script = Scenario(retention="workqueue")
     script.consumer()
@@ -249,7 +249,7 @@ def acks_from_before_a_reset() -> Scenario:
     return script
 
 
-def a_reset_before_the_start_time() -> Scenario:
+def reset_before_the_start_time_is_rejected() -> Scenario:
     """If the stream has no message since the start time, all of its sequences count as earlier than that time."""
     script = Scenario()
     script.consumer(deliver_policy="by_start_time", opt_start_time="{@10}")
@@ -264,7 +264,7 @@ def a_reset_before_the_start_time() -> Scenario:
 # -- retention
 
 
-def the_last_consumer_goes() -> Scenario:
+def deleting_the_last_consumer_purges_an_interest_stream() -> Scenario:
     """Deleting the last consumer purges an interest stream, which is visible even if nothing was ever stored."""
     script = Scenario(retention="interest")
     for name in ("C", "D"):
@@ -276,7 +276,7 @@ def the_last_consumer_goes() -> Scenario:
     return script
 
 
-def nothing_is_said_of_what_another_filter_excludes() -> Scenario:
+def removing_an_excluded_message_causes_no_advisory() -> Scenario:
     """Removing a pending message causes no terminated advisory if the filter now excludes the message."""
     script = _watched(max_msgs=2)
     script.consumer()
@@ -294,7 +294,7 @@ def nothing_is_said_of_what_another_filter_excludes() -> Scenario:
 # -- endpoints and configurations
 
 
-def every_endpoint() -> Scenario:
+def every_consumer_endpoint_responds() -> Scenario:
     """Every consumer endpoint responds, and a subject without the consumer's name has no responders."""
     script = Scenario()
     script.api("CONSUMER.DURABLE.CREATE.%S.C", {"stream_name": "%S", "config": {"durable_name": "C"}})
@@ -311,7 +311,7 @@ def every_endpoint() -> Scenario:
     return script
 
 
-def consumers_for_servers_are_not_listed() -> Scenario:
+def direct_consumers_are_not_listed() -> Scenario:
     """A direct consumer is not listed or counted, but its info can be requested by name."""
     script = Scenario()
     script.listen("push", "%d")
@@ -348,7 +348,7 @@ def priority_groups_are_checked() -> Scenario:
 # -- inactivity
 
 
-def a_subscriber_may_come_back() -> Scenario:
+def push_consumer_is_deleted_one_threshold_after_its_subscriber_leaves() -> Scenario:
     """A push consumer is deleted one threshold after its subscriber leaves, however long that was subscribed."""
     script = _watched()
     script.listen("push", "%d.C")
@@ -361,7 +361,7 @@ def a_subscriber_may_come_back() -> Scenario:
     return script
 
 
-def what_is_pending_keeps_its_consumer() -> Scenario:
+def pending_acks_postpone_the_inactivity_threshold() -> Scenario:
     """Inactivity is measured from the end of the last ack wait, plus one more ack wait if a redelivery is due.
 
     nats-server checks up to a second later.
@@ -381,27 +381,27 @@ def what_is_pending_keeps_its_consumer() -> Scenario:
 
 
 CORNERS: Final = (
-    Case(a_subscriber_may_come_back, ("CON-PSH-005",)),
-    Case(what_is_pending_keeps_its_consumer, ("CON-INA-001", "CON-INA-002")),
-    Case(every_endpoint, ("CON-API-002", "CON-API-003", "CON-API-007")),
-    Case(consumers_for_servers_are_not_listed, ("CON-API-016",)),
+    Case(push_consumer_is_deleted_one_threshold_after_its_subscriber_leaves, ("CON-PSH-005",)),
+    Case(pending_acks_postpone_the_inactivity_threshold, ("CON-INA-001", "CON-INA-002")),
+    Case(every_consumer_endpoint_responds, ("CON-API-002", "CON-API-003", "CON-API-007")),
+    Case(direct_consumers_are_not_listed, ("CON-API-016",)),
     Case(priority_groups_are_checked, ("CON-CFG-028", "ERR-10159", "ERR-10161", "ERR-10162", "ERR-10178")),
-    Case(a_pin_outlives_its_policy, ("CON-PRI-004", "CON-PRI-006")),
-    Case(a_pin_is_there_when_its_policy_comes_back, ("CON-PRI-004",)),
-    Case(nobody_waits_who_would_not, ("CON-PRI-002", "CON-PUL-007", "CON-PUL-008")),
-    Case(who_would_not_wait_for_acks, ("CON-PUL-008",)),
-    Case(who_says_nothing_is_served_last, ("CON-PRI-007",)),
-    Case(who_left_is_not_counted, ("CON-PUL-013", "CON-PUL-018")),
-    Case(a_replay_keeps_those_who_would_not_wait, ("CON-DLV-008", "CON-PUL-008")),
-    Case(a_pause_says_until_when, ("EVT-ADV-004", "CON-PAU-003")),
-    Case(a_pause_that_is_over_is_changed, ("EVT-ADV-004", "CON-PAU-003")),
-    Case(created_again_while_paused, ("CON-API-009", "CON-CFG-027")),
-    Case(a_negative_priority_timeout, ("CON-CFG-026", "CON-API-009")),
-    Case(acks_of_what_a_reset_took_back, ("CON-ACK-003", "EVT-ADV-007")),
-    Case(a_reset_takes_back_all_that_is_pending, ("CON-RST-001",)),
-    Case(given_up_for_good, ("CON-RST-001", "CON-ACK-012")),
-    Case(acks_from_before_a_reset, ("CON-RST-003",)),
-    Case(a_reset_before_the_start_time, ("CON-RST-002",)),
-    Case(the_last_consumer_goes, ("STR-RET-006",)),
-    Case(nothing_is_said_of_what_another_filter_excludes, ("CON-PRG-004", "CON-PRG-006")),
+    Case(pin_lasts_until_its_timeout_after_a_policy_change, ("CON-PRI-004", "CON-PRI-006")),
+    Case(pin_id_is_valid_after_the_policy_is_restored, ("CON-PRI-004",)),
+    Case(ineligible_no_wait_request_ends_immediately, ("CON-PRI-002", "CON-PUL-007", "CON-PUL-008")),
+    Case(blocked_no_wait_request_ends_at_its_first_heartbeat, ("CON-PUL-008",)),
+    Case(request_without_a_priority_is_served_last, ("CON-PRI-007",)),
+    Case(num_waiting_ignores_abandoned_requests, ("CON-PUL-013", "CON-PUL-018")),
+    Case(no_wait_request_waits_during_an_original_replay, ("CON-DLV-008", "CON-PUL-008")),
+    Case(pause_advisories_contain_the_deadline, ("EVT-ADV-004", "CON-PAU-003")),
+    Case(changing_an_expired_pause_causes_an_advisory, ("EVT-ADV-004", "CON-PAU-003")),
+    Case(repeated_create_keeps_the_pause, ("CON-API-009", "CON-CFG-027")),
+    Case(negative_priority_timeout_requires_an_api_level, ("CON-CFG-026", "CON-API-009")),
+    Case(ack_of_an_undelivered_message_after_a_reset_is_not_confirmed, ("CON-ACK-003", "EVT-ADV-007")),
+    Case(reset_clears_all_pending_acks, ("CON-RST-001",)),
+    Case(reset_without_a_sequence_skips_a_message_at_max_deliver, ("CON-RST-001", "CON-ACK-012")),
+    Case(work_queue_removes_a_message_acked_after_a_reset, ("CON-RST-003",)),
+    Case(reset_before_the_start_time_is_rejected, ("CON-RST-002",)),
+    Case(deleting_the_last_consumer_purges_an_interest_stream, ("STR-RET-006",)),
+    Case(removing_an_excluded_message_causes_no_advisory, ("CON-PRG-004", "CON-PRG-006")),
 )

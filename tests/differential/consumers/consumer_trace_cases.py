@@ -29,7 +29,7 @@ def _delivered(count: int, batch: int, **config: Json) -> Scenario:
 # -- requests that wait
 
 
-def who_would_not_wait_may_wait_for_acks() -> Scenario:
+def no_wait_request_waits_at_max_ack_pending() -> Scenario:
     """A partly served ``no_wait`` request waits at ``max_ack_pending`` until any request's heartbeat or expiry."""
     script = Scenario()
     script.publish()
@@ -42,7 +42,7 @@ def who_would_not_wait_may_wait_for_acks() -> Scenario:
     return script
 
 
-def who_waits_for_acks_learns_of_a_pause() -> Scenario:
+def pause_ends_no_wait_request_at_max_ack_pending() -> Scenario:
     """During a pause, a request stops waiting for acks when a new message or request could have caused a delivery."""
     script = Scenario()
     script.publish(2)
@@ -61,7 +61,7 @@ def who_waits_for_acks_learns_of_a_pause() -> Scenario:
     return script
 
 
-def nothing_is_there_though_acks_are_open() -> Scenario:
+def no_wait_request_gets_404_before_max_waiting_error() -> Scenario:
     """A ``no_wait`` request gets "no messages" in preference to the error for ``max_waiting``."""
     script = _delivered(1, 1, max_waiting=1)
     script.pull("waits", body={"batch": 1, "expires": _ms(900)})
@@ -70,7 +70,7 @@ def nothing_is_there_though_acks_are_open() -> Scenario:
     return script
 
 
-def who_left_keeps_its_place_for_a_second() -> Scenario:
+def abandoned_request_stays_in_a_full_queue_for_a_second() -> Scenario:
     """A full queue is searched for requests without interest only if it has not changed for a second."""
     script = Scenario()
     for name, time in (("C", 300), ("D", 1300)):
@@ -83,7 +83,7 @@ def who_left_keeps_its_place_for_a_second() -> Scenario:
     return script
 
 
-def who_left_is_dropped_where_somebody_joins() -> Scenario:
+def new_request_drops_abandoned_requests() -> Scenario:
     """A new request or a heartbeat makes the consumer drop the requests that have no interest."""
     script = Scenario()
     script.consumer(max_waiting=2)
@@ -94,7 +94,7 @@ def who_left_is_dropped_where_somebody_joins() -> Scenario:
     return script
 
 
-def who_left_asks_for_nothing() -> Scenario:
+def requests_pending_status_ignores_abandoned_requests() -> Scenario:
     """The status "Requests Pending" counts only the requests whose inbox still has a subscriber."""
     script = _delivered(2, 1, max_ack_pending=1, max_waiting=1)
     script.pull("gone", body={"batch": 3, "expires": _ms(2000)})
@@ -104,7 +104,7 @@ def who_left_asks_for_nothing() -> Scenario:
     return script
 
 
-def nothing_is_given_up_for_who_left() -> Scenario:
+def abandoned_request_does_not_trigger_max_deliver() -> Scenario:
     """An expiring request makes the consumer drop those without interest, so none triggers the max deliver check."""
     script = Scenario()
     script.listen("any advisory", _ADVISORIES)
@@ -123,7 +123,7 @@ def nothing_is_given_up_for_who_left() -> Scenario:
 # -- priority groups
 
 
-def a_stranger_is_refused_first() -> Scenario:
+def wrong_pin_id_is_rejected_before_other_checks() -> Scenario:
     """A request with the wrong pin ID gets that error first, whatever other requests are waiting."""
     script = Scenario()
     script.publish(2)
@@ -135,7 +135,7 @@ def a_stranger_is_refused_first() -> Scenario:
     return script
 
 
-def room_for_one_more_is_room() -> Scenario:
+def ineligible_no_wait_request_ends_below_max_ack_pending() -> Scenario:
     """An ineligible ``no_wait`` request ends immediately if ``max_ack_pending`` allows one more delivery."""
     script = Scenario()
     script.publish(3)
@@ -146,7 +146,7 @@ def room_for_one_more_is_room() -> Scenario:
     return script
 
 
-def a_pinned_client_is_served_alone_under_any_policy() -> Scenario:
+def pinned_client_stays_exclusive_after_a_policy_change() -> Scenario:
     """Other clients wait for the pin to time out, even though the policy no longer pins clients."""
     script = Scenario()
     script.publish(4)
@@ -160,7 +160,7 @@ def a_pinned_client_is_served_alone_under_any_policy() -> Scenario:
     return script
 
 
-def each_message_names_its_own_client() -> Scenario:
+def each_delivery_has_the_pin_id_of_its_own_request() -> Scenario:
     """Among messages that are sent together, each shows whether its client was pinned when it was selected."""
     script = Scenario()
     script.consumer(priority_policy="pinned_client", priority_groups=["g"], pause_until="{@400}")
@@ -171,7 +171,7 @@ def each_message_names_its_own_client() -> Scenario:
     return script
 
 
-def without_acks_none_are_open() -> Scenario:
+def min_ack_pending_is_never_reached_with_ack_none() -> Scenario:
     """A request with ``min_ack_pending`` is never served by a consumer without acks."""
     script = Scenario()
     script.publish(3)
@@ -182,7 +182,7 @@ def without_acks_none_are_open() -> Scenario:
     return script
 
 
-def who_is_passed_over_goes_last() -> Scenario:
+def skipped_overflow_request_moves_to_the_back() -> Scenario:
     """A request whose threshold is not reached at its turn moves to the back of the queue."""
     script = Scenario()
     script.consumer(priority_policy="overflow", priority_groups=["g"])
@@ -193,7 +193,7 @@ def who_is_passed_over_goes_last() -> Scenario:
     return script
 
 
-def the_last_one_is_too_small() -> Scenario:
+def max_bytes_error_of_the_last_request_rotates_the_queue() -> Scenario:
     """If the last request in the queue is rejected because a message is too large, the first moves to the back."""
     script = Scenario()
     script.consumer(priority_policy="overflow", priority_groups=["g"])
@@ -206,7 +206,7 @@ def the_last_one_is_too_small() -> Scenario:
     return script
 
 
-def who_waits_already_keeps_its_turn() -> Scenario:
+def change_to_prioritized_keeps_the_queue_order() -> Scenario:
     """Waiting requests are not sorted when the policy becomes prioritized. Later requests are inserted among them."""
     script = Scenario()
     for name, policy in (("C", "overflow"), ("D", "none")):
@@ -221,7 +221,7 @@ def who_waits_already_keeps_its_turn() -> Scenario:
     return script
 
 
-def a_priority_counts_though_nobody_asked_for_it() -> Scenario:
+def request_keeps_its_priority_after_a_change_to_prioritized() -> Scenario:
     """A request from before the policy became prioritized keeps its priority. A plain request is served last."""
     script = Scenario()
     script.consumer()
@@ -234,7 +234,7 @@ def a_priority_counts_though_nobody_asked_for_it() -> Scenario:
     return script
 
 
-def what_nobody_may_have_is_put_back() -> Scenario:
+def redelivery_without_an_eligible_request_is_requeued() -> Scenario:
     """A redelivery for which no waiting request is eligible moves behind the other due redeliveries."""
     script = Scenario()
     script.publish(3)
@@ -248,7 +248,7 @@ def what_nobody_may_have_is_put_back() -> Scenario:
     return script
 
 
-def what_does_not_fit_is_put_back() -> Scenario:
+def redelivery_over_max_bytes_is_requeued() -> Scenario:
     """A redelivery that is too large for the request moves behind the other due redeliveries."""
     script = Scenario()
     for count, text in ((1, "x"), (1, "x" * 90), (2, "x")):
@@ -264,7 +264,7 @@ def what_does_not_fit_is_put_back() -> Scenario:
 # -- acknowledgements
 
 
-def a_refusal_with_a_delay_counts_the_back_off() -> Scenario:
+def nak_delay_is_added_to_the_backoff_growth() -> Scenario:
     """A nak delay is added to the growth of the backoff since the first delivery."""
     script = Scenario()
     script.publish()
@@ -276,7 +276,7 @@ def a_refusal_with_a_delay_counts_the_back_off() -> Scenario:
     return script
 
 
-def a_refusal_from_before_a_reset() -> Scenario:
+def nak_beyond_the_next_consumer_sequence_is_ignored() -> Scenario:
     """A nak is valid up to the next consumer sequence. A nak with a later sequence is ignored."""
     script = _delivered(2, 2)
     for _ in range(2):
@@ -291,7 +291,7 @@ def a_refusal_from_before_a_reset() -> Scenario:
     return script
 
 
-def a_refusal_below_the_ack_floor() -> Scenario:
+def nak_below_the_ack_floor_is_ignored() -> Scenario:
     """Acking a redelivery does not ack a later message, but a nak of that message's first delivery is ignored."""
     script = _delivered(2, 2, ack_policy="all")
     script.ack(0, "-NAK")
@@ -304,7 +304,7 @@ def a_refusal_below_the_ack_floor() -> Scenario:
     return script
 
 
-def given_up_under_another_limit() -> Scenario:
+def changed_max_deliver_reports_the_actual_delivery_count() -> Scenario:
     """The actual delivery count is reported under any new limit. With a limit of 1, info counts no redeliveries."""
     script = _delivered(1, 2, max_deliver=4, ack_wait=_ms(200))
     script.wait(350)
@@ -315,7 +315,7 @@ def given_up_under_another_limit() -> Scenario:
     return script
 
 
-def a_limit_below_what_was_delivered() -> Scenario:
+def lowered_max_deliver_applies_when_the_ack_wait_ends() -> Scenario:
     """A message delivered more often than the new limit allows is given up when its ack wait expires."""
     script = Scenario()
     script.listen("any advisory", _ADVISORIES)
@@ -332,7 +332,7 @@ def a_limit_below_what_was_delivered() -> Scenario:
     return script
 
 
-def given_up_and_removed() -> Scenario:
+def delete_after_max_deliver_is_reported_like_an_ack() -> Scenario:
     """Deleting a message that reached ``max_deliver`` is reported like an ack, but purging it is not."""
     script = _delivered(3, 2, max_deliver=1, ack_wait=_ms(200))
     script.wait(300)
@@ -345,7 +345,7 @@ def given_up_and_removed() -> Scenario:
     return script
 
 
-def an_ack_of_what_was_looked_past() -> Scenario:
+def ack_of_a_message_skipped_after_a_reset_is_confirmed() -> Scenario:
     """An ack from before a reset is confirmed after the consumer has searched past its message without a match."""
     script = Scenario(retention="workqueue")
     script.publish(2)
@@ -358,7 +358,7 @@ def an_ack_of_what_was_looked_past() -> Scenario:
     return script
 
 
-def an_ack_from_before_a_reset_under_flow_control() -> Scenario:
+def flow_control_ack_from_before_a_reset_has_no_effect() -> Scenario:
     """An ack of a message that will be delivered again is confirmed and reported, but has no effect."""
     script = Scenario(retention="workqueue")
     script.publish(2)
@@ -373,7 +373,7 @@ def an_ack_from_before_a_reset_under_flow_control() -> Scenario:
     return script
 
 
-def last_of_nothing() -> Scenario:
+def deliver_last_on_a_purged_stream_starts_at_the_next_message() -> Scenario:
     """On a purged stream, the deliver policy ``last`` starts at the next message."""
     script = Scenario()
     script.publish(3)
@@ -383,31 +383,31 @@ def last_of_nothing() -> Scenario:
 
 
 TAUGHT: Final = (
-    Case(who_would_not_wait_may_wait_for_acks, ("CON-PUL-008", "CON-PUL-010")),
-    Case(who_waits_for_acks_learns_of_a_pause, ("CON-PUL-020",)),
-    Case(nothing_is_there_though_acks_are_open, ("CON-PUL-007", "CON-PUL-011")),
-    Case(who_left_keeps_its_place_for_a_second, ("CON-PUL-011", "CON-PUL-013")),
-    Case(who_left_is_dropped_where_somebody_joins, ("CON-PUL-013",)),
-    Case(who_left_asks_for_nothing, ("CON-PUL-007", "CON-PUL-013")),
-    Case(nothing_is_given_up_for_who_left, ("CON-ACK-013", "CON-PUL-013")),
-    Case(a_stranger_is_refused_first, ("CON-PRI-003",)),
-    Case(room_for_one_more_is_room, ("CON-PRI-002",)),
-    Case(a_pinned_client_is_served_alone_under_any_policy, ("CON-PRI-004",)),
-    Case(each_message_names_its_own_client, ("CON-PRI-003",)),
-    Case(without_acks_none_are_open, ("CON-PRI-002",)),
-    Case(who_is_passed_over_goes_last, ("CON-PRI-008",)),
-    Case(the_last_one_is_too_small, ("CON-PRI-009",)),
-    Case(who_waits_already_keeps_its_turn, ("CON-PRI-007",)),
-    Case(a_priority_counts_though_nobody_asked_for_it, ("CON-PRI-007",)),
-    Case(what_nobody_may_have_is_put_back, ("CON-DLV-010",)),
-    Case(what_does_not_fit_is_put_back, ("CON-DLV-010",)),
-    Case(a_refusal_with_a_delay_counts_the_back_off, ("CON-ACK-005",)),
-    Case(a_refusal_from_before_a_reset, ("CON-ACK-005",)),
-    Case(a_refusal_below_the_ack_floor, ("CON-ACK-005",)),
-    Case(given_up_under_another_limit, ("CON-ACK-012", "CON-POS-010", "EVT-ADV-005")),
-    Case(a_limit_below_what_was_delivered, ("CON-ACK-013",)),
-    Case(given_up_and_removed, ("CON-PRG-004", "CON-RST-001")),
-    Case(an_ack_of_what_was_looked_past, ("CON-ACK-003",)),
-    Case(an_ack_from_before_a_reset_under_flow_control, ("CON-ACK-003",)),
-    Case(last_of_nothing, ("CON-POS-002",)),
+    Case(no_wait_request_waits_at_max_ack_pending, ("CON-PUL-008", "CON-PUL-010")),
+    Case(pause_ends_no_wait_request_at_max_ack_pending, ("CON-PUL-020",)),
+    Case(no_wait_request_gets_404_before_max_waiting_error, ("CON-PUL-007", "CON-PUL-011")),
+    Case(abandoned_request_stays_in_a_full_queue_for_a_second, ("CON-PUL-011", "CON-PUL-013")),
+    Case(new_request_drops_abandoned_requests, ("CON-PUL-013",)),
+    Case(requests_pending_status_ignores_abandoned_requests, ("CON-PUL-007", "CON-PUL-013")),
+    Case(abandoned_request_does_not_trigger_max_deliver, ("CON-ACK-013", "CON-PUL-013")),
+    Case(wrong_pin_id_is_rejected_before_other_checks, ("CON-PRI-003",)),
+    Case(ineligible_no_wait_request_ends_below_max_ack_pending, ("CON-PRI-002",)),
+    Case(pinned_client_stays_exclusive_after_a_policy_change, ("CON-PRI-004",)),
+    Case(each_delivery_has_the_pin_id_of_its_own_request, ("CON-PRI-003",)),
+    Case(min_ack_pending_is_never_reached_with_ack_none, ("CON-PRI-002",)),
+    Case(skipped_overflow_request_moves_to_the_back, ("CON-PRI-008",)),
+    Case(max_bytes_error_of_the_last_request_rotates_the_queue, ("CON-PRI-009",)),
+    Case(change_to_prioritized_keeps_the_queue_order, ("CON-PRI-007",)),
+    Case(request_keeps_its_priority_after_a_change_to_prioritized, ("CON-PRI-007",)),
+    Case(redelivery_without_an_eligible_request_is_requeued, ("CON-DLV-010",)),
+    Case(redelivery_over_max_bytes_is_requeued, ("CON-DLV-010",)),
+    Case(nak_delay_is_added_to_the_backoff_growth, ("CON-ACK-005",)),
+    Case(nak_beyond_the_next_consumer_sequence_is_ignored, ("CON-ACK-005",)),
+    Case(nak_below_the_ack_floor_is_ignored, ("CON-ACK-005",)),
+    Case(changed_max_deliver_reports_the_actual_delivery_count, ("CON-ACK-012", "CON-POS-010", "EVT-ADV-005")),
+    Case(lowered_max_deliver_applies_when_the_ack_wait_ends, ("CON-ACK-013",)),
+    Case(delete_after_max_deliver_is_reported_like_an_ack, ("CON-PRG-004", "CON-RST-001")),
+    Case(ack_of_a_message_skipped_after_a_reset_is_confirmed, ("CON-ACK-003",)),
+    Case(flow_control_ack_from_before_a_reset_has_no_effect, ("CON-ACK-003",)),
+    Case(deliver_last_on_a_purged_stream_starts_at_the_next_message, ("CON-POS-002",)),
 )

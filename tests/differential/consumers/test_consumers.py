@@ -18,7 +18,10 @@ from tests.differential.consumers.consumer_corner_cases import CORNERS
 from tests.differential.consumers.consumer_trace_cases import TAUGHT
 
 ALL: Final = (*CASES, *CORNERS, *TAUGHT)
-SINCE: Final = {"who_waits_for_acks_learns_of_a_pause": "2.15.3", "a_refusal_below_the_ack_floor": "2.15.3"}
+SINCE: Final = {
+    "pause_ends_no_wait_request_at_max_ack_pending": "2.15.3",
+    "nak_below_the_ack_floor_is_ignored": "2.15.3",
+}
 """The release that fixed the behaviour of each script."""
 
 

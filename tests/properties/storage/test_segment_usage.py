@@ -26,7 +26,7 @@ class File:
     """The number of consecutive checkpoints that were written while the file was unused."""
 
 
-class FilesAreInUse(RuleBasedStateMachine):
+class SegmentUsageMachine(RuleBasedStateMachine):
     """The usage counts of the files match a list of records for each file."""
 
     def __init__(self) -> None:
@@ -129,7 +129,7 @@ class FilesAreInUse(RuleBasedStateMachine):
         assert usage.next_segment_to_compact() == (sparse[0] if sparse else 0)
 
 
-TestFiles = FilesAreInUse.TestCase
+TestFiles = SegmentUsageMachine.TestCase
 
 
 def test_a_segment_that_is_marked_for_deletion_keeps_its_number() -> None:
