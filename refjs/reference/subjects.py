@@ -25,11 +25,15 @@ def matches(pattern: str, subject: str) -> bool:
 
 
 def overlap(first: str, second: str) -> bool:
-    """Return whether some subject matches both patterns."""
+    """Return whether some subject matches both patterns. PRO-SUB-009 also covers malformed patterns."""
     shorter, longer = sorted((first.split("."), second.split(".")), key=len)
-    if len(shorter) < len(longer) and ">" not in shorter:
-        return False
-    return all(one == other or {one, other} & {"*", ">"} for one, other in zip(shorter, longer, strict=False))
+    has_literal = any({"*", ">"}.isdisjoint(tokens) for tokens in (shorter, longer))
+    for pair in map(set, zip(shorter, longer, strict=False)):
+        if ">" in pair and has_literal:
+            return True
+        if "" in pair or len(pair - {"*", ">"}) > 1:
+            return False
+    return len(shorter) == len(longer) or ">" in shorter
 
 
 def is_valid(pattern: str) -> bool:

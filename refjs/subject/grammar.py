@@ -107,16 +107,18 @@ def matches(pattern: Subject, literal: Subject) -> bool:
 
 
 def patterns_overlap(first: Subject, second: Subject) -> bool:
-    """Return whether at least one literal subject matches both patterns (PRO-SUB-009)."""
+    """Return whether at least one literal subject matches both patterns (PRO-SUB-009).
+
+    Some requests are not validated first, so a pattern may have an empty token, or a ``>`` before its last token.
+    """
     left, right = first.split(DOT), second.split(DOT)
-    if not _has_compatible_length(left, right):
-        return False
+    has_literal = _is_literal(left) or _is_literal(right)
     for one, other in zip(left, right, strict=False):
-        if ANY_REST in (one, other):
+        if has_literal and ANY_REST in (one, other):
             return True
-        if one != other and ANY_TOKEN not in (one, other):
+        if not one or not other or (one != other and _is_literal([one, other])):
             return False
-    return True
+    return len(left) == len(right) or ANY_REST in (left if len(left) < len(right) else right)
 
 
 def is_subset(inner: Subject, outer: Subject) -> bool:
@@ -132,10 +134,5 @@ def is_subset(inner: Subject, outer: Subject) -> bool:
     return len(narrow) == len(wide)
 
 
-def _has_compatible_length(left: list[bytes], right: list[bytes]) -> bool:
-    """Return whether two patterns can match subjects with the same number of tokens."""
-    if left[-1] == ANY_REST:
-        return right[-1] == ANY_REST or len(right) >= len(left)
-    if right[-1] == ANY_REST:
-        return len(left) >= len(right)
-    return len(left) == len(right)
+def _is_literal(parts: list[bytes]) -> bool:
+    return ANY_TOKEN not in parts and ANY_REST not in parts

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import json
 import socket
+from itertools import product
 from typing import Final
 
 import pytest
 
+from refjs.reference import subjects
 from refjs.testing.peer import RealServer
 from tests.differential.following import FollowingServer
 from tests.differential.layouts.deployment import Deployment
@@ -60,6 +62,26 @@ def test_the_system_account_has_no_streams(servers: Servers) -> None:
     with servers.pair(SYSTEM) as (real, ours):
         for endpoint in ("INFO", "STREAM.NAMES", "STREAM.MSG.GET.S", "STREAM.PEER.REMOVE.S", "CONSUMER.NAMES.S", "FOO"):
             assert _ask_as_admin(ours, endpoint) == _ask_as_admin(real, endpoint), endpoint
+
+
+@pytest.mark.peer("2.15.4")
+@pytest.mark.req("PRO-SUB-009", "STR-INF-012")
+def test_stream_names_filter_matches_nats_server_for_every_short_pattern() -> None:
+    """The filter may be malformed: it can have empty tokens, and ``>`` in any position."""
+    filters = [".".join(("p", *rest)) for size in (1, 2, 3) for rest in product(("a", "*", ">", ""), repeat=size)]
+    filters += ["p.b", "p.b.>", "p.>.b", "p.*.b"]
+    captured = list(filter(subjects.is_valid, filters))
+    found: list[set[tuple[str, str]]] = []
+    for server in (RealServer(), FollowingServer()):
+        with server as process, Requester((process.host, process.port)) as requester:
+            found.append(set())
+            for subject in captured:
+                requester.ask("STREAM.CREATE.S", {"name": "S", "subjects": [subject], "storage": "memory"})
+                found[-1] |= {(subject, f) for f in filters if requester.ask("STREAM.NAMES", {"subject": f})["total"]}
+                requester.ask("STREAM.DELETE.S")
+    assert ("p.a", "p.>.b") in found[0]
+    assert found[1] == found[0]
+    assert {pair for pair in product(captured, filters) if subjects.overlap(*pair)} == found[0]
 
 
 @pytest.mark.slow
