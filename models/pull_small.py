@@ -162,7 +162,7 @@ class Pulls:
         """Apply ``entry`` to the consumer, and record whether the planner should retry any deliveries."""
         applied = self.replica.apply(ForConsumer("c", entry))
         assert isinstance(applied, Applied)
-        self.changes.record_applied_entry(self.consumer, entry, applied)
+        self.changes.record_applied_entry(self.consumer, entry, applied, applied.requeued - len(applied.at_limit or ()))
         return applied
 
     def _record_sent_status(self, said: Status) -> None:

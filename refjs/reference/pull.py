@@ -219,9 +219,11 @@ class PullQueue:
 
     def on_time(self, now: int) -> None:
         """Handle the timers that have fired by ``now``."""
-        queued = len(self.consumer.redelivery_queue)
-        self.consumer.expire_ack_waits(now)
-        self.serve(now, woken=len(self.consumer.redelivery_queue) > queued)
+        consumer = self.consumer
+        queued, pending, was_full = len(consumer.redelivery_queue), len(consumer.ack_pending), consumer.is_full()
+        consumer.expire_ack_waits(now)
+        makes_room = was_full and len(consumer.ack_pending) < pending  # A message has reached max_deliver.
+        self.serve(now, woken=makes_room or len(consumer.redelivery_queue) > queued)
 
     # -- pausing and priority groups ----------------------------------------------------------------------------
 

@@ -84,14 +84,30 @@ class PullPlannerMachine(RuleBasedStateMachine):
         assert self.pulls.fault == ""
 
 
+class OverflowRedeliveryMachine(PullPlannerMachine):
+    """Starts with several pending messages and an ineligible request, which random steps rarely produce."""
+
+    @initialize(room=st.integers(4, 5), order=st.permutations((1, 2, 3, 4)), redelivered=st.sampled_from((2, 2, 1)))
+    def begin(self, room: int, order: list[int], redelivered: int) -> None:  # type: ignore[override]
+        """Deliver four messages, redeliver some for the last time, nak two others, and let most of the ack wait pass."""
+        pulls = self.pulls = Pulls("overflow", room=room, most=2)
+        self.publish(4)
+        pulls.add_pull_request(Asking("ineligible", 1, min_pending=9))
+        pulls.add_pull_request(Asking("first", 4 + redelivered))
+        for seq in (*order[:redelivered], *order[2:]):
+            pulls.answer(seq, acks=False)
+        pulls.advance_clock(2 * SECOND)
+
+
 @pytest.mark.req(
     "CON-DLV-006", "CON-DLV-007", "CON-DLV-010", "CON-PUL-007", "CON-PUL-008", "CON-PUL-012", "CON-PRI-002",
     "CON-PRI-003", "CON-PRI-004", "CON-PRI-007", "CON-PUL-020", "CON-PAU-002",
 )  # fmt: skip
 @pytest.mark.long
-def test_pull_planner_matches_the_reference_model() -> None:
+@pytest.mark.parametrize(("machine", "steps"), [(PullPlannerMachine, 30), (OverflowRedeliveryMachine, 15)])
+def test_pull_planner_matches_the_reference_model(machine: type[PullPlannerMachine], steps: int) -> None:
     """Whatever is waiting or due, each request gets the messages and the status that the model prescribes."""
-    run_state_machine_as_test(PullPlannerMachine, settings=settings(stateful_step_count=30, report_multiple_bugs=False))
+    run_state_machine_as_test(machine, settings=settings(stateful_step_count=steps, report_multiple_bugs=False))
 
 
 @pytest.mark.req("CON-ACK-013", "CON-PRI-002")
@@ -108,4 +124,25 @@ def test_message_that_reaches_max_deliver_no_longer_counts_towards_min_ack_pendi
     pulls.advance_clock(3 * SECOND)
 
     assert pulls.heard["overflow"] == []
+    assert pulls.heard == pulls.expected_responses
+
+
+@pytest.mark.req("CON-DLV-010")
+@pytest.mark.parametrize(("limit", "order"), [(3, [2, 3]), (4, [3, 2])])
+def test_timeout_at_max_deliver_rotates_redeliveries_only_if_it_makes_room(limit: int, order: list[int]) -> None:
+    """Two redeliveries wait behind an ineligible request while the last ack wait of a third message ends."""
+    pulls = Pulls("overflow", room=limit, most=2)
+    for _ in range(3):
+        pulls.publish()
+    pulls.add_pull_request(Asking("first", 1))
+    pulls.answer(1, acks=False)
+    pulls.add_pull_request(Asking("second", 3))
+    pulls.answer(2, acks=False)
+    pulls.answer(3, acks=False)
+    pulls.add_pull_request(Asking("overflow", 1, min_pending=9))
+
+    pulls.advance_clock(3 * SECOND)
+    pulls.add_pull_request(Asking("last", 2))
+
+    assert [each.stream_seq for each in pulls.requests["last"].messages] == order
     assert pulls.heard == pulls.expected_responses

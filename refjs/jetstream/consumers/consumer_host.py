@@ -509,17 +509,18 @@ class ConsumerHost(Worker):
         """Send the messages and advisories that result from an applied log entry, and schedule further deliveries."""
         for seq in outcome.exhausted:
             self.group.advisories.max_deliver(self.name, seq, self.consumer.deliveries[seq])
-        requeued = outcome.requeued
+        abandoned = outcome.at_limit if outcome.at_limit and self.engine.profile.exhausts_on_timeout else ()
+        requeued = outcome.requeued - len(abandoned)
+        # This must precede the proposals below, because a standalone server applies them immediately.
+        retries = self._changes.record_applied_entry(self.consumer, entry, outcome, requeued)
         if isinstance(entry, AdvanceTime):
             self._time_passes = False
-            if outcome.at_limit and self.engine.profile.exhausts_on_timeout:
-                requeued -= len(outcome.at_limit)
-                for seq in outcome.at_limit:
-                    self._propose(ExhaustDeliveries(seq, self.group.timestamp()))
+            for seq in abandoned:
+                self._propose(ExhaustDeliveries(seq, self.group.timestamp()))
         elif isinstance(entry, Reset):
             self.service.scanned = 0
             self._searches = True
-        if self._changes.record_applied_entry(self.consumer, entry, outcome) and (requeued or isinstance(entry, Nak)):
+        if retries and (requeued or isinstance(entry, Nak)):
             self._idle.note_redelivery_due(self.engine.now)
         decision = self._in_flight
         if isinstance(entry, Deliver) and decision is not None:

@@ -60,16 +60,22 @@ class Changes:
         self.anything = self.request_joined = self.request_due = self.retry = self.pin_over = False
         self.last_seq = last_seq
 
-    def record_applied_entry(self, consumer: Consumer, entry: ConsumerEntry, outcome: Applied) -> bool:
-        """Record an applied log entry, and return whether to retry the queued redeliveries (CON-DLV-010)."""
+    def record_applied_entry(self, consumer: Consumer, entry: ConsumerEntry, outcome: Applied, requeued: int) -> bool:
+        """Record an applied log entry, and return whether to retry the queued redeliveries (CON-DLV-010).
+
+        ``requeued`` counts the messages that timed out, without those that the leader is about to give up on.
+        """
         if not consumer.pending.redelivery_queue_length():
             return False
         if isinstance(entry, Nak):
             retry = entry.delay <= 0
+        elif isinstance(entry, AdvanceTime):
+            was_full = 0 < consumer.config.max_ack_pending <= len(consumer.pending) + len(outcome.exhausted)
+            retry = requeued > 0 or (was_full and bool(outcome.exhausted or outcome.at_limit))
         else:
             acked, limit = len(outcome.removed), consumer.config.max_ack_pending
             makes_room = acked > 0 and 0 < limit <= len(consumer.pending) + acked
-            retry = makes_room or isinstance(entry, (Deliver, AdvanceTime))
+            retry = makes_room or isinstance(entry, Deliver)
         self.retry |= retry
         return retry
 

@@ -248,6 +248,31 @@ def redelivery_without_an_eligible_request_is_requeued() -> Scenario:
     return script
 
 
+def timeout_at_max_deliver_rotates_redeliveries_only_if_it_makes_room() -> Scenario:
+    """The last ack wait of a message causes a delivery attempt only if the consumer was at ``max_ack_pending``."""
+    script = Scenario()
+    script.publish(3)
+    for name, limit in (("C", 3), ("D", 4)):
+        script.consumer(
+            name,
+            priority_policy="overflow",
+            priority_groups=["g"],
+            max_deliver=2,
+            max_ack_pending=limit,
+            ack_wait=_ms(600),
+        )
+        script.pull(f"first {name}", name, {"batch": 1, "group": "g"})
+        script.ack(0, "-NAK", name=name)
+        script.pull(f"rest {name}", name, {"batch": 3, "group": "g"})
+        for nth in (2, 3):
+            script.ack(nth, "-NAK", name=name)
+        script.pull(f"picky {name}", name, {"batch": 1, "group": "g", "min_pending": 9})
+    script.wait(900)
+    for name in ("C", "D"):
+        script.pull(f"again {name}", name, {"batch": 2, "group": "g"})
+    return script
+
+
 def redelivery_over_max_bytes_is_requeued() -> Scenario:
     """A redelivery that is too large for the request moves behind the other due redeliveries."""
     script = Scenario()
@@ -400,6 +425,7 @@ TAUGHT: Final = (
     Case(change_to_prioritized_keeps_the_queue_order, ("CON-PRI-007",)),
     Case(request_keeps_its_priority_after_a_change_to_prioritized, ("CON-PRI-007",)),
     Case(redelivery_without_an_eligible_request_is_requeued, ("CON-DLV-010",)),
+    Case(timeout_at_max_deliver_rotates_redeliveries_only_if_it_makes_room, ("CON-DLV-010", "CON-ACK-013")),
     Case(redelivery_over_max_bytes_is_requeued, ("CON-DLV-010",)),
     Case(nak_delay_is_added_to_the_backoff_growth, ("CON-ACK-005",)),
     Case(nak_beyond_the_next_consumer_sequence_is_ignored, ("CON-ACK-005",)),

@@ -21,6 +21,7 @@ ALL: Final = (*CASES, *CORNERS, *TAUGHT)
 SINCE: Final = {
     "pause_ends_no_wait_request_at_max_ack_pending": "2.15.3",
     "nak_below_the_ack_floor_is_ignored": "2.15.3",
+    "timeout_at_max_deliver_rotates_redeliveries_only_if_it_makes_room": "2.15.4",
 }
 """The release that fixed the behaviour of each script."""
 
