@@ -52,6 +52,7 @@ COMPUTING_SECONDS: Final = 20.0
 _UNAWAITED_NS: Final[Nanos] = 60 * SECOND
 """How long the application has to await a task whose assertion has failed."""
 _CANCELLATIONS: Final = 50
+_RUNS_PER_FULL_COLLECTION: Final = 10
 _BLOCKED: Final = f"had a thread that blocked outside the simulation for {BLOCKED_SECONDS} s; use --exec"
 
 
@@ -126,7 +127,9 @@ class AppHost:
 
     def _patch_runtime_environment(self, arguments: tuple[str, ...]) -> None:
         stack, urls = self._stack, ",".join(server_urls(self._servers))
-        gc.collect(0)  # The collector runs finalisers, so its schedule must not depend on earlier runs.
+        # The collector runs finalisers, so its schedule must not depend on earlier runs. Each of those runs has left
+        # its servers in the oldest generation, which only a full collection frees.
+        gc.collect(2 if gc.get_count()[2] >= _RUNS_PER_FULL_COLLECTION else 0)
         stack.enter_context(patch.object(Scheduler, "current", self.scheduler))
         stack.enter_context(patch.dict(os.environ, NATS_URL=f"nats://localhost:{PORT}", NATS_URLS=urls))
         stack.enter_context(patch.object(sys, "argv", [self._file, *arguments]))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import json
 import os
 import socket
@@ -18,7 +19,8 @@ from refjs.cli.main import main
 from sim.histories.records import AppRan
 from sim.plans.plan import Plan
 from sim.scenarios.custom import load_scenario
-from sim.scenarios.scenario import run
+from sim.scenarios.scenario import infrequent_gc, run
+from sim.world.world import World
 
 pytest_plugins = ["pytester"]
 
@@ -86,6 +88,17 @@ def test_a_saved_failure_replays_in_another_process(tmp_path: Path, capsys: pyte
 
     assert replayed.returncode == 0, "exit code 1 would mean that the histories differ"
     assert "identical" in replayed.stdout
+
+
+def test_memory_of_earlier_runs_is_freed(tmp_path: Path) -> None:
+    """A search of many seeds keeps the simulated worlds of only its latest runs."""
+    name = application(tmp_path, "pass")
+    gc.collect()
+    before = sum(type(each) is World for each in gc.get_objects())
+    with infrequent_gc():
+        for seed in range(30):
+            calm(name, seed)
+        assert sum(type(each) is World for each in gc.get_objects()) - before < 15
 
 
 def test_an_abandoned_connection_causes_no_warning(tmp_path: Path, recwarn: pytest.WarningsRecorder) -> None:
