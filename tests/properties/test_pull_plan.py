@@ -89,7 +89,7 @@ class OverflowRedeliveryMachine(PullPlannerMachine):
 
     @initialize(room=st.integers(4, 5), order=st.permutations((1, 2, 3, 4)), redelivered=st.sampled_from((2, 2, 1)))
     def begin(self, room: int, order: list[int], redelivered: int) -> None:  # type: ignore[override]
-        """Deliver four messages, redeliver some for the last time, nak two others, and let most of the ack wait pass."""
+        """Deliver four messages, redeliver some for the last time, nak two others, and advance the clock."""
         pulls = self.pulls = Pulls("overflow", room=room, most=2)
         self.publish(4)
         pulls.add_pull_request(Asking("ineligible", 1, min_pending=9))
