@@ -30,7 +30,7 @@ class Server:
         self.copiers: dict[tuple[JetStream, str], Copier] = {}
         """The copier of each mirror and source. A removed source keeps its position (STR-UPD-011)."""
         self._created = 0
-        self._is_copying = False
+        self._is_copying_deferred = False
 
     # -- streams ------------------------------------------------------------------------------------------------
 
@@ -122,9 +122,9 @@ class Server:
 
     def _update_mirrors_and_sources(self) -> None:
         """Bring every mirror and source up to date. An update that removes a mirror stops it (STR-MIR-011)."""
-        if self._is_copying:  # Storing a copy changes a stream, which calls this method again.
+        if self._is_copying_deferred:  # Storing a copy changes a stream, which calls this method again.
             return
-        self._is_copying = True
+        self._is_copying_deferred = True
         wanted = {(js, each.describe()): each for js in self.streams.values() for each in js.stream.config.sources}
         wanted |= {(js, ""): js.stream.config.mirror for js in self.streams.values() if js.stream.config.mirror}
         for key, copier in self.copiers.items():
@@ -136,7 +136,7 @@ class Server:
             copier.follow(self.streams.get(source.name))
         while any(copier.copy_next() for copier in self.copiers.values()):
             pass
-        self._is_copying = False
+        self._is_copying_deferred = False
 
     # -- time and restarts --------------------------------------------------------------------------------------
 
@@ -147,8 +147,11 @@ class Server:
         end = self.now + duration
         while self.now < end:
             self._set_clock(min(self.next_deadline() or end, end))
+            self._is_copying_deferred = True  # A copy takes time, so all timers of this instant fire before it arrives.
             for js in self.streams.values():
                 js.fire_timers()
+            self._is_copying_deferred = False
+            self._update_mirrors_and_sources()
 
     def next_deadline(self) -> int | None:
         """Return the time at which the next timer fires, or None if no timer is running."""

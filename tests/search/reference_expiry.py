@@ -55,9 +55,9 @@ class PacedServer(Server):
     """A server whose streams are ``PacedStream`` objects."""
 
     def add_stream(self, config: StreamConfig) -> JetStream | ApiError:
-        self._is_copying = True  # A mirror must not copy anything before its stream is replaced.
+        self._is_copying_deferred = True  # A mirror must not copy anything before its stream is replaced.
         js = super().add_stream(config)
-        self._is_copying = False
+        self._is_copying_deferred = False
         if isinstance(js, JetStream) and not isinstance(js.stream, PacedStream):
             js.stream = PacedStream(js.stream.config)
             js.on_change()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from itertools import product
+from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
@@ -10,6 +11,7 @@ from msgspec.structs import replace
 from refjs.conform.generator.generate import generate_trace
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import TraceBuilder
+from refjs.conform.traces.trace import read
 from refjs.reference import Stream
 from refjs.reference.consumer import Consumer
 from refjs.types.units import MILLISECOND, SECOND
@@ -437,3 +439,10 @@ def test_clearing_a_pause_that_has_ended_rotates_redeliveries_as_in_the_referenc
     builder.ask("CONSUMER.PAUSE.%S.C", {})
     builder.publish("%.a")
     assert_agreement(builder)
+
+
+def test_mirror_expires_its_own_message_before_it_copies_the_marker() -> None:
+    """Both streams expire the message at the same time, so the republished marker has no previous sequence."""
+    found = read(Path(__file__).with_name("found") / "reference-marker-while-mirror-expires.json")
+    comparison = Comparison(found)
+    assert (comparison.decide().failure, comparison.stopped_by) == ("", "")
