@@ -13,6 +13,7 @@ import pytest
 
 from refjs.types.units import SECOND
 from sim import faults as f
+from sim import load_plan
 from sim.checkers.verdict import CheckResult, Kind, format_violation, verdict_from_findings
 from sim.histories.file_change import diff_file_contents
 from sim.histories.history import History, load
@@ -37,6 +38,7 @@ from sim.histories.records import (
 )
 from sim.plans import actions as a
 from sim.plans.plan import Plan, plan_of
+from sim.real.causes import find_known_failure
 from sim.real.harms import HARM_TYPES, Harm, find_harms
 from sim.real.report import Report, build_reports
 from sim.real.runner import RealRun, parse_server_launch_options
@@ -98,6 +100,28 @@ def test_recorded_loss_is_known_only_on_nats_server(
 
     assert "the request `delete message` for ORDERS fails: stream store EOF" in report.body
     assert (report.known and report.known.id) == known
+
+
+_FLIP = "n2 has bits flipped in 1 files\n    $G/streams/S/msgs/1.blk"
+
+
+@pytest.mark.parametrize(
+    ("example", "harm", "report", "is_known"),
+    [
+        ("acked_message_kept", "diverged", "catalogue: W3, R11.", True),
+        ("acked_message_kept", "diverged", "catalogue: W1, W3, R11.", False),
+        ("acked_message_kept", "retained", "catalogue: W3.", False),
+        ("corrupt_block", "lost", f"n2 alone lacks 19 {_FLIP}", True),
+        ("corrupt_block", "lost", f"n1 alone lacks 19 {_FLIP}", False),
+        ("corrupt_block", "behind", f"{_FLIP} critical write error: malformed or corrupt message", True),
+        ("corrupt_block", "behind", _FLIP, False),
+    ],
+)
+def test_known_failure_needs_its_own_symptom(example: str, harm: str, report: str, *, is_known: bool) -> None:
+    """A loss, or harm to an undamaged server, is a new finding even under the conditions of a known one."""
+    plan = load_plan(Path(__file__).parents[3] / f"examples/real_clusters/findings/{example}.yaml")
+    known = find_known_failure(harm, plan, report)
+    assert (known and known.id) == (example.replace("_", "-") if is_known else None)
 
 
 def test_saved_history_keeps_the_damaged_offsets(lossy_run: RealRun, tmp_path: Path) -> None:
