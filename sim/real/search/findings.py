@@ -24,6 +24,8 @@ from sim.shrinking import without_actions
 REPLAYS: Final = 3
 _MAY_BE_LATE: Final = ("vanished", "undeleted", "bad-copy")
 """The safety violations that a server also shows while it is still catching up."""
+_HAS_ONE_CAUSE: Final = ("unnumbered",)
+"""The harms that are so specific that the conditions of a plan do not matter."""
 _SHRINK_ROUNDS: Final = 3
 _OPTIONAL_SETTINGS: Final = ("max_msgs", "max_msgs_per_subject", "discard", "compression", "storage", "retention")
 
@@ -70,6 +72,8 @@ class Finding:
         known = trial.reports[harm].known
         if known or self.report.known:
             return known == self.report.known
+        if harm == self.harm and harm in _HAS_ONE_CAUSE:
+            return True
         is_alike = harm == self.harm and _list_safety_harms(trial) == _list_safety_harms(self.trial)
         return is_alike and list_fault_kinds_and_features(self.trial.plan) <= list_fault_kinds_and_features(trial.plan)
 

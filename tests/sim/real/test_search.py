@@ -130,6 +130,14 @@ def test_failures_with_one_cause_merge_after_shrinking() -> None:
     assert (first.plans, len(findings.all)) == (3, 4)
 
 
+def test_acks_without_a_sequence_form_one_finding_under_any_conditions() -> None:
+    """nats-server 2.10 sends such acks in many plans, and each further finding would need its own replays."""
+    findings = Findings()
+    assert findings.add_failure(fail(LARGE, "unnumbered")) is not None
+    assert findings.add_failure(fail(Plan(1, 2, (f.Pause(1, 1),)), "unnumbered")) is None
+    assert findings.add_failure(fail(LARGE)) is not None
+
+
 def test_loss_with_reused_sequences_is_not_attributed_to_a_plain_loss() -> None:
     """A finding that needs no fault must not absorb every other loss."""
     findings = Findings()
