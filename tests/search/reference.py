@@ -185,7 +185,8 @@ class Comparison:
             if copier.origin and (origin is not copier.origin or (was_stuck and state != (origin, position, True))):
                 lag = _RETRY
                 is_late = position != copier.last_copied and not copier.is_mirror
-                require(not (is_late and copier.destination.queues), "the timestamp of a late copy")
+                shows_timestamp = copier.destination.queues or copier.destination.stream.config.republish
+                require(not (is_late and shows_timestamp), "the timestamp of a late copy")
                 self._has_late_copies |= is_late
             elif copier.consumer and position != copier.last_copied and copier.consumer.config.durable:
                 lag = max(lag, _RELEASE)

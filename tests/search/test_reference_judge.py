@@ -446,3 +446,15 @@ def test_mirror_expires_its_own_message_before_it_copies_the_marker() -> None:
     found = read(Path(__file__).with_name("found") / "reference-marker-while-mirror-expires.json")
     comparison = Comparison(found)
     assert (comparison.decide().failure, comparison.stopped_by) == ("", "")
+
+
+def test_judge_stops_before_it_compares_the_republished_timestamp_of_a_late_copy() -> None:
+    """The server's source connects at its next retry, but the reference copies as soon as the origin allows it."""
+    builder = TraceBuilder()
+    builder.subscribe("r%.>")
+    builder.create(consumer_limits={"max_ack_pending": 1})
+    builder.publish("%.a")
+    builder.ask("STREAM.CREATE.%C", {"name": "%C", "republish": {"dest": "r%.>"}, "sources": [{"name": "%S"}]})
+    builder.update()
+    comparison = Comparison(builder.trace())
+    assert (comparison.decide().failure, comparison.stopped_by) == ("", "the timestamp of a late copy")
