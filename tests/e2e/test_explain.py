@@ -92,6 +92,9 @@ def test_ten_healthy_applications_under_load_have_no_problem() -> None:
     async def repeat(step: Callable[[int], Awaitable[object]]) -> None:
         for number in count():
             await step(number)
+            # nats-py can swallow a cancellation, and the task group would then wait forever.
+            if (task := asyncio.current_task()) and task.cancelling():
+                return
             await asyncio.sleep(0.02)
 
     async def check(url: str) -> None:
