@@ -150,8 +150,9 @@ class _BatchChecker:
                 or self._check_rollup(message, conditions)
             )
         rolls_up = stream.can_bypass_subject_limit(conditions)
-        error = error or _error_of_refusal(stream.check_room(message, rolls_up=rolls_up, in_batch=True))
-        return error or self._check_room(message, is_exempt=rolls_up and self._admits_rollups)
+        # The totals of the batch decide which limit is reported, so they are checked first (STR-BAT-014).
+        error = error or self._check_room(message, is_exempt=rolls_up and self._admits_rollups)
+        return error or _error_of_refusal(stream.check_room(message, rolls_up=rolls_up, in_batch=True))
 
     def _check_sealed_and_header_size(self, message: Publish) -> ApiError | None:
         """Reject the message if the stream is sealed or the headers are too large.

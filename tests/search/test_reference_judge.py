@@ -458,3 +458,20 @@ def test_judge_stops_before_it_compares_the_republished_timestamp_of_a_late_copy
     builder.update()
     comparison = Comparison(builder.trace())
     assert (comparison.decide().failure, comparison.stopped_by) == ("", "the timestamp of a late copy")
+
+
+@pytest.mark.req("STR-BAT-014")
+@pytest.mark.parametrize("subjects", ["ab", "bb", "ba"])
+def test_batch_that_exceeds_several_limits_gets_the_error_of_the_reference(subjects: str) -> None:
+    """The earlier messages of the batch count towards every limit, even if the last one alone exceeds another."""
+    for max_msgs, max_bytes, per_subject in product((1, 2, 3), (160, 200, 400), (0, 1, 2)):
+        builder = TraceBuilder()
+        limits = {"max_msgs": max_msgs, "max_bytes": max_bytes, "max_msgs_per_subject": per_subject}
+        builder.create(
+            storage="file", allow_atomic=True, discard="new", discard_new_per_subject=per_subject > 0, **limits
+        )
+        builder.publish("%.b", "")
+        for seq, subject in enumerate(subjects, 1):
+            commit = {"Nats-Batch-Commit": "1"} if seq == len(subjects) else {}
+            builder.publish(f"%.{subject}", headers={"Nats-Batch-Id": "b24", "Nats-Batch-Sequence": str(seq), **commit})
+        assert_agreement(builder)
