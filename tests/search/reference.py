@@ -229,10 +229,12 @@ class Comparison:
             require(not step.options, "CONNECT options")
         elif isinstance(step, Subscribe):
             require(not any(overlap(step.subject, each) for each in ("_INBOX.>", "$JS.API.>", "$JS.ACK.>")), "SUB")
-            groups = {
-                each.queue for _, each in self._subscriptions.values() if each in self._reference.pubsub.subscriptions
-            }
-            require(not step.queue or step.queue not in groups or step.subject.startswith("p"), "a queue group")
+            # A server may choose any member of a queue group. Members with different subjects do not compete.
+            active = [
+                owner for owner, each in self._subscriptions.values() if each in self._reference.pubsub.subscriptions
+            ]
+            members = [each for each in active if step.queue and each.queue == step.queue]
+            require(not any(overlap(each.subject, step.subject) for each in members), "a queue group")
 
     def _change_interest(self, step: Step) -> bool:
         """Apply a step that subscribes or unsubscribes, and return whether it has an effect in the reference."""

@@ -475,3 +475,13 @@ def test_batch_that_exceeds_several_limits_gets_the_error_of_the_reference(subje
             commit = {"Nats-Batch-Commit": "1"} if seq == len(subjects) else {}
             builder.publish(f"%.{subject}", headers={"Nats-Batch-Id": "b24", "Nats-Batch-Sequence": str(seq), **commit})
         assert_agreement(builder)
+
+
+@pytest.mark.parametrize(("second", "stopped_by"), [("p%.S.C", "a queue group"), ("p%.S.D", "")])
+def test_judge_stops_only_if_two_members_of_a_queue_group_share_a_subject(second: str, stopped_by: str) -> None:
+    """A server may deliver to either member, so the reference cannot predict which one receives a message."""
+    builder = TraceBuilder()
+    for subject in ("p%.S.C", second):
+        builder.subscribe(subject, "q")
+    comparison = Comparison(builder.trace())
+    assert (comparison.decide().failure, comparison.stopped_by) == ("", stopped_by)
