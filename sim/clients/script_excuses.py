@@ -40,7 +40,7 @@ EXCUSES: Final = (
     KnownBug(
         "copy-held-up",
         "A blocked mirror or source updates its lag only when it retries, and a restart causes an early retry.",
-        [[f"^(?=.*({_COPY}))(?=.*max_msg_size:)", _FAULT]],
+        [[f"^(?=.*({_COPY}))(?=.*(max_msg_size:|allow_msg_counter:true))", _FAULT]],
         _STATUS + r"\.lag ",
     ),
     KnownBug(

@@ -6,6 +6,7 @@ import pytest
 
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.compare import Mismatch
+from refjs.conform.traces.run import refjs_replies_or_error
 from refjs.conform.traces.trace import Restart
 from sim.clients.script_differences import Difference
 from sim.clients.script_excuses import is_allowed_difference
@@ -34,3 +35,24 @@ def test_missing_msg_id_is_excused_only_after_an_erasure_and_a_fault(
     builder.add(Restart(at=builder.now, kill=True, client=ADDED))
     found = Difference(at, Mismatch(lane, place, "wrong last msg ID: 1", "wrong last msg ID: "))
     assert is_allowed_difference(builder.trace(), found, is_recorded=True) is expected
+
+
+@pytest.mark.parametrize(
+    "setting", [{"max_msg_size": 5}, {"allow_msg_counter": True}, {"allow_msg_counter": False}, {"max_msgs": 1}, {}]
+)
+def test_lag_after_a_fault_is_excused_only_if_waiting_changes_it_too(setting: dict[str, int]) -> None:
+    """A source whose stream refuses a message learns of later messages only when it retries."""
+    builder = TraceBuilder()
+    builder.create()
+    builder.create("%C", subjects=["c%"], sources=[{"name": "%S"}], **setting)
+    builder.publish("%.a")
+    builder.publish("%.a")
+    early = builder.request_stream_info("%C")
+    builder.wait(12_000)
+    late = builder.request_stream_info("%C")
+    replies = refjs_replies_or_error(builder.trace())
+    lags = [replies[lane][0]["json"]["sources"][0]["lag"] for lane in (early, late)]
+
+    builder.add(Restart(at=builder.now, kill=True, client=ADDED))
+    found = Difference(builder.now, Mismatch(builder.request_stream_info("%C"), "[0].json.sources[0].lag", 0, 1))
+    assert is_allowed_difference(builder.trace(), found, is_recorded=True) is (lags == [0, 1])
