@@ -113,7 +113,8 @@ class ServerComparison(Comparison):
             for queue in js.queues.values():  # A redelivery postpones a heartbeat only if its timer fires first.
                 if isinstance(queue, PushQueue) and queue.has_client() and due in queue.consumer.timers().values():
                     heartbeat = queue.last_sent + queue.consumer.config.idle_heartbeat
-                    require(heartbeat != due, "a race between timers")
+                    # A rate limit puts nanoseconds between deliveries, so the two deadlines need not be equal.
+                    require(abs(heartbeat - due) >= MILLISECOND, "a race between timers")
 
     def _finish(self) -> None:
         self._pass_timers(self._playback.due())

@@ -65,9 +65,10 @@ def test_known_bug_that_changes_only_the_message_count_is_recognised(judge: Serv
     assert (judge.decide(found, 0).failure, judge.known) == ("", {bug: 1})
 
 
-def test_race_between_timers_is_no_difference_while_a_source_connects(judge: ServerJudge) -> None:
-    """Messages expire between their redeliveries, and nats-server's expiry timer fires late."""
-    found = read(Path(__file__).with_name("found") / "reference-expiry-while-source-connects.json")
+@pytest.mark.parametrize("name", ["expiry-while-source-connects", "heartbeat-at-paced-redelivery"])
+def test_race_between_timers_is_not_reported_as_a_difference(judge: ServerJudge, name: str) -> None:
+    """A redelivery is due at nearly the same time as an expiry or a heartbeat, and nats-server's timers fire late."""
+    found = read(Path(__file__).with_name("found") / f"reference-{name}.json")
     assert (judge.decide(found, 0).failure, judge.known) == ("", {})
 
 
