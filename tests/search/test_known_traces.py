@@ -20,7 +20,7 @@ from tests.released_server import release_of
 from tests.search.bug_yield import start_command
 
 TRACES: Final = {path.stem: trace.read(path) for path in sorted(Path(__file__).with_name("known_bugs").glob("*.json"))}
-RACES: Final = ("pending-at-removal",)
+RACES: Final = ("pending-at-removal", "start-time-after-skip")
 """The bugs that depend on the order in which two goroutines of nats-server run."""
 
 

@@ -141,6 +141,20 @@ def pull_negative_batch(client: Client) -> tuple[object, object]:
     return client.ask("$JS.API.CONSUMER.MSG.NEXT.G.C", b'{"no_wait":true}')[:12], b"NATS/1.0 409"
 
 
+def consume_from_time_after_skip(client: Client) -> tuple[object, object]:
+    """A ``by_start_time`` consumer must find a stored message, although the stream has dropped the next message."""
+    pending = []
+    for name in ("TIME1", "TIME2", "TIME3", "TIME4"):  # The bug is absent if a 100 ms clock ticks between the two.
+        client.create(name, retention="interest")
+        client.consume(name, filter_subject=f"{name}.wanted")
+        client.send(f"{name}.wanted", b"x")
+        client.ask(f"{name}.unwanted", b"x")
+        start = client.api(f"STREAM.MSG.GET.{name}", seq=1)["message"]["time"]
+        config = {"deliver_policy": "by_start_time", "opt_start_time": start}
+        pending.append(client.api(f"CONSUMER.CREATE.{name}.D", stream_name=name, config=config)["num_pending"])
+    return min(pending), 1
+
+
 def redeliver_after_zero_backoff(client: Client) -> tuple[object, object]:
     """A message without an ack must be redelivered if the consumer's first ``backoff`` value is 0."""
     client.create("U")
@@ -342,6 +356,7 @@ BUGS: Final[tuple[Callable[[Client], tuple[object, object]], ...]] = (
     break_counter,
     republish_without_destination,
     pull_negative_batch,
+    consume_from_time_after_skip,
     redeliver_after_zero_backoff,
     ack_all_after_max_deliver,
     deliver_after_switch_to_interest,
