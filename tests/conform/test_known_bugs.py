@@ -73,3 +73,19 @@ def test_each_vector_failed_by_old_releases_maps_to_one_fixed_bug() -> None:
     assert sorted(listed) == sorted(
         {*releases.known_failure_baseline("2.12.0"), *releases.known_failure_baseline("2.14.0")}
     )
+
+
+@pytest.mark.parametrize(
+    ("endpoint", "is_known"),
+    [("CREATE.%S.C", True), ("DURABLE.CREATE.%S.C", True), ("CREATE.%S.D", False), ("CREATE.%T.C", False)],
+)
+def test_bug_of_a_consumer_update_is_not_recognised_for_two_consumers(endpoint: str, *, is_known: bool) -> None:
+    """A second consumer without a filter does not remove the filter of the first."""
+    builder = TraceBuilder()
+    builder.create()
+    builder.ask("CONSUMER.CREATE.%S.C.%.a", {"config": {"filter_subject": "%.a"}})
+    builder.ask(f"CONSUMER.{endpoint}", {"config": {}})
+    builder.publish("%.b")
+    mismatch = Mismatch(builder.ask("CONSUMER.INFO.%S.C"), "[0].json.num_pending", 1, 0)
+    bug = known_bugs.match(Finding(builder.trace(), mismatch, {}, {}, nats_release="2.15.4"))
+    assert (bug and bug.id) == ("filter-removed" if is_known else None)

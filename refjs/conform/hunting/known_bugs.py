@@ -8,7 +8,7 @@ generator does not avoid any of these bugs, because another server may have a ne
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from functools import cache
 from pathlib import Path
 from typing import Final, final
@@ -34,6 +34,7 @@ _OF_CONTENTS: Final = re.compile(
 )
 """Matches the symptoms of a stream that holds more or fewer messages than in refjs, whichever request reveals it."""
 _CONTENTS: Final = ("STREAM.INFO .json.state.messages more", "STREAM.INFO .json.state.messages less")
+_CREATED_CONSUMER: Final = re.compile(r"subject:\$JS\.API\.CONSUMER(?:\.DURABLE)?\.CREATE\.([^.,]+\.[^.,}]+)")
 
 
 @final
@@ -47,6 +48,7 @@ class KnownBug(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     intended: bool = False
     vectors: list[str] = []
     harmless: bool = False
+    one_consumer: bool = False
 
     def describe(self) -> str:
         """Return the sentence with which a report lists the difference."""
@@ -61,7 +63,8 @@ class KnownBug(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         if not re.search(self.shows, symptom):
             return False
         lines = list(steps)
-        return any(_patterns_match_in_order(patterns, lines) for patterns in self.steps)
+        selections = _select_steps_per_consumer(lines) if self.one_consumer else [lines]
+        return any(_patterns_match_in_order(patterns, each) for each in selections for patterns in self.steps)
 
 
 @cache
@@ -104,6 +107,13 @@ def find_known_cluster_bug(difference: Difference) -> KnownBug | None:
 def step_text_for_matching(step: Step) -> str:
     """Return a step's name followed by its JSON without quotation marks, which is what the patterns search."""
     return f"{short_step_name(step)} " + msgspec.json.encode(step).decode().replace('"', "")
+
+
+def _select_steps_per_consumer(lines: list[str]) -> Iterator[list[str]]:
+    """For each consumer, yield the steps without the requests that create or update other consumers."""
+    names = [found and found[1] for found in map(_CREATED_CONSUMER.search, lines)]
+    for consumer in dict.fromkeys(names):
+        yield [line for line, name in zip(lines, names, strict=True) if name in (None, consumer)]
 
 
 def _patterns_match_in_order(patterns: list[str], lines: list[str]) -> bool:
