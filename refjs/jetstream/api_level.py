@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.stream.entries import Publish
+from refjs.stream.entries import Publish, with_body
 from refjs.types.profile import Profile
 from refjs.wire import headers
 
@@ -26,7 +26,7 @@ def without_level_header(message: Publish) -> Publish:
     if not block or not headers.get(block, _LEVEL):
         return message
     kept = headers.without_headers(block, [_LEVEL])
-    return Publish(message.subject, len(kept), kept + message.body[len(block) :], message.timestamp)
+    return with_body(message, len(kept), kept + message.body[len(block) :])
 
 
 def unsupported_level_error(metadata: dict[str, str], profile: Profile) -> str:

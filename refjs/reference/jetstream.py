@@ -396,8 +396,6 @@ class JetStream:
             if schedule in self.stream.messages and not self.stream.config.sealed:
                 message = schedules.build_message(schedule, self.stream.messages, self.now)
                 self._store_validated_message(replace(message, subject=self.stream.config.transform(message.subject)))
-                if schedules.find_ended(message):
-                    self.stream.remove([schedule])
         self.scheduler.set_timer(self.stream.messages, self.now)
 
     def _store_validated_message(self, message: Message) -> None:

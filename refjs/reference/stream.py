@@ -160,8 +160,8 @@ class Stream:
             # The per-subject limit is applied before the stream-wide limits (STR-LIM-008).
             self.enforce_subject_limit(message.subject)
             self.enforce_stream_limits()
-            if self.config.allow_msg_schedules and (ended := schedules.find_ended(message)):
-                self.remove(self.matching(ended))
+        if self.config.allow_rollup_hdrs and not self.config.deny_purge and (ended := schedules.find_ended(message)):
+            self.remove(self.matching(ended))  # STR-SCH-010
         if has_interest or rollup == "all":  # STR-ROL-005
             self.roll_up(message)
         self.accepted = [*self.accepted, Accepted(message, has_interest, rollup, previous.seq if previous else 0)]

@@ -197,6 +197,8 @@ _FORGET_CONSUMER: Final = 13
 _BATCH_WITH_ROLLUPS: Final = 14
 _MIRRORED_WITH_ID: Final = 15
 _ADOPT_9: Final = 16
+_COPIED_ENDING: Final = 17
+_MIRRORED_ENDING_WITH_ID: Final = 18
 
 
 @final
@@ -274,13 +276,19 @@ def _write_uncommon_entry(writer: Writer, entry: _OtherEntry) -> None:
             writer.text(entry.name)
             write_consumer_entry(writer, entry.entry)
         case Copied():
-            writer.u64(_MIRRORED_WITH_ID if entry.remembers_id else _COPIED)
+            writer.u64(_choose_copied_kind(entry))
             write_copied_entry(writer, entry)
         case PassOver():
             writer.u64(_PASS_OVER)
             writer.u64(entry.seq)
         case _:
             assert_never(entry)
+
+
+def _choose_copied_kind(entry: Copied) -> int:
+    if entry.message.ends_schedule:
+        return _MIRRORED_ENDING_WITH_ID if entry.remembers_id else _COPIED_ENDING
+    return _MIRRORED_WITH_ID if entry.remembers_id else _COPIED
 
 
 def _write_removal(writer: Writer, entry: DeleteConsumer | ReleaseForConsumer | RemoveUnneeded) -> None:
@@ -332,9 +340,10 @@ def _read_entry(reader: Reader) -> GroupEntry:
     if kind == _RESTORE_PART:
         messages = [read_message(reader) for _ in range(reader.count())]
         return RestorePart(messages, reader.u64(), reader.read_blob_list(), reader.i64(), more=reader.read_bool())
-    if kind in {_COPIED, _MIRRORED_WITH_ID}:
+    if kind in {_COPIED, _MIRRORED_WITH_ID, _COPIED_ENDING, _MIRRORED_ENDING_WITH_ID}:
         copied = read_copied_entry(reader)
-        copied.remembers_id = kind == _MIRRORED_WITH_ID
+        copied.remembers_id = kind in (_MIRRORED_WITH_ID, _MIRRORED_ENDING_WITH_ID)
+        copied.message.ends_schedule = kind in (_COPIED_ENDING, _MIRRORED_ENDING_WITH_ID)
         return copied
     if kind == _PASS_OVER:
         return PassOver(reader.u64())

@@ -194,12 +194,13 @@ class Replica:
         return outcome
 
     def _notify_consumers_of_publish(self, outcome: Outcome, consumers: tuple[Consumer, ...]) -> None:
-        """Update the consumers after a publish that stored a message or that emptied the stream with a rollup."""
+        """Update the consumers after a publish. Even a message that is not stored can remove others."""
         if isinstance(outcome, Stored):
             self._notify_consumers_of_stored(outcome, consumers)
-        elif isinstance(outcome, Skipped) and outcome.empties:
+        elif isinstance(outcome, Skipped):
             self._notify_consumers_of_removals()
-            self._notify_purged(b"")
+            if outcome.empties:
+                self._notify_purged(b"")
 
     def _notify_consumers_of_stored(self, outcome: Stored, consumers: tuple[Consumer, ...]) -> None:
         for consumer in consumers:

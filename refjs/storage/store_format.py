@@ -18,7 +18,7 @@ from refjs.storage.cipher import Cipher, Keyring, WrongKey
 from refjs.storage.disk import Disk, DiskError, Unreadable
 from refjs.storage.encrypted_log import EncryptedFile
 
-FORMAT: Final = 9
+FORMAT: Final = 10
 MARKERS: Final = "meta~format.d/"
 STANDALONE_META: Final = "meta.d/"
 """The directory of a standalone server's metadata log. An account name cannot contain a dot, so there is no clash."""

@@ -56,10 +56,12 @@ def copy(stream: Stream, entry: Publish, seq: Seq, *, wanted: bool, remembers_id
     if msg_id and (not seq or (remembers_id and not stream.window.find(msg_id, entry.timestamp))):
         stream.window.remember(msg_id, stream.store.last_seq + 1, entry.timestamp)
     if not wanted:
+        stream.remove_ended_schedule(entry)
         return stream.skip(entry.timestamp, rollup)
     message = stream.store.append(entry.subject, entry.header_size, entry.body, entry.timestamp, entry.location)
     previous = message.older_seq
     stream.enforce_limits(message, rollup)
+    stream.remove_ended_schedule(entry)
     return Stored(message, rollup, previous)
 
 

@@ -21,9 +21,13 @@ class Publish:
 
     ``location`` is the position of the entry in its log, in the same form as ``StoredMessage.location``. The
     ``location`` attribute is not serialized with the log entry.
+
+    With ``ends_schedule``, the message removes the schedule that its headers name even if it is a copy or has no
+    interest (STR-SCH-010). It needs ``Capability.STORE_FORMAT_10``. Older logs must replay without that rule, because
+    they can contain later firings of the schedule.
     """
 
-    __slots__ = ("body", "header_size", "location", "subject", "timestamp")
+    __slots__ = ("body", "ends_schedule", "header_size", "location", "subject", "timestamp")
 
     def __init__(self, subject: Subject, header_size: int, body: bytes, timestamp: Nanos) -> None:
         self.subject = subject
@@ -31,12 +35,21 @@ class Publish:
         self.body = body
         self.timestamp = timestamp
         self.location = 0
+        self.ends_schedule = False
 
 
 def with_body(entry: Publish, header_size: int, body: bytes) -> Publish:
     """Return a copy of ``entry`` with a different body."""
     made = Publish(entry.subject, header_size, body, entry.timestamp)
     made.location = -abs(entry.location)
+    made.ends_schedule = entry.ends_schedule
+    return made
+
+
+def with_timestamp(entry: Publish, timestamp: Nanos) -> Publish:
+    """Return a copy of ``entry`` with a different timestamp."""
+    made = with_body(entry, entry.header_size, entry.body)
+    made.timestamp = timestamp
     return made
 
 
@@ -112,16 +125,20 @@ class Fire:
 
     ``following`` is the time at which the schedule fires next. ``target`` is the subject of the new message. If
     ``target`` is empty, no subject transform applies and the message is stored on the subject in the schedule's
-    ``Nats-Schedule-Target`` header.
+    ``Nats-Schedule-Target`` header. With ``ends_schedule``, the firing empties the schedule's subject even if the new
+    message has no interest (STR-SCH-010). It needs ``Capability.STORE_FORMAT_10``.
     """
 
-    __slots__ = ("following", "seq", "target", "timestamp")
+    __slots__ = ("ends_schedule", "following", "seq", "target", "timestamp")
 
-    def __init__(self, seq: Seq, following: bytes, timestamp: Nanos, target: Subject = b"") -> None:
+    def __init__(
+        self, seq: Seq, following: bytes, timestamp: Nanos, target: Subject = b"", *, ends_schedule: bool = False
+    ) -> None:
         self.seq = seq
         self.following = following
         self.timestamp = timestamp
         self.target = target
+        self.ends_schedule = ends_schedule
 
 
 @final
@@ -202,13 +219,15 @@ _TRIM_PER_SUBJECT: Final = 12
 _ERASE_WITH_ID: Final = 13
 _EXPIRE_9: Final = 14
 _CONFIGURE_9: Final = 15
+_PUBLISH_ENDING: Final = 16
+_FIRE_ENDING: Final = 17
 
 
 def write_stream_entry(writer: Writer, entry: StreamEntry) -> None:
     """Append the canonical encoding of ``entry``."""
     match entry:
         case Publish():
-            writer.u64(_PUBLISH)
+            writer.u64(_PUBLISH_ENDING if entry.ends_schedule else _PUBLISH)
             writer.blob(entry.subject)
             writer.u64(entry.header_size)
             writer.blob(entry.body)
@@ -223,11 +242,11 @@ def write_stream_entry(writer: Writer, entry: StreamEntry) -> None:
             writer.blob(entry.config)
             writer.i64(entry.timestamp)
         case Fire():
-            writer.u64(_FIRE_AT if entry.target else _FIRE)
+            writer.u64(_FIRE_ENDING if entry.ends_schedule else _FIRE_AT if entry.target else _FIRE)
             writer.u64(entry.seq)
             writer.blob(entry.following)
             writer.i64(entry.timestamp)
-            if entry.target:
+            if entry.target or entry.ends_schedule:
                 writer.blob(entry.target)
         case _:
             assert_never(entry)
@@ -290,6 +309,10 @@ class PublishEncoder:
 
     def encode(self, entry: Publish) -> bytes:
         """Return the canonical encoding of ``entry``."""
+        if entry.ends_schedule:
+            writer = Writer()
+            write_stream_entry(writer, entry)
+            return self._prefix + writer.to_bytes()
         if entry.subject is not self._subject:
             self._subject = subject = entry.subject
             self._begin = b"%b%b%b%b" % (self._prefix, encode_varint(_PUBLISH), encode_varint(len(subject)), subject)
@@ -308,22 +331,25 @@ class PublishEncoder:
 def read_stream_entry(reader: Reader) -> StreamEntry:
     """Decode the next stream entry from ``reader``. Raise ``CorruptData`` if the bytes are not a valid entry."""
     kind = reader.u64()
-    if kind == _PUBLISH:
-        return Publish(reader.blob(), reader.u64(), reader.blob(), reader.i64())
+    if kind in (_PUBLISH, _PUBLISH_ENDING):
+        publish = Publish(reader.blob(), reader.u64(), reader.blob(), reader.i64())
+        publish.ends_schedule = kind == _PUBLISH_ENDING
+        return publish
     if kind in {_EXPIRE, _EXPIRE_9}:
         return Expire(reader.i64(), is_format_9=kind == _EXPIRE_9)
     if kind in {_CONFIGURE, _CONFIGURE_9}:
         return Configure(reader.blob(), reader.i64(), is_format_9=kind == _CONFIGURE_9)
     if kind == _FIRE:
         return Fire(reader.u64(), reader.blob(), reader.i64())
-    if kind == _FIRE_AT:
-        return Fire(reader.u64(), reader.blob(), reader.i64(), reader.blob())
+    if kind in {_FIRE_AT, _FIRE_ENDING}:
+        return Fire(reader.u64(), reader.blob(), reader.i64(), reader.blob(), ends_schedule=kind == _FIRE_ENDING)
     return _read_removal_entry(reader, kind)
 
 
 def read_published_body(reader: Reader) -> bytes | None:
     """Decode only the body of the next stream entry. Return None if the entry is not a ``Publish``."""
-    if reader.u64() != _PUBLISH:
+    kind = reader.u64()
+    if kind not in (_PUBLISH, _PUBLISH_ENDING):
         return None
     reader.blob()
     reader.u64()

@@ -285,6 +285,7 @@ class Stream:
             return outcome
         if not wanted:
             self._remember(conditions, self.store.last_seq + 1, entry.timestamp)
+            self.remove_ended_schedule(entry)
             return self.skip(entry.timestamp, b"" if conditions is None else conditions.rollup)
         entry_stored = entry if conditions is None else self._to_stored_form(entry, conditions)
         if isinstance(entry_stored, Refused):
@@ -330,6 +331,11 @@ class Stream:
         chain = self.store.subjects.get(subject)
         return None if chain is None else chain.newest
 
+    def remove_ended_schedule(self, entry: Publish) -> None:
+        """Remove the schedule that a copied or skipped message ends, if the stream allows rollups (STR-SCH-010)."""
+        if entry.ends_schedule and self.config.allow_rollup_hdrs and not self.config.deny_purge:
+            self._remove_schedule(schedules.cancelled_schedule_subject(entry.body[: entry.header_size]))
+
     def _remove_schedule(self, subject: Subject) -> None:
         """Remove the schedule on ``subject``. Do nothing if ``subject`` is empty (STR-SCH-006, STR-SCH-008)."""
         for message in self._matching(subject) if subject else ():
@@ -348,7 +354,9 @@ class Stream:
         if wanted and schedules.find_loss(self.store, schedule) is None:
             made = schedules.build_scheduled_message(self.store, schedule, entry)
             return self._keep(made, _parse_publish_headers(made))
-        if entry.following == schedules.ONCE:
+        if entry.ends_schedule:
+            self._remove_schedule(schedule.subject)
+        elif entry.following == schedules.ONCE:
             self._remove_message(schedule)
         return Skipped(self.store.skip(entry.timestamp))
 

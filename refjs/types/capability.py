@@ -42,6 +42,8 @@ class Capability(Enum):
     """The log entry with ``Copied.remembers_id``."""
     STORE_FORMAT_9 = "store-format-9"
     """The log entries that apply the corrected rules for delete markers (``stream.entries.Expire.is_format_9``)."""
+    STORE_FORMAT_10 = "store-format-10"
+    """The log entries with ``Publish.ends_schedule`` and ``Fire.ends_schedule``."""
 
 
 Capabilities: TypeAlias = frozenset[Capability]

@@ -22,11 +22,22 @@ from refjs.replica.entries import (
     ForConsumer,
     GroupEntry,
     PublishBatch,
+    Publishes,
     ReleaseForConsumer,
     RemoveUnneeded,
 )
 from refjs.replica.replica import Replica
-from refjs.stream.entries import Configure, Expire, MessageLost, PurgeRange, Removed, TrimPerSubject, TrimRange
+from refjs.stream.entries import (
+    Configure,
+    Expire,
+    Fire,
+    MessageLost,
+    Publish,
+    PurgeRange,
+    Removed,
+    TrimPerSubject,
+    TrimRange,
+)
 from refjs.types.config import StreamConfig
 from refjs.types.plain import encode_config
 from refjs.types.profile import DEFAULT
@@ -84,13 +95,17 @@ def _apply_as_older(version: str, tmp_path_factory: pytest.TempPathFactory) -> I
 
 def without_newer_formats(entry: GroupEntry) -> GroupEntry:
     """Return the entry that a leader proposes while a replica runs an older version."""
+    if isinstance(entry, Publish):
+        return Publish(entry.subject, entry.header_size, entry.body, entry.timestamp)
+    if isinstance(entry, Publishes | PublishBatch):
+        return type(entry)([without_newer_formats(each) for each in entry.messages])
+    if isinstance(entry, Fire):
+        return Fire(entry.seq, entry.following, entry.timestamp)
     if isinstance(entry, Expire):
         return Expire(entry.timestamp)
     if isinstance(entry, Configure):
         return Configure(entry.config, entry.timestamp)
-    if isinstance(entry, DeleteConsumer):
-        return DeleteConsumer(entry.name)
-    return PublishBatch(entry.messages) if isinstance(entry, PublishBatch) else entry
+    return DeleteConsumer(entry.name) if isinstance(entry, DeleteConsumer) else entry
 
 
 @pytest.mark.long

@@ -108,7 +108,9 @@ class Send:
 def messages(draw: st.DrawFn, now: int) -> Publish:
     """Draw a message with any of the headers."""
     block = headers.build(b"", draw(pairs))
-    return Publish(draw(subjects), len(block), block + b"x", now)
+    message = Publish(draw(subjects), len(block), block + b"x", now)
+    message.ends_schedule = b"purge" in block and draw(st.booleans())
+    return message
 
 
 @st.composite
@@ -143,6 +145,7 @@ KINDS: Final[st.SearchStrategy[Kind]] = st.sampled_from([
     lambda _: st.builds(PassOver, seqs),
     lambda now: st.builds(Expire, st.just(now), is_format_9=st.booleans()),
     lambda now: st.builds(Fire, seqs, st.sampled_from([b"purge", b"2030-01-01T00:00:00Z"]), st.just(now)),
+    lambda now: st.builds(Fire, seqs, st.just(b"purge"), st.just(now), ends_schedule=st.just(value=True)),
     lambda now: st.builds(Configure, stream_configs.map(encode_config), st.just(now), is_format_9=st.booleans()),
 ])  # fmt: skip
 """Functions that build the strategy for an entry at a given time, so that only the chosen strategy is built."""

@@ -58,11 +58,13 @@ def lone(disk: MemoryDisk, kind: str, now: Nanos = EPOCH) -> Ask:
     return ask
 
 
-def joined(net: ClusterNet) -> Ask:
-    """Return a function that sends requests to a cluster."""
+def joined(net: ClusterNet, pause: Nanos = 0) -> Ask:
+    """Return a function that sends requests to a cluster. ``pause`` lets time pass while a caller polls."""
     client = net.connect("n1")
 
     def ask(subject: str, payload: bytes, block: bytes) -> MsgReceived | None:
+        if pause:
+            net.run(pause)
         inbox = client.ask(subject, payload, block)
         net.run_until(lambda: client.answer(inbox) is not None or bool(client.messages), 5 * SECOND)
         return client.answer(inbox) or client.messages.pop()  # a delivery has its own subject
@@ -113,6 +115,7 @@ def fill(ask: Ask, replicas: int, storage: str = "file", *, sweeps: bool = True)
         use_format_7(ask, kept_as)
         use_format_8(ask, kept_as)
         use_format_9(ask, kept_as)
+        use_format_10(ask, kept_as)
 
 
 def use_format_7(ask: Ask, kept_as: Json) -> None:
@@ -152,6 +155,40 @@ def use_format_9(ask: Ask, kept_as: Json) -> None:
             assert "error" not in api(ask, "STREAM.UPDATE.MARKED", {**config, "max_age": SECOND // 5})
     assert any(api(ask, "STREAM.INFO.MARKED")["state"]["last_seq"] == 4 for _ in range(1000))
     assert "error" not in api(ask, "STREAM.UPDATE.MARKED", config)
+
+
+def use_format_10(ask: Ask, kept_as: Json) -> None:
+    """End two schedules without interest, by a cancellation and by a firing. End a third in a mirror and a source."""
+    config: Json = {"name": "ENDED", "subjects": ["ended.*"], "retention": "interest", "allow_msg_schedules": True}
+    assert "error" not in api(ask, "STREAM.CREATE.ENDED", config | kept_as)
+    consumer = {"durable_name": "a", "ack_policy": "explicit", "filter_subject": "ended.a"}
+    assert "error" not in api(ask, "CONSUMER.CREATE.ENDED.a", {"stream_name": "ENDED", "config": consumer})
+    cancellation = headers.build(b"", [(b"Nats-Schedule-Next", b"purge"), (b"Nats-Scheduler", b"ended.a")])
+
+    def schedule(year: int) -> None:
+        fields = [(b"Nats-Schedule", b"@at %d-01-01T00:00:00Z" % year), (b"Nats-Schedule-Target", b"ended.b")]
+        ask("ended.a", b"", headers.build(b"", fields))
+
+    def await_messages(count: int, *names: str) -> None:
+        for name in names:
+            assert any(api(ask, f"STREAM.INFO.{name}")["state"]["messages"] == count for _ in range(2000))
+
+    schedule(2090)
+    ask("ended.b", b"", cancellation)
+    await_messages(0, "ENDED")
+    schedule(2000)
+    await_messages(0, "ENDED")
+
+    schedule(2090)
+    copies: Json = {"ENDED_M": {"mirror": {"name": "ENDED"}}, "ENDED_S": {"sources": [{"name": "ENDED"}]}}
+    config = {"allow_rollup_hdrs": True, "duplicate_window": 60 * SECOND, **kept_as}
+    for name, origin in copies.items():
+        assert "error" not in api(ask, f"STREAM.CREATE.{name}", {"name": name, **config, **origin})
+    await_messages(1, *copies)
+    ask("ended.b", b"", cancellation)
+    for name in copies:
+        assert any(api(ask, f"STREAM.MSG.GET.{name}", {"last_by_subj": "ended.a"}).get("error") for _ in range(2000))
+        assert "error" not in api(ask, f"STREAM.UPDATE.{name}", {"name": name, **config})
 
 
 def leave_strays(ask: Ask, kept_as: Json) -> None:
@@ -258,7 +295,7 @@ def write(folder: Path) -> None:
             said = told(lone(disks["n1"], kind, EPOCH + 10 * SECOND))
         else:
             net = cluster(keys=keys_of(kind), compact_entries=25, retain_entries=5, in_parts=True)
-            ask = joined(net)
+            ask = joined(net, SECOND // 1000)
             fill(ask, 3, "memory" if kind.endswith("in-memory") else "file", sweeps=False)
             said = told(ask)
             net.run(5 * SECOND)

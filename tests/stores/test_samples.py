@@ -3,7 +3,7 @@
 ``version_1`` was written by commit 786e1ac, with the program in ``samples``. ``version_2`` adds incremental removals,
 ``version_3`` a columnar index, and ``version_4`` the messages of memory streams beside the logs of their groups.
 ``version_5`` has salted checksums, Raft log files as segments, compact index pages and compressed segments.
-``version_7`` to ``version_9`` add only kinds of log entry, so each has two samples.
+``version_7`` to ``version_10`` add only kinds of log entry, so each has two samples.
 
 A version that changes the format adds a folder here and a line to docs/run-the-server/durability.md. The older folders
 stay.
@@ -26,7 +26,7 @@ from refjs.wire import headers
 from tests.stores.samples import KINDS, Ask, api, joined, keys_of, lone, told, unpacked
 from tests.support.cluster_net import ClusterNet
 
-VERSIONS: Final = sorted(Path(__file__).parent.glob("version_*"))
+VERSIONS: Final = sorted(Path(__file__).parent.glob("version_*"), key=lambda each: int(each.name.partition("_")[2]))
 SAMPLES: Final = [home for version in VERSIONS for home in sorted(version.iterdir())]
 LATER: Final = 60 * SECOND
 """Writing the samples took a few seconds of virtual time."""

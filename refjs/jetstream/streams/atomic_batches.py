@@ -17,7 +17,7 @@ from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.jetstream.api_level import requires_higher_level, without_level_header
 from refjs.jetstream.consumers.advisories import Advisories
-from refjs.stream.entries import Publish
+from refjs.stream.entries import Publish, with_body
 from refjs.types.config import StreamConfig
 from refjs.types.digits import U64_MAX, parse_u64
 from refjs.types.units import SECOND, Nanos, Subject
@@ -198,4 +198,4 @@ def _add_commit_header(messages: list[Publish], *, by_end: bool) -> list[Publish
     last = messages[-1]
     block = headers.with_headers(last.body[: last.header_size], [(_COMMIT, _STORED)])
     body = block + last.body[last.header_size :]
-    return [*messages[:-1], Publish(last.subject, len(block), body, last.timestamp)]
+    return [*messages[:-1], with_body(last, len(block), body)]

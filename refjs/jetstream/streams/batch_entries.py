@@ -15,7 +15,7 @@ from refjs.stream.batch_validation import (
     check_schedule_conflicts,
     fast_batch_rejection,
 )
-from refjs.stream.entries import Duplicate, Publish, Refused
+from refjs.stream.entries import Duplicate, Publish, Refused, with_timestamp
 from refjs.stream.stream import Stream
 from refjs.types.units import Nanos
 
@@ -24,7 +24,7 @@ def make_batch_entry(
     stream: Stream, messages: list[Publish], timestamp: Nanos, *, has_format_7: bool
 ) -> PublishBatch | ApiError:
     """Return the log entry for an atomic batch that is committed at ``timestamp``, or an error that refuses it."""
-    stamped = [Publish(each.subject, each.header_size, each.body, timestamp) for each in messages]
+    stamped = [with_timestamp(each, timestamp) for each in messages]
     entry = PublishBatch(stamped, admits_rollups=has_format_7 and stream.config.discard_new_per_subject)
     return check_schedule_conflicts(stream, stamped) or check_counters(stream, stamped) or entry
 

@@ -13,6 +13,7 @@ from typing import Final, final
 from refjs.engine.engine import Engine
 from refjs.engine.timers import Timer
 from refjs.jetstream.disk_space import has_disk_space
+from refjs.jetstream.streams.schedule_endings import can_mark_schedule_endings
 from refjs.storage.body_store import LostBodyError
 from refjs.stream.cron import Offset
 from refjs.stream.entries import Fire
@@ -156,7 +157,10 @@ class Scheduler:
         target = target_subject(schedule)
         stored_as = self._stored_as(target)
         renamed = stored_as if stored_as != target else b""
-        self._propose(Fire(schedule.seq, format_schedule_next(following, ahead), timestamp, renamed))
+        ends = following is None and can_mark_schedule_endings(self._engine)
+        self._propose(
+            Fire(schedule.seq, format_schedule_next(following, ahead), timestamp, renamed, ends_schedule=ends)
+        )
 
 
 def _is_readable(message: StoredMessage) -> bool:

@@ -25,6 +25,7 @@ from refjs.errors.table import ApiError
 from refjs.jetstream.consumers.consumer_host import StreamGroup
 from refjs.jetstream.consumers.reply_subjects import parse_ack_subject
 from refjs.jetstream.streams.direct_get import direct_get_subscriptions
+from refjs.jetstream.streams.schedule_endings import mark_if_ends_schedule
 from refjs.jetstream.streams.subject_mapping import make_transform
 from refjs.replica.outcomes import GroupOutcome
 from refjs.stream.copied import MIRROR, Copied, PassOver, Unexpected
@@ -400,6 +401,8 @@ class SourceReader(Worker):
             self._pause_copying(message, refused)
             return
         self._in_flight.append(seq)
+        if stream.config.allow_rollup_hdrs:
+            mark_if_ends_schedule(self._engine, message)
         entry = Copied(self.key, previous, seq, self._identity, message)
         entry.remembers_id = self.key == MIRROR and self._group.can_remember_mirrored_ids()
         self._group.propose(entry, self._on_proposal_applied)

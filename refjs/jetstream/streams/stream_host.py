@@ -39,6 +39,7 @@ from refjs.jetstream.streams.group_restore import GroupRestore, begin_restore
 from refjs.jetstream.streams.incremental import SweptStream, delete_consumer, trim_before_update
 from refjs.jetstream.streams.leader_advisories import LeaderAdvisories
 from refjs.jetstream.streams.pending_answers import PendingAnswers
+from refjs.jetstream.streams.schedule_endings import mark_if_ends_schedule
 from refjs.jetstream.streams.scheduler import Scheduler
 from refjs.jetstream.streams.sources import Sources
 from refjs.jetstream.streams.subject_mapping import make_subject_mapping
@@ -343,6 +344,8 @@ class StreamHost(SweptStream):
             return
         message = Publish(subject, published.header_size, published.body, self.timestamp())
         config = self.replica.stream.config
+        if config.allow_msg_schedules:
+            mark_if_ends_schedule(self.engine, message)
         refused = check_file_message_size(self.replica.stream.config.storage, message)
         is_atomic = needs_care and bool(headers.get(published.headers(), atomic_batches.ID))
         if refused is None and is_due and not config.sealed:

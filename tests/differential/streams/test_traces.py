@@ -22,6 +22,7 @@ from refjs.conform.traces.run import normalized_refjs_replies
 from refjs.conform.traces.trace import Trace
 from refjs.testing.peer import RealServer
 from tests.search.test_expiry_order import HEADERS, expire_together
+from tests.search.test_schedule_endings import generate_endings
 
 CORPUS: Final = sorted((Path(__file__).parent / "traces").glob("*.json"))
 MIXED: Final = Path(__file__).with_name("mixed_traces.jsonl.gz")
@@ -70,6 +71,14 @@ def test_messages_that_expire_together_leave_the_same_markers(target: Target) ->
     cases = product(HEADERS, HEADERS, ["%.a", "%.b"])
     traces = {str(case): expire_together(*case, by_update=False) for case in cases}
     _assert_same(target._replace(factors=UNSTRETCHED), traces)
+
+
+@pytest.mark.peer("2.15.4")
+@pytest.mark.req("STR-SCH-010")
+@pytest.mark.long
+def test_ended_schedule_leaves_the_same_messages(target: Target) -> None:
+    """The traces end a schedule by a firing or a cancellation, with and without interest, and in copies."""
+    _assert_same(target._replace(factors=UNSTRETCHED), dict(generate_endings()))
 
 
 def test_trace_round_trips_through_json() -> None:

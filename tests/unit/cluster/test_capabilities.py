@@ -147,3 +147,23 @@ def test_empty_marker_reason_leaves_a_marker_only_if_all_servers_read_format_9(
     net.run(2 * 10**9)
     client.api("STREAM.UPDATE.S", {**config, "max_age": 10**9})
     assert client.api("STREAM.INFO.S")["state"]["last_seq"] == last_seq
+
+
+@pytest.mark.req("STR-SCH-010")
+@pytest.mark.parametrize(("lacking", "left"), [(set(), 0), ({Capability.STORE_FORMAT_10}, 1)])
+def test_cancellation_without_interest_works_only_if_all_servers_read_format_10(
+    lacking: set[Capability], left: int
+) -> None:
+    """A follower that becomes the leader has applied the same rule."""
+    net = cluster()
+    client = net.connect("n1")
+    config = {"name": "S", "subjects": ["s.*"], "num_replicas": 3, "retention": "interest", "allow_msg_schedules": True}
+    client.api("STREAM.CREATE.S", config)
+    client.api("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"durable_name": "C", "filter_subject": "s.a"}})
+    follower = net.followers("/S")[0]
+    net.step(net.elect("/S"), PeerFound(ServerId(follower), ALL_CAPABILITIES - lacking))
+    client.request("s.a", b"", headers.build(b"", [(b"Nats-Schedule", b"@yearly"), (b"Nats-Schedule-Target", b"s.b")]))
+    client.request("s.c", b"", headers.build(b"", [(b"Nats-Schedule-Next", b"purge"), (b"Nats-Scheduler", b"s.a")]))
+    net.crown(follower, "/S")
+    state = client.api("STREAM.INFO.S")["state"]
+    assert (state["last_seq"], state["messages"]) == (2, left)
