@@ -44,6 +44,9 @@ class Copier:
         if self.consumer is None:
             self.consumer = Consumer(name, self._origin_consumer_config(origin), origin.stream, origin.now)
             origin.readers.append(self.consumer)
+        origin.idle_readers.pop(self.consumer, None)
+        threshold = origin.stream.config.consumer_limits.inactive_threshold
+        self.consumer.config = replace(self.consumer.config, inactive_threshold=threshold)  # STR-MIR-015
         if self.is_mirror:  # STR-MIR-014
             self.destination.stream.skip_to(self.consumer.delivered.stream_seq)
 
@@ -51,11 +54,14 @@ class Copier:
         """Continue after a restart, in which a consumer that is not durable is lost.
 
         If the destination is lost instead, its durable consumer stays on the origin, and still retains messages.
+        That consumer expires only if it has inherited an ``inactive_threshold`` from the origin.
         """
         if self.origin and self.consumer and not self.consumer.config.durable:
             self.origin.readers.remove(self.consumer)
             self.origin = self.consumer = None
         if self.destination.stream.config.storage == "memory":
+            if self.origin and self.consumer and self.consumer.config.inactive_threshold > 0:
+                self.origin.start_reader_timer(self.consumer)
             self.origin = self.consumer = None
 
     def _origin_consumer_config(self, origin: JetStream) -> ConsumerConfig:
@@ -74,7 +80,16 @@ class Copier:
             return replace(config, deliver_policy="by_start_time", opt_start_time=source.opt_start_time)
         return config
 
-    def copy_next(self) -> bool:
+    def copy_backlog(self) -> bool:
+        """Copy as many messages as possible before any of them is delivered, and return whether there were some."""
+        has_copied = False
+        while self._copy_next():
+            has_copied = True
+        if has_copied:
+            self.destination.propagate()
+        return has_copied
+
+    def _copy_next(self) -> bool:
         """Copy one message, and return whether there was one. A rejected message is tried again (STR-SRC-010)."""
         if not (self.origin and self.consumer and (undelivered := self.consumer.undelivered())):
             return False
@@ -119,15 +134,15 @@ class Copier:
             stream.skip_to(copy.seq - 1)
             if copy.seq > stream.last_seq:
                 stream.store(copy, has_interest=has_interest)
-            self.destination.propagate()
+            self.destination.process_accepted_messages()
         return True
 
 
 def _origin_limits_forbid_consumer(origin: JetStream) -> bool:
     """Return whether the origin's ``consumer_limits`` rule out the consumer of a copy (STR-MIR-015).
 
-    That consumer has an ``inactive_threshold`` of 10 seconds, and cannot have ``max_ack_pending``. A durable one has no
-    threshold, and must have a positive ``max_ack_pending``.
+    That consumer has an ``inactive_threshold`` of 10 seconds, and cannot have ``max_ack_pending``. A durable one inherits
+    the threshold, and must have a positive ``max_ack_pending``.
     """
     limits = origin.stream.config.consumer_limits
     if origin.stream.config.retention != "limits":

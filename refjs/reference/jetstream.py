@@ -53,6 +53,8 @@ class JetStream:
         self.scheduler = schedules.Scheduler()
         self.readers: list[Consumer] = []
         """The consumers through which mirrors and sources copy this stream."""
+        self.idle_readers: dict[Consumer, int] = {}
+        """The readers whose mirror or source was lost in a restart, and the time at which each is deleted."""
         self.identity = ""
         """A text that distinguishes this stream from a deleted stream with the same name."""
         self.on_change: Callable[[], None] = lambda: None
@@ -401,11 +403,16 @@ class JetStream:
     def _store_validated_message(self, message: Message) -> None:
         message = replace(message, seq=self.stream.last_seq + 1)
         self.stream.store(message, has_interest=self.has_interest(message.subject))
-        self._process_accepted_messages()
+        self.process_accepted_messages()
+
+    def start_reader_timer(self, reader: Consumer) -> None:
+        """Delete the consumer of a lost mirror or source after its ``inactive_threshold``."""
+        self.idle_readers[reader] = self.now + reader.config.inactive_threshold
 
     def remove_reader(self, reader: Consumer) -> None:
         """Delete the consumer of a mirror or source."""
         self.readers.remove(reader)
+        self.idle_readers.pop(reader, None)
         retention.after_consumer_deleted(self.stream, self.consumers())
         self.propagate()
 
@@ -418,6 +425,8 @@ class JetStream:
         self.stream.recover()
         self.atomic_batches.open.clear()
         self.fast_batches.open.clear()
+        for reader in self.idle_readers:
+            self.start_reader_timer(reader)
         queues, self.queues = self.queues.values(), {}
         for old in queues:
             if not old.consumer.config.mem_storage:
@@ -441,12 +450,15 @@ class JetStream:
         """Return the time at which the next timer fires, or None if no timer is running."""
         deadlines = [time for queue in self.queues.values() for time in queue.deadlines()]
         deadlines += [*map(inactivity.find_deadline, self.queues.values()), self.scheduler.timer]
+        deadlines += self.idle_readers.values()
         return min((time for time in [*deadlines, self.stream.next_deadline() or 0] if time > self.now), default=None)
 
     def fire_timers(self) -> None:
         """Fire every timer that is due by ``now``. Messages expire first, and then each consumer's timers fire."""
         self.stream.expire(self.now)
         self._fire_schedules()
+        for reader in [reader for reader, deadline in self.idle_readers.items() if deadline <= self.now]:
+            self.remove_reader(reader)
         for name, queue in list(self.queues.items()):
             self._notify_consumers_of_removals()
             if inactivity.check(queue, self.now):
@@ -461,7 +473,7 @@ class JetStream:
 
     def propagate(self, woken: list[str] | None = None) -> None:
         """Notify the consumers of new and removed messages, and serve their waiting requests (CON-PRG-008)."""
-        self._process_accepted_messages()
+        self.process_accepted_messages()
         subjects, self._new_subjects = self._new_subjects, []
         for name, queue in self.queues.items():
             before = queue.consumer.undelivered()
@@ -469,7 +481,7 @@ class JetStream:
             self._apply_ack_none_retention(queue.consumer, before)
         self.on_change()
 
-    def _process_accepted_messages(self) -> None:
+    def process_accepted_messages(self) -> None:
         """Handle the consequences of each new message."""
         accepted, self.stream.accepted = self.stream.accepted, []
         for each in accepted:

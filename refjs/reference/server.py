@@ -134,7 +134,7 @@ class Server:
             copier = self.copiers.setdefault((js, name), Copier(source, js))
             copier.source = source
             copier.follow(self.streams.get(source.name))
-        while any(copier.copy_next() for copier in self.copiers.values()):
+        while any(copier.copy_backlog() for copier in self.copiers.values()):
             pass
         self._is_copying_deferred = False
 

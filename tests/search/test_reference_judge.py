@@ -485,3 +485,41 @@ def test_judge_stops_only_if_two_members_of_a_queue_group_share_a_subject(second
         builder.subscribe(subject, "q")
     comparison = Comparison(builder.trace())
     assert (comparison.decide().failure, comparison.stopped_by) == ("", stopped_by)
+
+
+@pytest.mark.parametrize("limits", [{}, {"max_msgs": 1}, {"retention": "interest"}])
+@pytest.mark.parametrize("ack_policy", ["none", "explicit"])
+def test_waiting_pull_request_is_served_after_a_new_source_has_copied_its_backlog(
+    limits: dict[str, Json], ack_policy: str
+) -> None:
+    """The pending count of the first delivery includes the other copies."""
+    builder = TraceBuilder()
+    builder.create("%T", subjects=["t%"])
+    for _ in range(3):
+        builder.publish("t%")
+    builder.create(**limits)
+    put_consumer(builder, "C", ack_policy=ack_policy)
+    builder.ask("CONSUMER.MSG.NEXT.%S.C", {"batch": 2})
+    builder.update(sources=[{"name": "%T"}], **limits)
+    assert_agreement(builder)
+
+
+@pytest.mark.req("STR-MIR-015")
+@pytest.mark.parametrize("retention", ["interest", "workqueue"])
+@pytest.mark.parametrize("then", ["wait", "restart", "copy again", "remove the limit"])
+def test_consumer_of_a_lost_source_is_deleted_after_the_inherited_threshold(retention: str, then: str) -> None:
+    """A restart loses the memory stream, so its durable consumer on the origin has no subscriber."""
+    builder, copy = TraceBuilder(), {"name": "%C", "storage": "memory", "sources": [{"name": "%S"}]}
+    builder.create(storage="file", retention=retention, consumer_limits={"inactive_threshold": 5 * SECOND})
+    builder.ask("STREAM.CREATE.%C", copy)
+    builder.restart()
+    builder.publish("%.a")
+    if then == "restart":
+        builder.restart()
+    elif then == "copy again":
+        builder.ask("STREAM.CREATE.%C", copy)
+    elif then == "remove the limit":
+        builder.update(storage="file", retention=retention)
+    builder.wait(7000)
+    builder.publish("%.a")
+    assert_agreement(builder)
