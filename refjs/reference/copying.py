@@ -141,8 +141,8 @@ class Copier:
 def _origin_limits_forbid_consumer(origin: JetStream) -> bool:
     """Return whether the origin's ``consumer_limits`` rule out the consumer of a copy (STR-MIR-015).
 
-    That consumer has an ``inactive_threshold`` of 10 seconds, and cannot have ``max_ack_pending``. A durable one inherits
-    the threshold, and must have a positive ``max_ack_pending``.
+    That consumer has an ``inactive_threshold`` of 10 seconds, and cannot have ``max_ack_pending``. A durable one
+    inherits the threshold, and must have a positive ``max_ack_pending``.
     """
     limits = origin.stream.config.consumer_limits
     if origin.stream.config.retention != "limits":
