@@ -32,7 +32,10 @@ _WITH_SERVER: Final = ("oracle", ON_SERVER)
 def _open_judge(name: str) -> Iterator[Judge]:
     if name == ON_SERVER:
         with RealServer(binary=built_nats_server()) as server:
-            yield ServerJudge(server.url).as_judge()
+            judge = ServerJudge(server.url)
+            yield judge.as_judge()
+        if judge.known:
+            print(f"{name} excused these known bugs:", ", ".join(f"{k} ({n})" for k, n in judge.known.most_common()))
     else:
         yield import_module(f"tests.search.{name}").JUDGE
 

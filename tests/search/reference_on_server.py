@@ -46,6 +46,7 @@ _POLL: Final = 4 * MILLISECOND
 _TIMERS_AVOIDED: Final = 8
 _ATTEMPTS: Final = 3
 _TIMESTAMPS: Final = re.compile(r"^timestamp$|\.time$")
+_CREATED_CONSUMER: Final = re.compile(r"CONSUMER(?:\.DURABLE)?\.CREATE\.(%\w\.\w+)")
 _SKIPPED: Final = re.compile(r"(delivered|ack_floor)\.stream_seq$")
 
 
@@ -55,6 +56,19 @@ def _new_prefix() -> str:
 
 def _clock_offset() -> int:
     return time.time_ns() - time.monotonic_ns()
+
+
+def _add_consumer_inspections(trace: Trace) -> Trace:
+    """Request each consumer's info after every step, as the judge does. That makes nats-server update its counts."""
+    steps, consumers = list[Step](), dict[str, None]()
+    for step, until in zip(trace.steps, [*(each.at for each in trace.steps[1:]), trace.end], strict=False):
+        if isinstance(step, Request) and (created := _CREATED_CONSUMER.search(step.subject)):
+            consumers[created[1]] = None
+        steps.append(step)
+        at = (step.at + until) // 2
+        for name in consumers:
+            steps.append(Request(at=at, lane=f"inspect{len(steps)}", subject=f"$JS.API.CONSUMER.INFO.{name}"))
+    return Trace(steps=steps, end=trace.end)
 
 
 class ServerPlayback(Playback):
@@ -107,6 +121,9 @@ class ServerComparison(Comparison):
         for js in self._reference.streams.values():
             late = [js.stream.next_deadline() or 0, js.scheduler.timer, *map(find_deadline, js.queues.values())]
             others = [each for queue in js.queues.values() for each in queue.deadlines()]
+            if js.stream.config.subject_delete_marker_ttl and any(each.has_client() for each in js.queues.values()):
+                # If a late check stores several markers at once, their deliveries have other pending counts.
+                others += {js.stream.expires_at(each) or 0 for each in js.stream.messages} - {late[0]}
             if any(0 < each <= due + _MARGIN for each in late):
                 self._may_lag = True
                 require(sum(due <= each < due + SECOND for each in late + others) == 1, "a race between timers")
@@ -191,7 +208,9 @@ class ServerJudge:
                 return Verdict(verdict.judged)
         # A message may expire before the trace ends, and the bug that it showed is then no longer visible.
         cut = Trace(steps=played.steps, end=played.steps[-1].at if played.steps else 0)
-        if verdict.failure and (bug := next(filter(None, map(self._find_known_bug, (played, cut, delayed))), "")):
+        # Some known bugs are races, which a single play can miss.
+        variants = (played, cut, delayed, _add_consumer_inspections(played)) * 2 if verdict.failure else ()
+        if bug := next(filter(None, map(self._find_known_bug, variants)), ""):
             self.known[bug] += 1
             return Verdict(verdict.judged)
         return verdict

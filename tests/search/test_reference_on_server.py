@@ -57,17 +57,23 @@ def test_a_known_bug_of_the_server_is_counted_and_not_reported(judge: ServerJudg
 
 @pytest.mark.parametrize(
     ("name", "bug"),
-    [("counter-sources-without-acks", "counter-sources-invalid"), ("late-ack-on-work-queue", "ack-after-reset")],
+    [
+        ("counter-sources-without-acks", "counter-sources-invalid"),
+        ("late-ack-on-work-queue", "ack-after-reset"),
+        ("filter-removed-and-inspected", "filter-removed"),
+    ],
 )
-def test_known_bug_that_changes_only_the_message_count_is_recognised(judge: ServerJudge, name: str, bug: str) -> None:
+def test_known_bug_that_changes_only_a_count_is_recognised(judge: ServerJudge, name: str, bug: str) -> None:
     """No reply shows these bugs."""
     found = read(Path(__file__).with_name("found") / f"reference-{name}.json")
     assert (judge.decide(found, 0).failure, judge.known) == ("", {bug: 1})
 
 
-@pytest.mark.parametrize("name", ["expiry-while-source-connects", "heartbeat-at-paced-redelivery"])
+@pytest.mark.parametrize(
+    "name", ["expiry-while-source-connects", "heartbeat-at-paced-redelivery", "markers-stored-together"]
+)
 def test_race_between_timers_is_not_reported_as_a_difference(judge: ServerJudge, name: str) -> None:
-    """A redelivery is due at nearly the same time as an expiry or a heartbeat, and nats-server's timers fire late."""
+    """Two timers are due at nearly the same time, and nats-server fires one of them late."""
     found = read(Path(__file__).with_name("found") / f"reference-{name}.json")
     assert (judge.decide(found, 0).failure, judge.known) == ("", {})
 
