@@ -180,6 +180,9 @@ class Comparison:
             state = copier.origin, copier.last_copied, is_stuck
             # Whether the copies before the refused one have been acknowledged yet depends on flow control.
             require(not (is_stuck and copier.consumer.config.durable), "the acks of a stuck mirror or source")
+            # A retry applies the start time again, and skips whatever was published before the retry (STR-SRC-012).
+            starts_later = not copier.last_copied and (copier.source.opt_start_time or 0) > self._reference.now
+            require(not (is_stuck and starts_later), "the retry of a copy whose start time is in the future")
             origin, position, was_stuck = self._copied.get(key, (copier.origin, 0, False))
             self._copied[key] = state
             if copier.origin and (origin is not copier.origin or (was_stuck and state != (origin, position, True))):

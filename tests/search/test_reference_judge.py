@@ -523,3 +523,15 @@ def test_consumer_of_a_lost_source_is_deleted_after_the_inherited_threshold(rete
     builder.wait(7000)
     builder.publish("%.a")
     assert_agreement(builder)
+
+
+@pytest.mark.parametrize(("year", "stops"), [(2020, False), (2090, True)])
+def test_judge_stops_at_a_refused_first_copy_only_if_the_start_time_is_in_the_future(year: int, *, stops: bool) -> None:
+    """Which messages such a source skips depends on the time of its retry."""
+    builder, source = TraceBuilder(), {"name": "%S", "opt_start_time": f"{year}-01-01T00:00:00Z"}
+    builder.create(max_msgs=1)
+    builder.ask("STREAM.CREATE.%C", {"name": "%C", "max_msg_size": 150, "sources": [source]})
+    builder.publish("%.a", "x" * 200)
+    builder.publish("%.a")
+    comparison = Comparison(builder.trace())
+    assert (comparison.decide().failure, bool(comparison.stopped_by)) == ("", stops)
