@@ -360,6 +360,7 @@ class Stream:
 
     def _store_delete_marker(self, marker: Message, expired: Message) -> None:
         self.last_seq, self.messages = marker.seq, [*self.messages, marker]
+        self.last_msg_id = ""  # STR-EXP-006
         self.enforce_stream_limits()
         self.accepted = [*self.accepted, Accepted(marker, is_stored=True, rollup="", previous=expired.seq)]
 

@@ -16,6 +16,7 @@ from refjs.stream.entries import (
     DeleteMessage,
     Expire,
     Fire,
+    MarkerRules,
     MessageLost,
     Publish,
     PublishEncoder,
@@ -39,16 +40,18 @@ class Adopt:
 
     The first ``Adopt`` entry in a log creates the stream. ``config`` is in the canonical encoding of ``types.plain``.
     An ``Adopt`` entry has no effect unless its revision is newer than the stream's current revision.
-    ``Expire`` explains ``is_format_9``.
+    ``Expire`` explains ``marker_rules``.
     """
 
-    __slots__ = ("config", "is_format_9", "revision", "timestamp")
+    __slots__ = ("config", "marker_rules", "revision", "timestamp")
 
-    def __init__(self, config: bytes, revision: int, timestamp: Nanos, *, is_format_9: bool = False) -> None:
+    def __init__(
+        self, config: bytes, revision: int, timestamp: Nanos, *, marker_rules: MarkerRules = MarkerRules.ORIGINAL
+    ) -> None:
         self.config = config
         self.revision = revision
         self.timestamp = timestamp
-        self.is_format_9 = is_format_9
+        self.marker_rules = marker_rules
 
 
 @final
@@ -196,9 +199,10 @@ _REMOVE_UNNEEDED: Final = 12
 _FORGET_CONSUMER: Final = 13
 _BATCH_WITH_ROLLUPS: Final = 14
 _MIRRORED_WITH_ID: Final = 15
-_ADOPT_9: Final = 16
 _COPIED_ENDING: Final = 17
 _MIRRORED_ENDING_WITH_ID: Final = 18
+_ADOPT_KINDS: Final = [_ADOPT, 16, 19]
+"""One kind for each value of ``MarkerRules``."""
 
 
 @final
@@ -258,7 +262,7 @@ def _write_uncommon_entry(writer: Writer, entry: _OtherEntry) -> None:
             for message in entry.messages:
                 write_stream_entry(writer, message)
         case Adopt():
-            writer.u64(_ADOPT_9 if entry.is_format_9 else _ADOPT)
+            writer.u64(_ADOPT_KINDS[entry.marker_rules.value])
             writer.blob(entry.config)
             writer.u64(entry.revision)
             writer.i64(entry.timestamp)
@@ -330,8 +334,8 @@ def _read_entry(reader: Reader) -> GroupEntry:
         return _read_removal(reader, kind)
     if kind == _FOR_CONSUMER:
         return ForConsumer(reader.text(), read_consumer_entry(reader))
-    if kind in {_ADOPT, _ADOPT_9}:
-        return Adopt(reader.blob(), reader.u64(), reader.i64(), is_format_9=kind == _ADOPT_9)
+    if kind in _ADOPT_KINDS:
+        return Adopt(reader.blob(), reader.u64(), reader.i64(), marker_rules=MarkerRules(_ADOPT_KINDS.index(kind)))
     if kind in {_PUBLISH_BATCH, _BATCH_WITH_ROLLUPS}:
         batch = [_read_publish(reader) for _ in range(reader.count())]
         return PublishBatch(batch, admits_rollups=kind == _BATCH_WITH_ROLLUPS)

@@ -380,7 +380,7 @@ class Replica:
             self.stream.store.clear()
             self.positions = Positions()
         self.revision = entry.revision
-        return self._apply_stream_config(Configure(entry.config, entry.timestamp, is_format_9=entry.is_format_9))
+        return self._apply_stream_config(Configure(entry.config, entry.timestamp, marker_rules=entry.marker_rules))
 
     def _affected_consumers(self, subject: Subject) -> list[Consumer]:
         """Return the consumers that can be affected by the removal of a message on ``subject``."""

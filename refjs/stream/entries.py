@@ -7,6 +7,7 @@ every replica and at any time, because the result depends only on the stream's s
 
 from __future__ import annotations
 
+from enum import Enum
 from typing import Final, TypeAlias, assert_never, final
 
 from refjs.errors.table import ApiError
@@ -53,20 +54,29 @@ def with_timestamp(entry: Publish, timestamp: Nanos) -> Publish:
     return made
 
 
+class MarkerRules(Enum):
+    """The rules for delete markers. Each value needs the ``Capability`` of its store format."""
+
+    ORIGINAL = 0
+    """TTLs apply before ``max_age``, and an empty ``Nats-Marker-Reason`` identifies a marker."""
+    FORMAT_9 = 1
+    """Markers follow STR-SDM-003 and STR-SDM-006."""
+    FORMAT_10 = 2
+    """A marker also clears the stream's last message ID (STR-EXP-006)."""
+
+
 @final
 class Expire:
     """Advance the stream's time to ``timestamp``, and remove the messages that have expired (STR-LIM-010).
 
-    With ``is_format_9``, delete markers follow STR-SDM-003 and STR-SDM-006. It needs ``Capability.STORE_FORMAT_9``.
-    Without it, TTLs apply before ``max_age``, and an empty ``Nats-Marker-Reason`` identifies a marker. Older logs must
-    replay in that way, because a different number of markers would change all later sequences.
+    ``marker_rules`` lets older logs replay as before, because other rules could change all later sequences.
     """
 
-    __slots__ = ("is_format_9", "timestamp")
+    __slots__ = ("marker_rules", "timestamp")
 
-    def __init__(self, timestamp: Nanos, *, is_format_9: bool = False) -> None:
+    def __init__(self, timestamp: Nanos, *, marker_rules: MarkerRules = MarkerRules.ORIGINAL) -> None:
         self.timestamp = timestamp
-        self.is_format_9 = is_format_9
+        self.marker_rules = marker_rules
 
 
 @final
@@ -190,15 +200,15 @@ class TrimPerSubject:
 class Configure:
     """Apply a new stream configuration, and remove the messages that exceed its limits (STR-UPD-007).
 
-    ``config`` is in the canonical encoding of ``types.plain``. ``Expire`` explains ``is_format_9``.
+    ``config`` is in the canonical encoding of ``types.plain``. ``Expire`` explains ``marker_rules``.
     """
 
-    __slots__ = ("config", "is_format_9", "timestamp")
+    __slots__ = ("config", "marker_rules", "timestamp")
 
-    def __init__(self, config: bytes, timestamp: Nanos, *, is_format_9: bool = False) -> None:
+    def __init__(self, config: bytes, timestamp: Nanos, *, marker_rules: MarkerRules = MarkerRules.ORIGINAL) -> None:
         self.config = config
         self.timestamp = timestamp
-        self.is_format_9 = is_format_9
+        self.marker_rules = marker_rules
 
 
 Removal: TypeAlias = Purge | PurgeRange | DeleteMessage | MessageLost | TrimRange | TrimPerSubject
@@ -217,10 +227,11 @@ _PURGE_RANGE: Final = 10
 _TRIM_RANGE: Final = 11
 _TRIM_PER_SUBJECT: Final = 12
 _ERASE_WITH_ID: Final = 13
-_EXPIRE_9: Final = 14
-_CONFIGURE_9: Final = 15
 _PUBLISH_ENDING: Final = 16
 _FIRE_ENDING: Final = 17
+_EXPIRE_KINDS: Final = [_EXPIRE, 14, 18]
+_CONFIGURE_KINDS: Final = [_CONFIGURE, 15, 19]
+"""These two lists have one kind for each value of ``MarkerRules``."""
 
 
 def write_stream_entry(writer: Writer, entry: StreamEntry) -> None:
@@ -233,12 +244,12 @@ def write_stream_entry(writer: Writer, entry: StreamEntry) -> None:
             writer.blob(entry.body)
             writer.i64(entry.timestamp)
         case Expire():
-            writer.u64(_EXPIRE_9 if entry.is_format_9 else _EXPIRE)
+            writer.u64(_EXPIRE_KINDS[entry.marker_rules.value])
             writer.i64(entry.timestamp)
         case Purge() | PurgeRange() | DeleteMessage() | MessageLost() | TrimRange() | TrimPerSubject():
             _write_removal(writer, entry)
         case Configure():
-            writer.u64(_CONFIGURE_9 if entry.is_format_9 else _CONFIGURE)
+            writer.u64(_CONFIGURE_KINDS[entry.marker_rules.value])
             writer.blob(entry.config)
             writer.i64(entry.timestamp)
         case Fire():
@@ -335,10 +346,10 @@ def read_stream_entry(reader: Reader) -> StreamEntry:
         publish = Publish(reader.blob(), reader.u64(), reader.blob(), reader.i64())
         publish.ends_schedule = kind == _PUBLISH_ENDING
         return publish
-    if kind in {_EXPIRE, _EXPIRE_9}:
-        return Expire(reader.i64(), is_format_9=kind == _EXPIRE_9)
-    if kind in {_CONFIGURE, _CONFIGURE_9}:
-        return Configure(reader.blob(), reader.i64(), is_format_9=kind == _CONFIGURE_9)
+    if kind in _EXPIRE_KINDS:
+        return Expire(reader.i64(), marker_rules=MarkerRules(_EXPIRE_KINDS.index(kind)))
+    if kind in _CONFIGURE_KINDS:
+        return Configure(reader.blob(), reader.i64(), marker_rules=MarkerRules(_CONFIGURE_KINDS.index(kind)))
     if kind == _FIRE:
         return Fire(reader.u64(), reader.blob(), reader.i64())
     if kind in {_FIRE_AT, _FIRE_ENDING}:

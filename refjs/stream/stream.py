@@ -24,6 +24,7 @@ from refjs.stream.entries import (
     Duplicate,
     Expire,
     Fire,
+    MarkerRules,
     MessageLost,
     Outcome,
     Publish,
@@ -60,6 +61,7 @@ HEADERS_MAX: Final = 65_535
 LOST_MAX: Final = 10_000
 """The maximum number of lost sequences that a stream remembers, which keeps its info response small."""
 _EVERY_SUBJECT: Final = (b"", b">")
+_REASON: Final = b"Nats-Marker-Reason"
 _ROLLUPS: Final = (b"", b"sub", b"all")
 
 
@@ -459,7 +461,8 @@ class Stream:
         timestamp, expiry, count = entry.timestamp, self.expiry, 0
         self.timestamp = max(self.timestamp, timestamp)
         self.window.forget(timestamp)
-        iterate = expiry.iterate_by_age_then_ttl if entry.is_format_9 else expiry.iterate_by_ttl_then_age
+        is_original = entry.marker_rules is MarkerRules.ORIGINAL
+        iterate = expiry.iterate_by_ttl_then_age if is_original else expiry.iterate_by_age_then_ttl
         markers: list[Stored] = []
         for message in iterate(timestamp, self.config.max_age):
             self._remove_message(message)
@@ -472,11 +475,13 @@ class Stream:
         """Store a delete marker if the expired message was the last message on its subject (STR-SDM-001)."""
         if gone.subject in self.store.subjects or gone.find_loss() is not None:
             return
-        if _is_delete_marker(gone.headers(), is_format_9=entry.is_format_9):
+        if _is_delete_marker(gone.headers(), entry.marker_rules):
             return
         ttl = format_duration(self.config.subject_delete_marker_ttl).encode()
-        block = build(b"", [(b"Nats-Marker-Reason", b"MaxAge"), (b"Nats-TTL", ttl), (b"Nats-Rollup", b"sub")])
+        block = build(b"", [(_REASON, b"MaxAge"), (b"Nats-TTL", ttl), (b"Nats-Rollup", b"sub")])
         marker = self.store.append(gone.subject, len(block), block, entry.timestamp)
+        if entry.marker_rules is MarkerRules.FORMAT_10:
+            self.last_msg_id = b""
         self.expiry.add(marker)
         self._enforce_stream_limits()
         markers.append(Stored(marker, previous=gone.seq))
@@ -736,9 +741,9 @@ def _parse_publish_headers(entry: Publish) -> Conditions | None:
     return parse_publish_conditions(entry.body[: entry.header_size]) if entry.header_size else None
 
 
-def _is_delete_marker(block: bytes, *, is_format_9: bool) -> bool:
+def _is_delete_marker(block: bytes, rules: MarkerRules) -> bool:
     """Return whether the headers belong to a delete marker or a key-value purge marker (STR-SDM-003)."""
-    has_reason = bool(get(block, b"Nats-Marker-Reason")) if is_format_9 else has_header(block, b"Nats-Marker-Reason")
+    has_reason = has_header(block, _REASON) if rules is MarkerRules.ORIGINAL else bool(get(block, _REASON))
     return has_reason or get(block, b"KV-Operation") == b"PURGE"
 
 

@@ -41,9 +41,9 @@ class Capability(Enum):
     STORE_FORMAT_8 = "store-format-8"
     """The log entry with ``Copied.remembers_id``."""
     STORE_FORMAT_9 = "store-format-9"
-    """The log entries that apply the corrected rules for delete markers (``stream.entries.Expire.is_format_9``)."""
+    """The log entries that apply the corrected rules for delete markers (``stream.entries.MarkerRules``)."""
     STORE_FORMAT_10 = "store-format-10"
-    """The log entries with ``Publish.ends_schedule`` and ``Fire.ends_schedule``."""
+    """The log entries with ``Publish.ends_schedule``, ``Fire.ends_schedule`` and ``MarkerRules.FORMAT_10``."""
 
 
 Capabilities: TypeAlias = frozenset[Capability]

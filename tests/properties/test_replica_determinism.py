@@ -35,7 +35,7 @@ from refjs.replica.entries import (
 from refjs.replica.replica import Replica
 from refjs.storage.codec import CorruptData
 from refjs.stream.copied import PassOver
-from refjs.stream.entries import Configure, DeleteMessage, Expire, Fire, Publish, Purge
+from refjs.stream.entries import Configure, DeleteMessage, Expire, Fire, MarkerRules, Publish, Purge
 from refjs.types.config import AckPolicy, ConsumerConfig, Discard, Retention, StreamConfig
 from refjs.types.plain import encode_config
 from refjs.types.profile import DEFAULT
@@ -71,6 +71,7 @@ consumer_configs = st.builds(
     max_deliver=st.sampled_from([-1, 1, 2]),
     filter_subject=st.sampled_from(["", "a", "b.>"]),
 )
+marker_rules = st.sampled_from(MarkerRules)
 pairs = st.sampled_from([
     [],
     [(b"Nats-Msg-Id", b"1")],
@@ -143,10 +144,10 @@ KINDS: Final[st.SearchStrategy[Kind]] = st.sampled_from([
     lambda now: st.builds(Purge, st.sampled_from([b"", b"a", b"b.>"]), seqs, st.just(0), st.just(now)),
     lambda now: st.builds(DeleteMessage, seqs, st.just(now)),
     lambda _: st.builds(PassOver, seqs),
-    lambda now: st.builds(Expire, st.just(now), is_format_9=st.booleans()),
+    lambda now: st.builds(Expire, st.just(now), marker_rules=marker_rules),
     lambda now: st.builds(Fire, seqs, st.sampled_from([b"purge", b"2030-01-01T00:00:00Z"]), st.just(now)),
     lambda now: st.builds(Fire, seqs, st.just(b"purge"), st.just(now), ends_schedule=st.just(value=True)),
-    lambda now: st.builds(Configure, stream_configs.map(encode_config), st.just(now), is_format_9=st.booleans()),
+    lambda now: st.builds(Configure, stream_configs.map(encode_config), st.just(now), marker_rules=marker_rules),
 ])  # fmt: skip
 """Functions that build the strategy for an entry at a given time, so that only the chosen strategy is built."""
 

@@ -16,7 +16,7 @@ from refjs.conform.traces.trace import Trace
 from refjs.types.units import SECOND
 from tests.search.reference import JUDGE
 
-pytestmark = pytest.mark.req("STR-SDM-003", "STR-SDM-006")
+pytestmark = pytest.mark.req("STR-SDM-003", "STR-SDM-006", "STR-EXP-006")
 
 _KINDS: Final[list[dict[str, str]]] = [{}, {"KV-Operation": "PURGE"}, {"Nats-Marker-Reason": ""}]
 HEADERS: Final = [kind | ttl for kind in _KINDS for ttl in ({}, {"Nats-TTL": "2s"})]
@@ -30,7 +30,7 @@ def expire_together(first: dict[str, str], second: dict[str, str], subject: str,
     builder.publish("%.early", headers={"Nats-TTL": "2s"})  # Its expiry postpones the next check by 250 ms.
     builder.wait(50)
     builder.publish("%.a", headers=first)
-    builder.publish(subject, headers=second)
+    builder.publish(subject, headers=second | {"Nats-Msg-Id": "second"})
     builder.wait(2050)
     if by_update:
         builder.update(**config)
@@ -38,6 +38,7 @@ def expire_together(first: dict[str, str], second: dict[str, str], subject: str,
     builder.request_stream_info()
     for seq in (5, 6):
         builder.ask("STREAM.MSG.GET.%S", {"seq": seq})
+    builder.publish("%.c", headers={"Nats-Expected-Last-Msg-Id": "second"})  # It fails if a marker was stored.
     return builder.trace()
 
 

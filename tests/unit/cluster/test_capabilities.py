@@ -167,3 +167,21 @@ def test_cancellation_without_interest_works_only_if_all_servers_read_format_10(
     net.crown(follower, "/S")
     state = client.api("STREAM.INFO.S")["state"]
     assert (state["last_seq"], state["messages"]) == (2, left)
+
+
+@pytest.mark.req("STR-EXP-006")
+@pytest.mark.parametrize(("lacking", "code"), [(set(), 10070), ({Capability.STORE_FORMAT_10}, None)])
+def test_marker_clears_the_last_message_id_only_if_all_servers_read_format_10(
+    lacking: set[Capability], code: int | None
+) -> None:
+    """An older replica would accept the publish, so the leader must accept it too."""
+    net = cluster()
+    client = net.connect("n1")
+    config = {"name": "S", "num_replicas": 3, "subject_delete_marker_ttl": 3600 * 10**9, "max_age": 10**9}
+    client.api("STREAM.CREATE.S", config)
+    net.step(net.elect("/S"), PeerFound(ServerId(net.followers("/S")[0]), ALL_CAPABILITIES - lacking))
+    client.request("S", b"", headers.build(b"", [(b"Nats-Msg-Id", b"1")]))
+    net.run(2 * 10**9)
+    answer = client.request("S", b"", headers.build(b"", [(b"Nats-Expected-Last-Msg-Id", b"1")]))
+    assert answer is not None
+    assert json.loads(answer.payload).get("error", {}).get("err_code") == code
