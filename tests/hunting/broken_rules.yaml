@@ -43,8 +43,8 @@
 
 - name: rule 8
   module: refjs.stream.stream
-  sound: "self._remember(conditions, self.store.last_seq + 1, entry.timestamp)\n            return self.skip"
-  faulty: return self.skip
+  sound: "self._remember(conditions, self.store.last_seq + 1, entry.timestamp)\n            self.remove_ended_schedule"
+  faulty: self.remove_ended_schedule
 
 - name: rule 9
   module: refjs.stream.stream
