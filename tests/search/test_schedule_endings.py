@@ -35,7 +35,7 @@ def _end_schedule(builder: TraceBuilder, stream: str, ending: str) -> Trace:
     consumer: Json = {"durable_name": "C", "ack_policy": "explicit", "filter_subject": "%.a"}
     builder.ask(f"CONSUMER.CREATE.{stream}.C", {"stream_name": stream, "config": consumer})
     builder.publish("%.a")
-    due = f"@at {2020 if ending == 'firing' else 2090}-01-01T00:00:00Z"
+    due = "@at 2020-01-01T00:00:00Z" if ending == "firing" else "@every 10s"
     # The empty header prevents the rollup, so the plain message stays until the schedule ends (STR-SCH-004).
     builder.publish("%.a", headers={"Nats-Schedule": due, "Nats-Schedule-Target": "%.b", "Nats-Rollup": ""})
     builder.wait(100)
