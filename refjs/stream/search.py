@@ -8,7 +8,7 @@ from typing import Final
 from refjs.stream.incremental import register_message_count, take_prepared_count
 from refjs.stream.incremental_state import Tally
 from refjs.stream.store import MessageStore, SubjectChain
-from refjs.subject.grammar import ANY_REST, has_no_empty_tokens, has_wildcards, matches
+from refjs.subject.grammar import ANY_REST, has_no_empty_tokens, has_wildcards, matches, matches_tokens, tokens
 from refjs.types.message import StoredMessage
 from refjs.types.units import Nanos, Seq, Subject
 
@@ -41,6 +41,26 @@ def next_matching_message(store: MessageStore, patterns: list[Subject], seq: Seq
         return first
     oldest = min([chain.oldest_seq for chain in _find_matching_chains(store, patterns)], default=0)
     return store.get(oldest) if oldest else None
+
+
+def next_message_for_get(store: MessageStore, patterns: list[Subject], seq: Seq) -> StoredMessage | None:
+    """Return the next message as a get request selects it.
+
+    Unlike the filter of a consumer, the pattern of a get request matches a subject with an empty token (STR-TRF-006).
+    """
+    if store.subjects.odd and any(has_wildcards(each) for each in patterns):
+        return _find_next_matching(
+            store, lambda subject: any(matches_tokens(each, tokens(subject)) for each in patterns), seq
+        )
+    return next_matching_message(store, patterns, seq)
+
+
+def count_messages_for_get(store: MessageStore, patterns: list[Subject], seq: Seq) -> int:
+    """Return the number of messages that ``next_message_for_get`` finds at or after ``seq``."""
+    if store.subjects.odd and patterns:
+        chains = {subject: chain for each in patterns for subject, chain in store.subjects.items_matching(each)}
+        return store.count_messages_from(seq, list(chains.values()))
+    return count_matching_from(store, patterns, seq)
 
 
 def _find_next_matching(store: MessageStore, is_wanted: Callable[[Subject], bool], seq: Seq) -> StoredMessage | None:
@@ -95,7 +115,7 @@ def select(
     if last_of:
         return last_matching_message(store, last_of)
     if next_of:
-        return next_matching_message(store, [next_of], seq if since is None else first_seq_since_time(store, since))
+        return next_message_for_get(store, [next_of], seq if since is None else first_seq_since_time(store, since))
     return store.get(seq) if since is None else store.first_at_or_after(first_seq_since_time(store, since))
 
 

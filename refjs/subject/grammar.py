@@ -94,9 +94,13 @@ def matches(pattern: Subject, literal: Subject) -> bool:
     In ``literal``, the tokens ``*`` and ``>`` are treated as ordinary tokens. A literal with an empty token matches no
     pattern (PRO-SUB-003).
     """
-    wanted, given = pattern.split(DOT), literal.split(DOT)
-    if b"" in given:
-        return False
+    given = literal.split(DOT)
+    return b"" not in given and matches_tokens(pattern, given)
+
+
+def matches_tokens(pattern: Subject, given: list[bytes]) -> bool:
+    """Return whether ``pattern`` matches the tokens of a subject. An empty token counts like any other token."""
+    wanted = pattern.split(DOT)
     if wanted[-1] == ANY_REST:
         if len(given) < len(wanted):
             return False

@@ -12,7 +12,7 @@ from refjs.api_json.delivery_requests import DirectGetRequest, decode_direct_get
 from refjs.engine.engine import Engine
 from refjs.engine.timers import Timer
 from refjs.jetstream.api_level import requires_higher_level
-from refjs.stream.search import count_matching_from, first_seq_since_time, next_matching_message, select
+from refjs.stream.search import count_messages_for_get, first_seq_since_time, next_message_for_get, select
 from refjs.stream.stream import Stream
 from refjs.types.message import LostMessage, Message, StoredMessage
 from refjs.types.time_text import format_time
@@ -118,7 +118,7 @@ class DirectGet:
         store = self._stream.store
         start = request.seq if request.start_time is None else first_seq_since_time(store, request.start_time)
         patterns = [_encode_subject(request.next_by_subj)] if request.next_by_subj else []
-        pending = count_matching_from(store, patterns, start)
+        pending = count_messages_for_get(store, patterns, start)
         if pending == 0 and request.batch > 0:
             self._send_status(reply, b"404 Message Not Found", [])
             return
@@ -126,10 +126,10 @@ class DirectGet:
         self._send_batch(reply, request, messages, pending, [])
 
     def _iter_matching_messages(self, patterns: list[Subject], start: Seq) -> Iterator[StoredMessage]:
-        message = next_matching_message(self._stream.store, patterns, start)
+        message = next_message_for_get(self._stream.store, patterns, start)
         while message is not None:
             yield message
-            message = next_matching_message(self._stream.store, patterns, message.seq + 1)
+            message = next_message_for_get(self._stream.store, patterns, message.seq + 1)
 
     def _answer_multi_last(self, reply: Subject, request: DirectGetRequest) -> None:
         """Reply with the last message on each matching subject (STR-DIR-010)."""

@@ -21,6 +21,7 @@ from refjs.conform.traces import trace
 from refjs.conform.traces.run import normalized_refjs_replies
 from refjs.conform.traces.trace import Trace
 from refjs.testing.peer import RealServer
+from tests.search.test_empty_tokens import ANY_REST, search_empty_tokens
 from tests.search.test_expiry_order import HEADERS, expire_together
 from tests.search.test_schedule_endings import generate_endings
 
@@ -79,6 +80,14 @@ def test_messages_that_expire_together_leave_the_same_markers(target: Target) ->
 def test_ended_schedule_leaves_the_same_messages(target: Target) -> None:
     """The traces end a schedule by a firing or a cancellation, with and without interest, and in copies."""
     _assert_same(target._replace(factors=UNSTRETCHED), dict(generate_endings()))
+
+
+@pytest.mark.peer("2.15.4")
+@pytest.mark.req("STR-TRF-006")
+def test_get_finds_the_same_subjects_with_empty_tokens(target: Target) -> None:
+    """The patterns end in ``>``, because the two types of storage in nats-server disagree about ``*``."""
+    cases = product(ANY_REST, ("file", "memory"))
+    _assert_same(target, {" ".join(each): search_empty_tokens(*each) for each in cases})
 
 
 def test_trace_round_trips_through_json() -> None:
