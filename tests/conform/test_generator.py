@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterator
 from importlib import import_module
 from pathlib import Path
+from random import Random
 from typing import Final
 
 import pytest
@@ -21,7 +22,7 @@ from refjs.conform.generator.generate import ANY_SERVER, WITH_RESTARTS, generate
 from refjs.conform.generator.streams import get_message
 from refjs.conform.hunting.symptoms import short_step_name
 from refjs.conform.traces import trace
-from refjs.conform.traces.compare import compare, json_body_of, normalize_recording
+from refjs.conform.traces.compare import MEMBER, compare, json_body_of, normalize_recording
 from refjs.conform.traces.run import normalized_refjs_replies
 from refjs.conform.traces.trace import Request, Restart, Step
 from refjs.jetstream.api import api_service
@@ -92,6 +93,22 @@ def test_saved_trace_replays_with_the_same_replies() -> None:
         saved = trace.decode(trace.encode(drawn.trace))
         assert saved == random_trace(2, number) != random_trace(3, number)
         assert compare(normalize_recording(drawn.recording), normalized_refjs_replies(saved), 1) is None, number
+
+
+def test_choice_of_queue_group_member_is_not_a_difference() -> None:
+    """A server may give each message to any member, even if the group receives equal messages at different times."""
+    moved = 0
+    for number in range(40):
+        recording = generate_trace(5, number, {**ANY_SERVER, Option.JETSTREAM: False, Option.LONG: True}).recording
+        expected, chance = normalize_recording(recording), Random(number)
+        for group in sorted({lane.partition(MEMBER)[0] for lane in recording.lanes if MEMBER in lane}):
+            lanes = [f"{group}{MEMBER}{member}" for member in range(2)]
+            messages = [each for lane in lanes for each in recording.lanes.pop(lane, [])]
+            for each in sorted(messages, key=lambda heard: heard.at):
+                recording.lanes.setdefault(chance.choice(lanes), []).append(each)
+            moved += len(messages)
+        assert compare(expected, normalize_recording(recording), 1) is None, number
+    assert moved > 100
 
 
 def test_most_requests_are_valid() -> None:

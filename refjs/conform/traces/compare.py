@@ -94,7 +94,8 @@ def normalize_recording(recording: Recording) -> Observations:
         lanes.setdefault(name, []).extend([_normalize_received_message(each, recording) for each in heard])
     for lane, described in lanes.items():
         if lane.startswith(UNORDERED):
-            described.sort(key=serialize_without_times)
+            # Equal messages are ordered by arrival, because different members of a queue group may have received them.
+            described.sort(key=lambda each: (serialize_without_times(each), arrival_time_ms(each) or 0))
     if recording.errors:
         lanes["-ERR"] = list(recording.errors)
     return lanes
