@@ -17,7 +17,7 @@ from refjs.stream.entries import Fire, Publish, with_body
 from refjs.stream.expiry import INVALID, NO_TTL, parse_ttl
 from refjs.stream.publish_headers import Conditions
 from refjs.stream.store import MessageStore
-from refjs.subject.grammar import is_publishable, is_valid_config_subject, is_valid_literal, matches
+from refjs.subject.grammar import is_publishable, matches
 from refjs.types.config import StreamConfig
 from refjs.types.message import LostMessage, StoredMessage
 from refjs.types.time_text import TimeTextError, format_time, parse_duration, parse_time
@@ -167,9 +167,9 @@ def _check_subjects_differ(
 
     The target subject and the source subject of a schedule must also belong to the stream.
     """
-    if target == schedule or not is_valid_literal(target):
+    if target == schedule or not is_publishable(target):
         return table.MESSAGE_SCHEDULES_TARGET_INVALID
-    if source and (source in (schedule, target) or not is_valid_literal(source)):
+    if source and (source in (schedule, target) or not is_publishable(source)):
         return table.MESSAGE_SCHEDULES_SOURCE_INVALID
     if not _matches_stream_subjects(config, target):
         return table.MESSAGE_SCHEDULES_TARGET_INVALID
@@ -178,7 +178,7 @@ def _check_subjects_differ(
 
 def _matches_stream_subjects(config: StreamConfig, subject: Subject) -> bool:
     """Return whether ``subject`` matches one of the stream's subjects."""
-    return is_valid_config_subject(subject) and any(matches(each.encode(), subject) for each in config.subjects)
+    return any(matches(each.encode(), subject) for each in config.subjects)
 
 
 def _is_valid_cancellation(subject: Subject, block: bytes) -> bool:

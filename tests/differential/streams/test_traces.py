@@ -23,6 +23,7 @@ from refjs.conform.traces.trace import Trace
 from refjs.testing.peer import RealServer
 from tests.search.test_empty_tokens import ANY_REST, search_empty_tokens
 from tests.search.test_expiry_order import HEADERS, expire_together
+from tests.search.test_header_pairs import WAYS, generate_header_pairs
 from tests.search.test_schedule_endings import generate_endings
 
 CORPUS: Final = sorted((Path(__file__).parent / "traces").glob("*.json"))
@@ -88,6 +89,14 @@ def test_get_finds_the_same_subjects_with_empty_tokens(target: Target) -> None:
     """The patterns end in ``>``, because the two types of storage in nats-server disagree about ``*``."""
     cases = product(ANY_REST, ("file", "memory"))
     _assert_same(target, {" ".join(each): search_empty_tokens(*each) for each in cases})
+
+
+@pytest.mark.peer("2.15.4")
+@pytest.mark.req("STR-SCH-002")
+def test_message_with_two_faults_gets_the_same_error(target: Target) -> None:
+    """The traces send every pair of faulty headers in a publish, an atomic batch and a fast batch."""
+    traces = {name: each for way in WAYS for name, each in generate_header_pairs(way)}
+    _assert_same(target._replace(factors=UNSTRETCHED), traces)
 
 
 def test_trace_round_trips_through_json() -> None:
