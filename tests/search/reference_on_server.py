@@ -170,6 +170,7 @@ class ServerComparison(Comparison):
                 self._playback.wait_until(due)
                 self._account.advance_to(due)
             self._playback.wait_until(end)
+            self._settle()  # The server copied later than the reference, so its copies also expire later.
 
     def _await_replies(self, lane: str, count: int) -> None:
         end = self._playback.now + _PATIENCE

@@ -15,6 +15,7 @@ from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.trace import read
 from refjs.reference import Stream
 from refjs.testing.peer import RealServer
+from tests.search.judge import Verdict
 from tests.search.reference import JUDGE
 from tests.search.reference_on_server import ServerJudge
 
@@ -76,6 +77,12 @@ def test_race_between_timers_is_not_reported_as_a_difference(judge: ServerJudge,
     """Two timers are due at nearly the same time, and nats-server fires one of them late."""
     found = read(Path(__file__).with_name("found") / f"reference-{name}.json")
     assert (judge.decide(found, 0).failure, judge.known) == ("", {})
+
+
+def test_late_expiry_of_a_new_copy_is_not_reported_as_a_difference(judge: ServerJudge) -> None:
+    """nats-server connects a source up to 200 ms later than the reference, so the first copy also expires later."""
+    found = read(Path(__file__).with_name("found") / "reference-copy-expires-while-source-connects.json")
+    assert (judge.decide(found, 0), judge.known) == (Verdict(found), {})
 
 
 @pytest.mark.req("STR-FST-007")
