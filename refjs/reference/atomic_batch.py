@@ -14,7 +14,7 @@ from refjs.reference import counters, schedules
 from refjs.reference.config import SECOND
 from refjs.reference.errors import ApiError, first_error
 from refjs.reference.message import Message
-from refjs.reference.stream import Stream
+from refjs.reference.stream import Stream, equals_number
 
 ID_LENGTH_MAX: Final = 64
 TIMEOUT: Final = 10 * SECOND
@@ -137,7 +137,7 @@ def _check_expected_sequences(stream: Stream, earlier: list[Message], message: M
     subject = message.header("Nats-Expected-Last-Subject-Sequence-Subject") or message.subject
     is_written = subject in (each.subject for each in earlier)
     return first_error(
-        (expected and expected != str(last_seq), 10071, f"wrong last sequence: {last_seq}"),
+        (expected and not equals_number(expected, last_seq), 10071, f"wrong last sequence: {last_seq}"),
         (expected and earlier, 10164, "wrong last sequence"),
         (message.header("Nats-Expected-Last-Subject-Sequence") and is_written, 10164, "wrong last sequence"),
     ) or stream.check_expected_sequences(message)

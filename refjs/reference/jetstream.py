@@ -83,7 +83,8 @@ class JetStream:
 
     def _build_message(self, subject: str, payload: bytes, headers: Mapping[str, str] | None) -> Message:
         subject = self.stream.config.transform(subject)
-        return Message(self.stream.last_seq + 1, self.now, subject, payload, tuple((headers or {}).items()))
+        message = Message(self.stream.last_seq + 1, self.now, subject, payload, tuple((headers or {}).items()))
+        return message.without_headers("Nats-Request-Info")  # Only the server may identify a requester (STR-PUB-005).
 
     def _publish_one(self, message: Message) -> PubAck | ApiError:
         return self.stream.publish(message, has_interest=self.has_interest(message.subject))

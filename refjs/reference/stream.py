@@ -208,12 +208,12 @@ class Stream:
         if expected := message.header("Nats-Expected-Last-Subject-Sequence"):
             is_malformed = other_subject and not is_valid(other_subject)  # Such a pattern matches no message.
             actual = 0 if is_malformed else self.last_seq_on(other_subject or message.subject)
-            if not _equals_number(expected, actual):
+            if not equals_number(expected, actual):
                 return ApiError(10071, f"wrong last sequence: {actual}")
         elif other_subject:
             return ApiError(10193, "missing sequence for expected last sequence per subject")
         expected = message.header("Nats-Expected-Last-Sequence")
-        if expected and not _equals_number(expected, self.last_seq):
+        if expected and not equals_number(expected, self.last_seq):
             return ApiError(10071, f"wrong last sequence: {self.last_seq}")
         return None
 
@@ -428,6 +428,6 @@ class Stream:
         return count - len(self.messages)
 
 
-def _equals_number(text: str, number: int) -> bool:
+def equals_number(text: str, number: int) -> bool:
     """Return whether a header value is the decimal form of ``number``."""
     return text.lstrip("0") == str(number).lstrip("0")

@@ -220,6 +220,11 @@ class Account:
         self._ignored[f"{stream}.{name}"] = ignored
         return [respond(None, {"name": name})]
 
+    def _add_durable_consumer(self, request: _Request) -> Reply:
+        fields = parse_object(request.payload).get("config")
+        require(isinstance(fields, dict) and fields.get("durable_name"), "name")
+        return self._add_consumer(request)
+
     def _delete_consumer(self, request: _Request) -> Reply:
         require(not request.payload, "a body")
         return [respond(request.js.delete_consumer(request.consumer), {"success": True})]
@@ -311,8 +316,8 @@ class Account:
     def _answer_flow_control(self, message: Publish) -> Reply:
         js, request = self.server.streams.get(message.subject.split(".")[2]), self.flow_requests.get(message.subject)
         if js and request:
-            last = SequencePair(*(int(message.headers[f"Nats-Last-{each}"]) for each in ("Consumer", "Stream")))
-            js.answer_flow_control(request, last)
+            last = [message.headers.get(f"Nats-Last-{each}", "") for each in ("Consumer", "Stream")]
+            js.answer_flow_control(request, SequencePair(*map(int, last)) if all(last) else None)
         return []
 
 
@@ -324,7 +329,7 @@ _ENDPOINTS: Final[Mapping[str, Callable[[Account, _Request], Reply]]] = {
     "STREAM.MSG.GET": Account._get_message,
     "DIRECT.GET": Account._get_directly,
     "CONSUMER.CREATE": Account._add_consumer,
-    "CONSUMER.DURABLE.CREATE": Account._add_consumer,
+    "CONSUMER.DURABLE.CREATE": Account._add_durable_consumer,
     "CONSUMER.DELETE": Account._delete_consumer,
     "CONSUMER.INFO": Account._get_consumer_info,
     "CONSUMER.NAMES": Account._list_consumers,
