@@ -281,6 +281,14 @@ def test_stale_build_files_are_not_in_the_wheel(repository: Path, tmp_path: Path
         assert "sim/moved.py" not in archive.namelist()
 
 
+def test_build_prints_no_warning(repository: Path, tmp_path: Path) -> None:
+    """A recent pip shows the warnings of setuptools to every user, even with ``--quiet``."""
+    command = [sys.executable, "setup.py", "--quiet", "build_py", "--build-lib", str(tmp_path)]
+    environment = outside() | {"REFJS_CORE": "python"}
+    built = subprocess.run(command, cwd=repository, env=environment, capture_output=True, text=True, check=True)
+    assert built.stderr == ""
+
+
 @pytest.mark.parametrize("extra", ["", *PROJECT["optional-dependencies"]], ids=lambda extra: extra or "bare")
 def test_each_extra_installs_and_works_on_its_own(extra: str, wheel: Path, place: Path) -> None:
     """With any single extra, pytest runs, type checks pass, and each subcommand works or names what it needs."""
