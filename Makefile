@@ -82,8 +82,8 @@ wheel: $(CURRENT) ## | build dist/*.whl with the compiled core
 bench: $(CURRENT) ## | benchmark refjs beside nats-server (long)
 	@$(BIN)/python -m benchmarks
 
-nightly: $(CURRENT) ## | run all tests with many new random examples (very long)
-	@HYPOTHESIS_PROFILE=nightly $(TESTS) -q -m "not interop"
+nightly: $(CURRENT) ## | run all tests with many new random examples (many hours); PART="tests/sim" selects a part
+	@HYPOTHESIS_PROFILE=nightly $(TESTS) -q -m "not interop" $(PART)
 
 search: $(CURRENT) ## | give new random traces to the reference, the simulator, the storage model and nats-server for ten minutes, and save failures in build/search
 	@$(BIN)/python -m tests.search $(SEARCH)
