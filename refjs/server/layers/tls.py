@@ -145,7 +145,16 @@ def knows_curves(curves: Sequence[str]) -> bool:
 
     refjs supports an empty curve list, a single curve, or all four of the curves that nats-server offers.
     """
-    return not curves or frozenset(_CURVES).issubset(curves) or (len(curves) == 1 and curves[0] in _CURVES)
+    return not curves or frozenset(_CURVES).issubset(curves) or (len(curves) == 1 and _can_select_curve(curves[0]))
+
+
+def _can_select_curve(name: str) -> bool:
+    """Return whether this Python can restrict TLS to the curve. Python 3.11.2, for example, cannot select X25519."""
+    try:
+        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).set_ecdh_curve(_CURVES[name])
+    except (KeyError, ssl.SSLError):
+        return False
+    return True
 
 
 def _set_curves(context: ssl.SSLContext, curves: Sequence[str]) -> None:
@@ -154,10 +163,9 @@ def _set_curves(context: ssl.SSLContext, curves: Sequence[str]) -> None:
     By default, OpenSSL offers all four of the curves that nats-server supports.
     """
     if not knows_curves(curves):
-        shown = " ".join(curves)
+        shown, usable = " ".join(curves), ", ".join(filter(_can_select_curve, _CURVES))
         raise TlsConfigError(
-            f"tls: curve_preferences [{shown}] is not supported by refjs: name one of CurveP256, CurveP384, CurveP521 "
-            "and X25519, or all of them"
+            f"tls: curve_preferences [{shown}] is not supported by refjs: name one of {usable}, or remove the setting"
         )
     if len(curves) == 1:
         context.set_ecdh_curve(_CURVES[curves[0]])

@@ -388,5 +388,18 @@ def test_invalid_files_and_unsupported_tls_settings_are_rejected(site: Site, tmp
         assert str(raised.value) == text
     with pytest.raises(TlsConfigError, match=r"curve_preferences \[X25519 CurveP256\] is not supported by refjs"):
         TlsSettings(replace(site.config, curve_preferences=("X25519", "CurveP256")))
-    TlsSettings(replace(site.config, curve_preferences=("X25519",)))
     assert client_context(replace(site.config, insecure=True)).verify_mode is ssl.CERT_NONE
+
+
+def test_x25519_alone_is_accepted_only_if_python_can_select_it(site: Site) -> None:
+    """Early releases of Python 3.11 raise an ``SSLError`` for that curve, which must not reach the user."""
+    config = replace(site.config, curve_preferences=("X25519",))
+    try:
+        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).set_ecdh_curve("X25519")
+    except ssl.SSLError:
+        with pytest.raises(
+            TlsConfigError, match=r"\[X25519\] is not supported .* one of CurveP256, CurveP384, \w+, or"
+        ):
+            TlsSettings(config)
+    else:
+        TlsSettings(config)
