@@ -281,7 +281,7 @@ class JetStream:
         queue.add(request, self.now)
         # The server sends these two statuses only after it has found a message for the request.
         was_dismissed = request.status in ("423 Nats-Wrong-Pin-Id", "409 Message Size Exceeds MaxBytes")
-        # A request that expires at once still makes the server search for the requests that are waiting.
+        # A request that expires at once still makes the server look for a message for the other waiting requests.
         was_queued = request in queue.requests or (request.status == "408 Request Timeout" and queue.has_client())
         if (was_queued or was_dismissed) and not queue.paused_until:
             queue.consumer.skip_unmatched()

@@ -44,7 +44,7 @@ def next_matching_message(store: MessageStore, patterns: list[Subject], seq: Seq
 
 
 def next_message_for_get(store: MessageStore, patterns: list[Subject], seq: Seq) -> StoredMessage | None:
-    """Return the next message as a get request selects it.
+    """Return the first message at or after ``seq`` that matches the patterns of a get request.
 
     Unlike the filter of a consumer, the pattern of a get request matches a subject with an empty token (STR-TRF-006).
     """
