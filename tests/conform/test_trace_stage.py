@@ -1,13 +1,19 @@
-"""The streams that traces create are removed from the server, even if the traces are stopped early."""
+"""A stage plays every trace to its end, and removes the trace's streams even if the trace is stopped early."""
 
 from __future__ import annotations
 
+import pytest
+
 from refjs.broker.broker import Broker
+from refjs.conform.generator.clients import disconnect
+from refjs.conform.generator.draft import Option
+from refjs.conform.generator.generate import OPERATIONS, random_trace
 from refjs.conform.inprocess import EPOCH, BrokerLink
 from refjs.conform.traces.lockstep import Pace, Patience
 from refjs.conform.traces.stage import Stage
+from refjs.conform.traces.trace import Connect, Trace
 from refjs.engine.options import BrokerOptions
-from refjs.types.units import HOUR
+from refjs.types.units import HOUR, MILLISECOND
 from tests.support.stream_scenario import Scenario
 
 
@@ -24,3 +30,20 @@ def test_clearing_removes_the_streams_of_unfinished_traces() -> None:
     stage.abort_and_clean_up()
     assert len(stage) == 0
     assert [*streams] == []
+
+
+@pytest.mark.parametrize("number", range(10))
+def test_trace_whose_clients_never_reconnect_is_played_to_its_end(number: int) -> None:
+    """The shrinker can remove any step, so a step of any kind can belong to a client whose connection is closed."""
+    fixed = {
+        **dict.fromkeys((Option.JETSTREAM, Option.CLIENTS, Option.COPIES, Option.LONG), True),
+        **dict.fromkeys((Option.RESTARTS, Option.ACCOUNTS), False),
+        **{each.feature_name: True for each in OPERATIONS if each.perform is disconnect},
+    }
+    whole = random_trace(0, number, fixed)
+    trace = Trace(steps=[step for step in whole.steps if not isinstance(step, Connect)], end=whole.end)
+    stage = Stage(BrokerLink(Broker(BrokerOptions(), now=EPOCH, seed=1)))
+    stage.begin(Pace(trace, "trace0", {}, Patience(MILLISECOND, MILLISECOND)))
+    while not (finished := stage.advance_traces()):
+        pass
+    assert [len(each.times) for each in finished.values()] == [len(trace.steps)]

@@ -127,9 +127,10 @@ class Pace(Performer):
         self._awaited = self._expected_message_counts(self._next)
         lane = self._lanes[self._next]
         self._next += 1
-        if lane.startswith(REST):
+        data = self.player.start_next_step(now)
+        if data and lane.startswith(REST):  # A client whose connection is closed sends nothing, so it cannot poll.
             self._asks = lane
-        return self.player.start_next_step(now)
+        return data
 
     def _expected_message_counts(self, location: int) -> dict[str, int]:
         """Return how many messages each request or subscription must have received by the end of a step.
