@@ -7,7 +7,8 @@ from typing import Final
 from refjs.replica.entries import GroupCodec, GroupEntry, PublishBatch, Publishes
 from refjs.replica.replica import Replica
 from refjs.storage.codec import CorruptData, Reader
-from refjs.stream.entries import Publish
+from refjs.stream.copied import Copied
+from refjs.stream.entries import MessageLost, Publish
 from refjs.stream.search import count_matching_from
 from refjs.stream.snapshot import read_truncated_stream
 from refjs.types.message import StoredMessage
@@ -49,6 +50,26 @@ def replay_entry_after_loss(replica: Replica, entry: GroupEntry, last_seq: Seq) 
             replica.apply(message)
         else:
             store.add_stray(message.location)
+
+
+def drop_unreadable_totals(replica: Replica, entry: GroupEntry) -> list[Seq]:
+    """Remove the unreadable counter totals that ``entry`` would add to, and return their sequences.
+
+    The increments of ``entry`` are then added to the newest readable total. Otherwise, the replay would refuse them.
+    """
+    stream, lost = replica.stream, list[Seq]()
+    for message in _messages_in_entry(entry) if stream.config.allow_msg_counter else ():
+        while (last := stream.last_message_on_subject(message.subject)) is not None and last.find_loss() is not None:
+            replica.apply(MessageLost(last.seq, stream.timestamp))
+            lost.append(last.seq)
+    return lost
+
+
+def _messages_in_entry(entry: GroupEntry) -> list[Publish]:
+    if isinstance(entry, (Publishes, PublishBatch)):
+        return entry.messages
+    message = entry.message if isinstance(entry, Copied) else entry
+    return [message] if isinstance(message, Publish) else []
 
 
 def recount_consumer_pending(replica: Replica) -> None:

@@ -16,7 +16,13 @@ from contextlib import suppress
 from typing import Final, final
 
 from refjs.consumer.entries import Deliver
-from refjs.replica.damaged_state import drop_lost_references, recount_consumer_pending, replay_entry_after_loss
+from refjs.replica.damaged_state import (
+    drop_lost_references,
+    drop_unreadable_totals,
+    format_ranges,
+    recount_consumer_pending,
+    replay_entry_after_loss,
+)
 from refjs.replica.entries import Adopt, ForConsumer, GroupCodec, GroupEntry, PublishBatch, Publishes, RestorePart
 from refjs.replica.erasure import erase_stray_records, mark_for_erasure
 from refjs.replica.lost_updates import loosen_limits_if_update_is_lost
@@ -137,7 +143,13 @@ class StreamLog(Log[GroupEntry]):
             self.replica = Replica.from_index_checkpoint(found.checkpoint, profile, self.body_store)
             self._checkpoint_size = len(found.checkpoint)
         lost, self._checkpoint_config = drop_lost_references(self.replica), self.replica.stream.config
-        self._replay(found, latest)
+        totals = self._replay(found, latest)
+        if totals:
+            self._queue_log_message(
+                Level.ERROR,
+                f"the counter totals in messages {format_ranges(totals)} are lost, "
+                "so the later increments were added to the previous totals",
+            )
         if self.lines:  # The replay reported damage.
             recount_consumer_pending(self.replica)
         if found.torn_bytes:
@@ -150,7 +162,8 @@ class StreamLog(Log[GroupEntry]):
         if lost:
             self._queue_log_message(Level.ERROR, lost)
         # A segment of an earlier format is not continued, because its checksums do not cover the position.
-        if self._drop_missing_messages() or found.holes or found.lacks_fallback or lost or not self._segments.salt:
+        is_damaged = self._drop_missing_messages() or found.holes or found.lacks_fallback or lost or totals
+        if is_damaged or not self._segments.salt:
             self.checkpoint()
         if self._erased or self._segments.usage.is_erasing:  # A crash has interrupted a secure delete.
             self._erase_deleted_messages()
@@ -205,8 +218,10 @@ class StreamLog(Log[GroupEntry]):
         self.checkpoint()
         return not lost
 
-    def _replay(self, found: Opened, latest: AssignStream | None) -> None:
+    def _replay(self, found: Opened, latest: AssignStream | None) -> list[Seq]:
+        """Apply the entries after the checkpoint. Return the counter totals that were removed as unreadable."""
         updates: list[Adopt] | None = None
+        totals: list[Seq] = []
         expected = found.first_index
         holes = {hole.first: hole for hole in found.holes if hole.last == 0 or hole.first <= hole.last}
         is_after_loss = len(self.replica.stream.store.lost) > 0
@@ -229,7 +244,9 @@ class StreamLog(Log[GroupEntry]):
                 self._queue_log_message(Level.ERROR, f"entry {index} cannot be read and was skipped: {error}")
                 continue
             self._set_locations(entry, location)
-            after = _last_seq_after_entry(found, position) if is_after_loss else None
+            if self.replica.stream.config.allow_msg_counter and _last_seq_after_entry(found, position) != last:
+                totals += drop_unreadable_totals(self.replica, entry)
+            after = _last_seq_after_entry(found, position) if is_after_loss or totals else None
             if after is None:
                 self.replica.apply(entry)
             else:
@@ -248,6 +265,7 @@ class StreamLog(Log[GroupEntry]):
                 self._queue_log_message(
                     Level.ERROR, f"{_describe_damage(hole)}; only messages stored in that range are affected"
                 )
+        return sorted(totals)
 
     def _read_updates(self, found: Opened) -> list[Adopt]:
         updates: list[Adopt] = []

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from refjs.api_json.stream_config_request import STREAM_CONFIG
 from refjs.conform.generator import clients, publishes, streams
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import OPERATIONS, STREAMS
@@ -21,7 +22,7 @@ _UNPLAYED: Final = (
 _OMITTED: Final = (Option.TIME, Option.COPIES, Option.CORE, Option.CLIENTS, Option.BACKUP, Option.BOUNDARIES)
 FIXED: Final = {
     **STREAMS,
-    **dict.fromkeys((*_OMITTED, "second stream", "retention", "server.StreamConfig retention"), False),
+    **dict.fromkeys((*_OMITTED, "second stream", "retention", f"{STREAM_CONFIG.go_type} retention"), False),
     **{each.feature_name: False for each in OPERATIONS if each.reads or each.perform in _UNPLAYED},
     **dict.fromkeys((Option.FILE, Option.LONG), True),
     **{each.feature_name: True for each in OPERATIONS if each.perform is publishes.publish_burst},

@@ -11,6 +11,7 @@ from refjs.raft.durable_state import NO_PAST
 from refjs.raft.messages import Entry, EntryKind, Snapshot
 from refjs.replica.damaged_state import (
     drop_lost_references,
+    drop_unreadable_totals,
     format_ranges,
     recount_consumer_pending,
     replay_entry_after_loss,
@@ -74,6 +75,8 @@ def apply_readable_entries(
             loosen_limits_if_update_is_lost(replica, updates, latest)
         elif entry.kind is EntryKind.NORMAL:
             decoded = codec.decode(entry.data)
+            if fact is None or fact.after > fact.before:
+                drop_unreadable_totals(replica, decoded)
             if fact is not None:
                 replay_entry_after_loss(replica, decoded, fact.after)
                 replica.stream.lose(fact.after if replica.revision else 0)

@@ -10,6 +10,7 @@ from zipfile import ZipFile
 import msgspec
 import pytest
 
+from refjs.api_json.stream_config_request import STREAM_CONFIG
 from refjs.cluster.waiting_founders import WaitingFounders
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import OPERATIONS, random_trace
@@ -60,6 +61,7 @@ _BURSTS_AND_DELETES: Final = {
     **{each.feature_name: each.perform in (publish, publish_burst, delete_message) for each in OPERATIONS},
     **dict.fromkeys((Option.HEADERS, "full stream"), False),
 }
+_COUNTERS: Final = {f"{STREAM_CONFIG.go_type} allow_msg_counter": True, Option.HEADERS: True, "full stream": False}
 
 
 @pytest.mark.req("STR-SEQ-004", "STR-MDEL-001", "CLU-REC-001", "CLU-REC-010")
@@ -68,6 +70,14 @@ def test_random_trace_leaves_exactly_the_modelled_messages(seed: int) -> None:
     """No trace loses a message, keeps an erased one, or leaks disk space or memory."""
     trace = random_trace(0, seed, FIXED)
     play(trace, draw_schedule(trace, seed))
+
+
+@pytest.mark.req("STR-SEQ-004", "STR-CTR-001", "CLU-REC-010")
+@pytest.mark.parametrize("seed", [2, 37, 95, 98, 125])
+def test_damaged_counter_total_loses_no_other_message(seed: int) -> None:
+    """An increment depends on the previous message of its subject. Few of the other traces have such a dependency."""
+    trace = random_trace(0, seed, {**FIXED, **_COUNTERS})
+    play(trace, draw_schedule(trace, seed, only=("damage", "restart"), always=("any_settings", "damage_everywhere")))
 
 
 @pytest.mark.parametrize("number", FOUND)

@@ -301,22 +301,43 @@ def test_a_lost_schedule_can_be_cancelled() -> None:
 
 
 @pytest.mark.req("STR-SEQ-004", "STR-CTR-001")
-def test_replayed_increment_of_a_lost_counter_keeps_later_sequences() -> None:
-    """The replay rejects the increment, and does not give its sequence to the next message."""
+@pytest.mark.parametrize("later", [0, 1], ids=["last entry", "earlier entry"])
+def test_replayed_increment_of_a_lost_total_is_added_to_the_previous_total(later: int) -> None:
+    """The increment keeps its sequence, and the loss is logged only once."""
+    server, disk = _with_counter()
+    _publish(server, b"s.a", b"", Incr="4")
+    for _ in range(later):
+        _publish(server, b"s.b", b"", Incr="1")
+    _lose(server, disk, b"SECOND")
+    (line,) = _errors(server)
+    server.restart()
+
+    assert "the counter totals in messages 2 are lost" in line
+    assert _errors(server) == [line]
+    assert _publish(server, b"s.a", b"", Incr="8") == {"stream": "S", "seq": 4 + later, "val": "13"}
+
+
+@pytest.mark.req("STR-SEQ-004", "STR-CTR-002")
+def test_increment_refused_for_a_lost_total_stays_refused_after_a_restart() -> None:
+    """The entry after the increment shows that it stored no message."""
+    server, disk = _with_counter()
+    _lose(server, disk, b"SECOND")
+    assert "error" in _publish(server, b"s.a", b"", Incr="4")
+    _publish(server, b"s.b", b"", Incr="1")
+    server.restart()
+
+    assert _subjects(server) == {"s.a": 2, "s.b": 1}
+
+
+def _with_counter() -> tuple[VirtualServer, MemoryDisk]:
+    """Return a server with the totals 1 and 3 on ``s.a``, which precede its newest checkpoint."""
     disk = MemoryDisk()
     server = VirtualServer(disk=disk)
     request(server, b"$JS.API.STREAM.CREATE.S", {"name": "S", "subjects": ["s.*"], "allow_msg_counter": True})
-    _publish(server, b"s.a", b"", Incr="1", Note="FIRST")
-    _write_state(server)
     _publish(server, b"s.a", b"", Incr="1")
-    _publish(server, b"s.b", b"", Incr="1")
-    _lose(server, disk, b"FIRST")
-
-    last = request(server, b"$JS.API.STREAM.MSG.GET.S", {"last_by_subj": "s.b"})["message"]
-
-    assert isinstance(last, dict)
-    assert last["seq"] == 3
-    assert any("messages 2 to 2 are lost" in text for text in _errors(server))
+    _publish(server, b"s.a", b"", Incr="2", Note="SECOND")
+    _write_state(server)
+    return server, disk
 
 
 @pytest.mark.req("STR-SEQ-004", "CON-POS-009")

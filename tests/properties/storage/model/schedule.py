@@ -88,14 +88,15 @@ class Draws:
         return self.below(100) < percent
 
 
-def draw_schedule(trace: Trace, seed: int, only: Collection[str] = ()) -> Schedule:
+def draw_schedule(trace: Trace, seed: int, only: Collection[str] = (), always: Collection[str] = ()) -> Schedule:
     """Return a random schedule for ``trace``. It enables a random subset of the events and options in ``only``.
 
-    Each step has its own random numbers, so a shrunk trace keeps the events of the steps that remain.
+    It also enables those in ``always``. Each step has its own random numbers, so a shrunk trace keeps the events of the
+    steps that remain.
     """
     rng = Random(seed)
     odds = {**dict.fromkeys(EVENTS, 0.6), **OPTIONS}
-    features = [name for name in odds if rng.random() < odds[name] and (name in only or not only)]
+    features = [name for name in odds if (rng.random() < odds[name] and (name in only or not only)) or name in always]
     servers, replicas = rng.choice([(1, 1), (1, 1), (3, 3), (3, 3), (3, 3), (3, 1)])
     deployment = Deployment(
         seed=rng.getrandbits(32),
