@@ -19,6 +19,7 @@ from tests.differential.monitoring import Json, comparable
 from tests.differential.system_client import SystemClient
 from tests.differential.test_monitoring import PAGES
 from tests.differential.test_system_requests import ABOUT_ACCOUNTS, CONFIG, OF_SERVER
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.layouts("cluster", "operator", "callout", "leaf")
 
@@ -138,7 +139,13 @@ def _elect_first_servers(deployment: Deployment) -> None:
                         admin.ask("$JS.API.META.LEADER.STEPDOWN", json.dumps({"placement": {"preferred": first}}))
                     time.sleep(0.2)
     deployment.await_ready()
+    # nats-server shows an accepted route as solicited only after its own next dial, which can be a second away.
+    until(lambda: all(route["did_solicit"] for route in _routes(deployment)), "all routes are solicited")
     deployment.connect_next_to("l1" if "l1" in deployment.servers else "n1")
+
+
+def _routes(network: Network) -> list[dict[str, Json]]:
+    return [route for name in network.servers for route in network.page(name, "/routez").get("routes") or ()]
 
 
 def _answers(client: SystemClient, subject: str, body: str) -> Json:
