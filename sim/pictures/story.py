@@ -209,7 +209,7 @@ def _describe_fault_period(
     """Describe the faults that started within ``stretch`` and their effects up to the time ``until``."""
     begin, end = stretch
     fault_text = [fault for fault in found if begin <= fault.begin <= end]
-    sentences = [f"{_format_time_prefix(begin)} {_describe_faults(fault_text, leaders)}."]
+    sentences = [f"{_format_time_prefix(begin)} {_describe_faults(fault_text, leaders, begin)}."]
     after = [(span, server) for span, server in leaders if begin < span.begin < until]
     if after:
         names = [f"{server} at {_format_seconds(span.begin)} (term {span.term})" for span, server in after]
@@ -230,7 +230,8 @@ def _describe_fault_period(
     return Incident(begin, " ".join(sentences), max(waits, default=0) + unanswered * _RECOVERY_NS)
 
 
-def _describe_faults(fault_text: list[FaultInterval], leaders: list[tuple[Span, str]]) -> str:
+def _describe_faults(fault_text: list[FaultInterval], leaders: list[tuple[Span, str]], begin: Nanos) -> str:
+    """Describe overlapping faults. A fault that starts after ``begin`` gets its own time."""
     words = []
     named: set[str] = set()
     for fault in fault_text[:_FAULTS_NAMED]:
@@ -240,7 +241,9 @@ def _describe_faults(fault_text: list[FaultInterval], leaders: list[tuple[Span, 
         named.add(fault.server)
         whom = f"{fault.server} (leader)" if leads else fault.server
         lasting = f" for {_format_seconds(fault.end - fault.begin)}" if fault.end > fault.begin else ""
-        words.append(f"{whom} {_fault_phrase(fault)}{lasting}".strip())
+        start = _format_seconds(fault.begin)
+        when = "" if start == _format_seconds(begin) else f"at {start}, "
+        words.append(when + f"{whom} {_fault_phrase(fault)}{lasting}".strip())
     more = len(fault_text) - _FAULTS_NAMED
     return "; ".join([*words, *([f"plus {format_count(more, 'more fault')}"] if more > 0 else [])])
 

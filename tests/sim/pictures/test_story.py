@@ -81,6 +81,22 @@ def test_crash_is_narrated_with_its_consequences() -> None:
     ]
 
 
+def test_fault_that_starts_during_another_gets_its_own_time() -> None:
+    """Overlapping faults share a line, which starts with the time of the first."""
+    lines = told(
+        history(
+            led(SECOND, "n1", 1),
+            Marked(5 * SECOND, Mark.KILLED, "n2"),
+            Marked(7 * SECOND, Mark.KILLED, "n3"),
+            Marked(8 * SECOND, Mark.STARTED, "n2"),
+            Marked(9 * SECOND, Mark.STARTED, "n3"),
+            quiet(20 * SECOND, 30 * SECOND),
+        )
+    )
+
+    assert lines[1] == "5.0 s: n2 is killed for 3.0 s; at 7.0 s, n3 is killed for 2.0 s."
+
+
 def test_story_reports_lost_messages_and_the_violated_property() -> None:
     """A violated property is shown with its first finding."""
     lines = told(history(acked(1, 1, 1, 2), acked(2, 2, 3, 4), holds("n1", (1, "v1"), (3, "x")), quiet(5, 6)))
