@@ -21,7 +21,7 @@ from sim.checkers.uptimes import servers_running_at_end
 from sim.checkers.verdict import Finding, Kind, Verdict, format_violation, seconds, verdict_from_findings
 from sim.histories.records import Action, Listed, Mark, Marked, Observed, Outcome, Position, VectorPlayed
 from sim.plans.actions import SCRIPT_PREFIX, Backup, Converse, Play, Send, Vary
-from sim.wording import format_count
+from sim.wording import format_count, join_with_and
 
 _DIGEST_SHOWN: Final = 16
 ELSEWHERE: Final = "it was published to"
@@ -345,13 +345,19 @@ def _describe_loss_groups(
         by_client.setdefault(publish.client, []).append(publish)
     for client, publishes in by_client.items():
         findings += _group_losses_by_position(client, publishes, everywhere)
+    lacking: dict[str, dict[str, Publish]] = {}
     for server, lost in lost_on.items():
-        server_last_seq = last_seq[server]
-        alone = [
-            publish for value, publish in lost.items() if value not in everywhere and publish.seq <= server_last_seq
-        ]
-        if alone:
-            findings.append((alone[0], f"{server} alone lacks {_format_acked_count(alone)}"))
+        lacking[server] = {
+            value: publish
+            for value, publish in lost.items()
+            if value not in everywhere and publish.seq <= last_seq[server]
+        }
+    for server, lost in lacking.items():
+        if lost:
+            others = [other for other in lacking if other != server and not lacking[other].keys().isdisjoint(lost)]
+            subject = f"{server}, like {join_with_and(others)}," if others else f"{server} alone"
+            publishes = list(lost.values())
+            findings.append((publishes[0], f"{subject} lacks {_format_acked_count(publishes)}"))
     return findings
 
 

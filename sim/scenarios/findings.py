@@ -154,7 +154,7 @@ FINDINGS: Final = (
         ),
         profile=_HALF_A_MINUTE,
         property_id="P3",
-        says=r"alone lacks",
+        says=r"like .+, lacks",
         faults=(
             Pause(31_000, 24_000, "n1", deaf=True),
             Pause(31_000, 24_000, "n2", deaf=True),
@@ -222,7 +222,7 @@ FINDINGS: Final = (
         ),
         profile=NATS_2_15.syncing(0),
         property_id="P3",
-        says=r"n3 alone lacks",
+        says=r"n3, like n\d, lacks",
         faults=(
             Kill(14_500, 15_500, "n3"),
             BitFlips(20_000, 500, "n1", FileClass.LOGS, 2),

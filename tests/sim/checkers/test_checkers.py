@@ -156,6 +156,16 @@ class TestNothingLost:
 
         assert breaks(found, Kind.SAFETY, "n2 alone lacks 1", "v1")
 
+    def test_loss_on_two_of_three_servers_names_both(self) -> None:
+        """Neither server is said to be alone."""
+        both = acked(1, 1, 0, 1), acked(2, 2, 2, 3)
+        found = verdict("P3", *both, holds("n1", (1, "v1"), (2, "v2")), holds("n2", (2, "v2")), holds("n3", (2, "v2")))
+
+        assert [each.rpartition(" s, ")[2] for each in found.findings] == [
+            "n2, like n3, lacks 1 acknowledged publish",
+            "n3, like n2, lacks 1 acknowledged publish",
+        ]
+
     def test_lagging_server_is_not_reported_for_data_loss(self) -> None:
         """Messages after a server's last sequence are not lost. L2 checks that the server catches up."""
         both = acked(1, 1, 0, 1), acked(2, 2, 2, 3)
