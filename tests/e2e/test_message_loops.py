@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import time
+from contextlib import closing
 
 import pytest
 
@@ -12,6 +13,8 @@ from refjs.testing.peer import RealServer, RefjsServer
 from tests.e2e.conftest import KINDS
 from tests.support.message_loops import ENDLESS_PULL, LOOPS, Loop
 from tests.support.requester import Requester
+from tests.support.session import Session
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.req("PRO-DLV-010")
 
@@ -50,7 +53,9 @@ def test_cluster_stays_responsive_during_a_message_loop(name: str, replicas: int
     """A cluster accepts clients while a message circulates."""
     with ClusterProcesses() as cluster:
         server = cluster.servers["n1"]
-        assert server.wait_for_log("new metadata leader")
+        # Requests get no response until the leader has committed an entry, which is after it is logged as elected.
+        with closing(Session(server.port)) as probe:
+            until(lambda: probe.ask("$JS.API.STREAM.NAMES", seconds=0.5), "the metadata leader responds")
         check_loop((server.host, server.port), LOOPS[name], replicas)
 
 
