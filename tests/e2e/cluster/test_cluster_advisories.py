@@ -137,7 +137,13 @@ def test_lost_quorum_publishes_an_advisory_and_shows_no_leader(cluster: ClusterP
             await asyncio.sleep(0.1)
             placed = (await _api(client, "STREAM.INFO.S"))["cluster"]
         assert {each["name"] for each in placed["replicas"]} == set(cluster.servers)
-        assert (await _api(client, "CONSUMER.INFO.S.d"))["error"]["err_code"] == 10008
+        # On nats-server, the consumer has its own Raft group, whose leader can step down later than the stream's.
+        may_lag = isinstance(cluster.servers["n1"], RealServer)
+        info = await _api(client, "CONSUMER.INFO.S.d")
+        while may_lag and "error" not in info:
+            await asyncio.sleep(0.1)
+            info = await _api(client, "CONSUMER.INFO.S.d")
+        assert info["error"]["err_code"] == 10008
         assert (await _api(client, "STREAM.MSG.GET.S", {"seq": 1}))["error"]["err_code"] == 10008
 
     asyncio.run(_played(cluster, scenario))
