@@ -43,7 +43,10 @@ def test_nats_server_shows_the_bug_of_every_trace(nats_server_binary: Path, *, r
         target = Target(server.target, strict=False, factors=RESTARTING if restarts else STRETCHED).with_owned_server(
             server
         )
-        shown = {name: known_bugs.match(finding) for name, finding in check(target, traces).items()}
+        findings = check(target, traces)
+        # A difference counts only if all four runs show it, and a step can be late while all traces are running.
+        findings |= check(target, {name: each for name, each in traces.items() if name not in findings})
+    shown = {name: known_bugs.match(finding) for name, finding in findings.items()}
     assert {name: bug and bug.id for name, bug in shown.items()} == {name: name for name in traces}
 
 
