@@ -18,6 +18,7 @@ from tests.search import storage
         ("wiped-server-votes", 146, "wipe"),
         ("schedule-damaged-everywhere", 25, "damage everywhere"),
         ("consumer-deletion-damaged", 26, "damage"),
+        ("sealed-stream-scales", 42, "3 replicas"),
     ],
 )
 def test_trace_that_once_failed_now_passes_under_its_fault(name: str, seed: int, fault: str) -> None:

@@ -127,6 +127,9 @@ class Session:
             forced = {name: True for name in ("deny_delete", "deny_purge") if self.model.config.get(name)}
             config = {**self._requested, **forced, "num_replicas": self.replicas}
             config["allow_rollup_hdrs"] &= not config.get("deny_purge")
+            # Delete markers turn ``deny_purge`` off and TTLs on. nats-server also refuses them for a sealed stream.
+            if "deny_purge" in forced and config.pop("subject_delete_marker_ttl", 0):
+                config["allow_msg_ttl"] = True
             reply = self.client.api("STREAM.UPDATE.S", config)
             assert "error" not in reply, reply
             self._take_config(config, reply)
