@@ -143,11 +143,12 @@ class StreamLog(Log[GroupEntry]):
             self.replica = Replica.from_index_checkpoint(found.checkpoint, profile, self.body_store)
             self._checkpoint_size = len(found.checkpoint)
         lost, self._checkpoint_config = drop_lost_references(self.replica), self.replica.stream.config
-        totals = self._replay(found, latest)
+        totals: list[Seq] = []
+        self._replay(found, latest, totals)
         if totals:
             self._queue_log_message(
                 Level.ERROR,
-                f"the counter totals in messages {format_ranges(totals)} are lost, "
+                f"the counter totals in messages {format_ranges(sorted(totals))} are lost, "
                 "so the later increments were added to the previous totals",
             )
         if self.lines:  # The replay reported damage.
@@ -218,10 +219,9 @@ class StreamLog(Log[GroupEntry]):
         self.checkpoint()
         return not lost
 
-    def _replay(self, found: Opened, latest: AssignStream | None) -> list[Seq]:
-        """Apply the entries after the checkpoint. Return the counter totals that were removed as unreadable."""
+    def _replay(self, found: Opened, latest: AssignStream | None, totals: list[Seq]) -> None:
+        """Apply the entries after the checkpoint, and add the sequences of unreadable counter totals to ``totals``."""
         updates: list[Adopt] | None = None
-        totals: list[Seq] = []
         expected = found.first_index
         holes = {hole.first: hole for hole in found.holes if hole.last == 0 or hole.first <= hole.last}
         is_after_loss = len(self.replica.stream.store.lost) > 0
@@ -265,7 +265,6 @@ class StreamLog(Log[GroupEntry]):
                 self._queue_log_message(
                     Level.ERROR, f"{_describe_damage(hole)}; only messages stored in that range are affected"
                 )
-        return sorted(totals)
 
     def _read_updates(self, found: Opened) -> list[Adopt]:
         updates: list[Adopt] = []
