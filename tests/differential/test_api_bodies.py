@@ -127,7 +127,7 @@ def test_invalid_priority_group_pulls_get_the_same_status(server: Requester) -> 
     server.ask("STREAM.CREATE.P", {"name": "P"})
     groups = ["g", "h"]
     for policy in PriorityPolicy:
-        config: dict[str, Json] = {"name": policy.value, "max_batch": 3}
+        config: dict[str, Json] = {"durable_name": policy.value, "max_batch": 3}
         if policy is not PriorityPolicy.NONE:
             config.update(priority_policy=policy.value, priority_groups=list[Json](groups))
         server.ask(f"CONSUMER.CREATE.P.{policy}", {"stream_name": "P", "config": config})
