@@ -53,6 +53,7 @@ def test_cluster_stays_responsive_during_a_message_loop(name: str, replicas: int
     """A cluster accepts clients while a message circulates."""
     with ClusterProcesses() as cluster:
         server = cluster.servers["n1"]
+        assert server.wait_for_log("new metadata leader")
         # Requests get no response until the leader has committed an entry, which is after it is logged as elected.
         with closing(Session(server.port)) as probe:
             until(lambda: probe.ask("$JS.API.STREAM.NAMES", seconds=0.5), "the metadata leader responds")
