@@ -51,9 +51,11 @@ Difference = tuple[str, object, object]
 class _Delivery:
     """A message that was delivered but not acknowledged."""
 
-    __slots__ = ("count", "is_delayed", "until")
+    __slots__ = ("consumer_seq", "count", "is_delayed", "until")
 
-    def __init__(self, until: Nanos) -> None:
+    def __init__(self, consumer_seq: int, until: Nanos) -> None:
+        self.consumer_seq = consumer_seq
+        """An upper bound on the consumer sequence of the first delivery."""
         self.count = 1
         self.is_delayed = False
         """Whether a client has sent a NAK that delays redelivery until the time ``until``."""
@@ -70,6 +72,10 @@ class _ConsumerModel:
         self._config = config
         self._revision = 0
         self._highest: Seq = 0
+        self._deliveries = 0
+        """The number of deliveries since the last reset, including those of messages that were removed meanwhile."""
+        self._ack_floor = 0
+        """A lower bound on the consumer sequence of the ack floor, under ack policy ``all``."""
 
     def apply_log_entry(self, entry: ConsumerEntry) -> None:
         """Apply a log entry. Entry types that do not affect unacknowledged messages are ignored."""
@@ -78,7 +84,7 @@ class _ConsumerModel:
                 for seq in entry.seqs:
                     self._record_delivery(seq, entry.timestamp)
             case Acknowledge() | Terminate() if self._config.ack_policy is AckPolicy.ALL:
-                self.unacked = {seq: known for seq, known in self.unacked.items() if seq > entry.seq}
+                self._ack_all_up_to(entry)
             case Acknowledge() | Terminate():
                 self.unacked.pop(entry.seq, None)
             case AcknowledgeEach():
@@ -94,7 +100,7 @@ class _ConsumerModel:
                 known.is_delayed = entry.delay > 0
             case Reset():
                 self.unacked.clear()
-                self._revision, self._highest = self._revision + 1, 0
+                self._revision, self._highest, self._deliveries, self._ack_floor = self._revision + 1, 0, 0, 0
             case Reconfigure():
                 self.apply_config(decode_consumer_config(entry.config))
             case _:
@@ -107,14 +113,25 @@ class _ConsumerModel:
         for known in self.unacked.values():
             known.until = None
 
+    def _ack_all_up_to(self, entry: Acknowledge | Terminate) -> None:
+        """Apply an ack under ack policy ``all`` (CON-ACK-003, CON-ACK-004).
+
+        An ack from before a reset can name a delivery that has not happened yet, or one below the ack floor.
+        """
+        if entry.seq <= self._highest and self._ack_floor < entry.consumer_seq <= self._deliveries:
+            if (acked := self.unacked.get(entry.seq)) is not None and acked.count == 1:
+                self._ack_floor = min(entry.consumer_seq, acked.consumer_seq)
+            self.unacked = {seq: known for seq, known in self.unacked.items() if seq > entry.seq}
+
     def _record_delivery(self, seq: Seq, timestamp: Nanos) -> None:
+        self._deliveries += 1
         known = self.unacked.get(seq)
         if known is not None:
             known.count += 1
             known.until, known.is_delayed = timestamp + self._ack_wait_for_delivery(known.count), False
         elif seq > self._highest:  # A lower sequence belongs to a message that was already acknowledged.
             self._highest = seq
-            self.unacked[seq] = _Delivery(timestamp + self._ack_wait_for_delivery(1))
+            self.unacked[seq] = _Delivery(self._deliveries, timestamp + self._ack_wait_for_delivery(1))
 
     def _ack_wait_for_delivery(self, count: int) -> Nanos:
         backoff = self._config.backoff

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from itertools import product
+
 import pytest
 from msgspec.structs import replace
 
-from refjs.consumer.entries import Acknowledge, AdvanceTime, ConsumerEntry, Deliver, InProgress, Nak
+from refjs.consumer.entries import Acknowledge, AdvanceTime, ConsumerEntry, Deliver, InProgress, Nak, Reset
 from refjs.raft.messages import Entry, EntryKind
 from refjs.replica.entries import CreateConsumer, ForConsumer, GroupCodec, GroupEntry
 from refjs.replica.replica import Replica
@@ -80,13 +82,13 @@ def test_field_missing_from_a_snapshot_is_detected(left_out: str, field: str) ->
 class Member:
     """A server of a group, whose log the auditor reads."""
 
-    def __init__(self, group: str = "g") -> None:
+    def __init__(self, group: str = "g", config: ConsumerConfig = CONSUMER) -> None:
         self.group = group
         self.history = History()
         self.auditor = Auditor(self.history)
         self.replica = Replica(StreamConfig(name="S", subjects=["s"]), 0, DEFAULT)
         self.index = 0
-        self.apply(CreateConsumer("c", encode_config(CONSUMER), 0))
+        self.apply(CreateConsumer("c", encode_config(config), 0))
         for _ in range(3):
             self.apply(Publish(b"s", 0, b"", 0))
 
@@ -118,6 +120,16 @@ WORK = (
 def test_consumer_state_matches_an_independent_replay_of_its_log() -> None:
     """The auditor derives deliveries, acks and redeliveries from the rules alone, and agrees with the consumer."""
     assert Member().serve(*WORK) == []
+
+
+@pytest.mark.parametrize("delivered", [[1], [2], [1, 2], [2, 3], [1, 2, 3]], ids=str)
+def test_acks_from_before_a_reset_raise_no_false_alarm_under_ack_all(delivered: list[int]) -> None:
+    """Such an ack can pair any stream sequence with any consumer sequence."""
+    acks = [Acknowledge(seq, consumer_seq, 1) for seq, consumer_seq in product((1, 2, 3), repeat=2)]
+    valid = [Acknowledge(seq, number, 1) for number, seq in enumerate(delivered, 1)]
+    for pair in (*product(valid, acks), *product(acks, valid)):
+        member = Member(config=ConsumerConfig(ack_policy=AckPolicy.ALL, ack_wait=SECOND, max_deliver=-1))
+        assert member.serve(Reset(delivered[0], 0), Deliver(delivered, 0, 1), *pair) == []
 
 
 @pytest.mark.parametrize(
