@@ -89,3 +89,16 @@ def test_bug_of_a_consumer_update_is_not_recognised_for_two_consumers(endpoint: 
     mismatch = Mismatch(builder.ask("CONSUMER.INFO.%S.C"), "[0].json.num_pending", 1, 0)
     bug = known_bugs.match(Finding(builder.trace(), mismatch, {}, {}, nats_release="2.15.4"))
     assert (bug and bug.id) == ("filter-removed" if is_known else None)
+
+
+@pytest.mark.parametrize(("theirs", "name"), [(0, "start-beyond-end"), (2, None)])
+def test_message_kept_after_a_reset_explains_only_a_lower_ack_floor(theirs: int, name: str | None) -> None:
+    """A new consumer on nats-server starts at the message that refjs has removed."""
+    builder = TraceBuilder()
+    builder.create(retention="interest")
+    builder.ask("CONSUMER.CREATE.%S.C", {"config": {}})
+    builder.publish("%.a")
+    builder.ask("CONSUMER.RESET.%S.C", {"seq": 18})
+    mismatch = Mismatch(builder.ask("CONSUMER.CREATE.%S.D", {"config": {}}), "[0].json.ack_floor.stream_seq", 1, theirs)
+    bug = known_bugs.match(Finding(builder.trace(), mismatch, {}, {}, nats_release="2.15.4"))
+    assert (bug and bug.id) == name
