@@ -4,11 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.replica.entries import GroupCodec, GroupEntry, PublishBatch, Publishes
+from refjs.replica.entries import GroupCodec
 from refjs.replica.replica import Replica
 from refjs.storage.codec import CorruptData, Reader
-from refjs.stream.copied import Copied
-from refjs.stream.entries import MessageLost, Publish
 from refjs.stream.search import count_matching_from
 from refjs.stream.snapshot import read_truncated_stream
 from refjs.types.message import StoredMessage
@@ -31,45 +29,6 @@ def drop_lost_references(replica: Replica) -> str:
     recount_consumer_pending(replica)
     stream.count_lost(store.lost)
     return f"its index is damaged: messages {format_ranges(store.lost)} are lost"
-
-
-def replay_entry_after_loss(replica: Replica, entry: GroupEntry, last_seq: Seq) -> None:
-    """Apply an entry after earlier entries were lost, with the outcome that clients were told.
-
-    ``last_seq`` is the stream's last sequence after the entry was first applied. Without it, a duplicate of a lost
-    message would now be stored, or a conditional publish refused, and all later messages would change their sequence.
-    """
-    store = replica.stream.store
-    messages = entry.messages if isinstance(entry, (Publishes, PublishBatch)) else [entry]
-    for position, message in enumerate(messages):
-        if not isinstance(message, Publish):
-            replica.apply(message)
-        elif last_seq - store.last_seq == len(messages) - position:
-            replica.apply_publish_unchecked(message)
-        elif store.last_seq < last_seq:
-            replica.apply(message)
-        else:
-            store.add_stray(message.location)
-
-
-def drop_unreadable_totals(replica: Replica, entry: GroupEntry) -> list[Seq]:
-    """Remove the unreadable counter totals that ``entry`` would add to, and return their sequences.
-
-    The increments of ``entry`` are then added to the newest readable total. Otherwise, the replay would refuse them.
-    """
-    stream, lost = replica.stream, list[Seq]()
-    for message in _messages_in_entry(entry) if stream.config.allow_msg_counter else ():
-        while (last := stream.last_message_on_subject(message.subject)) is not None and last.find_loss() is not None:
-            replica.apply(MessageLost(last.seq, stream.timestamp))
-            lost.append(last.seq)
-    return lost
-
-
-def _messages_in_entry(entry: GroupEntry) -> list[Publish]:
-    if isinstance(entry, (Publishes, PublishBatch)):
-        return entry.messages
-    message = entry.message if isinstance(entry, Copied) else entry
-    return [message] if isinstance(message, Publish) else []
 
 
 def recount_consumer_pending(replica: Replica) -> None:

@@ -12,14 +12,14 @@ from refjs.types.plain import decode_stream_config
 
 
 def loosen_limits_if_update_is_lost(replica: Replica, readable: list[Adopt], latest: AssignStream | None) -> None:
-    """Raise each limit to its value in the next known configuration. Call this when a replay reaches a lost entry.
+    """Raise each limit to its value in the next known configuration, if a lost entry may have been an update.
 
     ``readable`` holds the updates that the log still has, and ``latest`` is the stream's assignment in the metadata.
     No limit is lowered, because the update may have been in a later lost entry. The replica's revision stays behind, so
     it later adopts the whole configuration and enforces it.
     """
     later = [each for each in readable if each.revision > replica.revision]
-    if later and later[0].revision > max(replica.revision, 1) + 1:  # Revision 1 is the creation, not an update.
+    if later and later[0].revision > replica.revision + 1:
         new = decode_stream_config(later[0].config)
     elif not later and latest is not None and latest.revision > replica.revision:
         new = decode_stream_config(latest.config)
@@ -34,6 +34,8 @@ def loosen_limits_if_update_is_lost(replica: Replica, readable: list[Adopt], lat
         max_bytes=_choose_looser_limit(old.max_bytes, new.max_bytes),
         max_msgs_per_subject=_choose_looser_limit(old.max_msgs_per_subject, new.max_msgs_per_subject),
         max_age=_choose_looser_limit(old.max_age, new.max_age),
+        deny_delete=old.deny_delete or new.deny_delete,  # The log also holds the deletions that were refused.
+        deny_purge=old.deny_purge or new.deny_purge,
         retention=Retention.LIMITS if new.retention is Retention.LIMITS else old.retention,
     )
 

@@ -178,9 +178,12 @@ class Replica:
             case _:
                 assert_never(entry)
 
-    def apply_publish_unchecked(self, entry: Publish) -> None:
-        """Apply a publish without its checks, because it was accepted before earlier entries were lost."""
-        self._publish(entry, checked=True)
+    def apply_unchecked(self, entry: Publish | Copied) -> None:
+        """Store a message without its checks, because it was accepted before earlier entries were lost."""
+        if isinstance(entry, Publish):
+            self._publish(entry, checked=True)
+        elif not isinstance(self._copy(entry, checked=True), Stored):
+            self.stream.store.add_stray(entry.message.location)
 
     def _publish(self, entry: Publish, *, checked: bool = False) -> Outcome:
         stream = self.stream
@@ -221,19 +224,18 @@ class Replica:
             self._notify_consumers_of_removals()
         return outcome
 
-    def _copy(self, entry: Copied) -> Outcome | Unexpected:
+    def _copy(self, entry: Copied, *, checked: bool = False) -> Outcome | Unexpected:
         """Store a message from an origin stream. Each message is stored exactly once and in order (P12)."""
         message, stream = entry.message, self.stream
-        if not self.positions.is_next_to_copy(entry):
+        if not checked and not self.positions.is_next_to_copy(entry):
             return Unexpected()
         seq = entry.seq if entry.key == MIRROR else 0
         if seq and seq <= stream.store.last_seq:  # A purge skipped this sequence (STR-PRG-005).
             self.positions.record_last_copied(entry)
             return Removed(0)
         consumers = self.consumers_for_subject(message.subject)
-        outcome = copy(
-            stream, message, seq, wanted=self.would_retain_subject(message.subject), remembers_id=entry.remembers_id
-        )
+        wanted = self.would_retain_subject(message.subject)
+        outcome = copy(stream, message, seq, wanted=wanted, remembers_id=entry.remembers_id, checked=checked)
         if not isinstance(outcome, Refused):
             self.positions.record_last_copied(entry)
         self._notify_consumers_of_publish(outcome, consumers)

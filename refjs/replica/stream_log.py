@@ -16,16 +16,15 @@ from contextlib import suppress
 from typing import Final, final
 
 from refjs.consumer.entries import Deliver
-from refjs.replica.damaged_state import (
-    drop_lost_references,
+from refjs.replica.damaged_replay import (
     drop_unreadable_totals,
-    format_ranges,
-    recount_consumer_pending,
+    needs_recorded_outcome,
     replay_entry_after_loss,
+    skip_lost_entry,
 )
+from refjs.replica.damaged_state import drop_lost_references, format_ranges, recount_consumer_pending
 from refjs.replica.entries import Adopt, ForConsumer, GroupCodec, GroupEntry, PublishBatch, Publishes, RestorePart
 from refjs.replica.erasure import erase_stray_records, mark_for_erasure
-from refjs.replica.lost_updates import loosen_limits_if_update_is_lost
 from refjs.replica.metadata_entries import AssignStream
 from refjs.replica.reclaim import Reclaimer, has_room_to_compress
 from refjs.replica.replica import Replica
@@ -39,11 +38,12 @@ from refjs.storage.log import Log
 from refjs.storage.records import OVERHEAD, Damage
 from refjs.storage.segments import Hole, Opened, Segments
 from refjs.stream import compaction, paging
-from refjs.stream.copied import Copied
+from refjs.stream.copied import Copied, PassOver
 from refjs.stream.entries import MessageLost, Publish
 from refjs.types.config import Compression, StreamConfig
 from refjs.types.log_line import Level, LogLine
 from refjs.types.message import StoredMessage
+from refjs.types.plain import decode_stream_config
 from refjs.types.profile import Profile
 from refjs.types.units import Nanos, Seq
 
@@ -77,6 +77,8 @@ _SUBJECTS_PER_ENTRY: Final = 20
 Replaying one entry takes about as long as saving ``_SUBJECTS_PER_ENTRY`` subjects, so a stream with very many subjects
 tolerates a longer replay.
 """
+_NO_OP: Final = GroupCodec().encode(PassOver(0))
+"""An entry that has no effect in any version of refjs, so writing it needs no new store format."""
 
 
 @final
@@ -102,6 +104,9 @@ class StreamLog(Log[GroupEntry]):
         self.body_store = StreamBodies(self._segments)
         self._codec = GroupCodec()
         self._committed: list[tuple[int, GroupEntry]] = []
+        self._newest: GroupEntry | None = None
+        """The newest entry, until the next flush."""
+        self._seq_before_newest: Seq = 0
         self._is_touched = False
         self.has_promised = False
         """Whether the log holds an unflushed entry for which a client will receive a confirmation.
@@ -123,6 +128,7 @@ class StreamLog(Log[GroupEntry]):
         """The index of the first entry that was proposed after the last flush."""
         self._postponed = 0
         self._checkpoint_config: StreamConfig | None = None
+        self._checkpoint_revision = 0
         self._to_empty: list[int] = []
         self._states_due = 0
         """The number of checkpoints that must still be written before compacted segments can be deleted."""
@@ -143,6 +149,7 @@ class StreamLog(Log[GroupEntry]):
             self.replica = Replica.from_index_checkpoint(found.checkpoint, profile, self.body_store)
             self._checkpoint_size = len(found.checkpoint)
         lost, self._checkpoint_config = drop_lost_references(self.replica), self.replica.stream.config
+        self._checkpoint_revision = self.replica.revision
         totals: list[Seq] = []
         self._replay(found, latest, totals)
         if totals:
@@ -230,7 +237,7 @@ class StreamLog(Log[GroupEntry]):
             if index != expected:
                 self._skip_to(last, holes.get(expected))
                 updates = self._read_updates(found) if updates is None else updates
-                loosen_limits_if_update_is_lost(self.replica, updates, latest)
+                skip_lost_entry(self.replica, updates, latest)
                 is_after_loss = True
             # The stream can fall behind the recorded sequence if the replay rejected a counter increment that was
             # originally accepted. A stream has no revision if its first entry was lost.
@@ -246,11 +253,10 @@ class StreamLog(Log[GroupEntry]):
             self._set_locations(entry, location)
             if self.replica.stream.config.allow_msg_counter and _last_seq_after_entry(found, position) != last:
                 totals += drop_unreadable_totals(self.replica, entry)
-            after = _last_seq_after_entry(found, position) if is_after_loss or totals else None
-            if after is None:
-                self.replica.apply(entry)
+            if is_after_loss or totals:
+                replay_entry_after_loss(self.replica, entry, _last_seq_after_entry(found, position))
             else:
-                replay_entry_after_loss(self.replica, entry, after)
+                self.replica.apply(entry)
             paging.make_room(self.replica.stream.store)
         self.replica.terminated.clear()
         self._erased = [each for each in self.replica.erased if not self._segments.is_erased(abs(each.location))]
@@ -258,13 +264,23 @@ class StreamLog(Log[GroupEntry]):
         self.replica.is_emptied = False
         # If the newest checkpoint is damaged, the segment before it can end in a hole too. Each hole hides sequences.
         for tail in [hole for hole in found.holes if hole.first == expected and hole.last == 0]:
-            most = max(1, (tail.end - tail.at) // (OVERHEAD + MARK_SIZE))
-            self._skip_to(self.replica.stream.store.last_seq + most, tail)
+            self._skip_damaged_tail(tail, latest)
         for hole in found.holes:
             if 0 < hole.last < hole.first:
                 self._queue_log_message(
                     Level.ERROR, f"{_describe_damage(hole)}; only messages stored in that range are affected"
                 )
+
+    def _skip_damaged_tail(self, tail: Hole, latest: AssignStream | None) -> None:
+        """Skip every sequence that the damaged end of the log could have used."""
+        skip_lost_entry(self.replica, [], None)  # No later entry can enforce an outdated limit.
+        stream = self.replica.stream
+        config = stream.config if latest is None else decode_stream_config(latest.config)
+        if config.mirror is None:
+            self._skip_to(stream.store.last_seq + max(1, (tail.end - tail.at) // (OVERHEAD + MARK_SIZE)), tail)
+        else:  # A mirror would never copy the origin's messages that have the skipped sequences.
+            what = f"any messages after {stream.store.last_seq} are lost, and the mirror requests them again"
+            self._queue_log_message(Level.ERROR, f"{_describe_damage(tail)}; {what}")
 
     def _read_updates(self, found: Opened) -> list[Adopt]:
         updates: list[Adopt] = []
@@ -308,7 +324,9 @@ class StreamLog(Log[GroupEntry]):
             return 0
         segments = self._segments
         index = segments.next_index
-        mark = self.replica.stream.store.last_seq.to_bytes(MARK_SIZE, "little")
+        self._newest = entry
+        self._seq_before_newest = self.replica.stream.store.last_seq
+        mark = self._seq_before_newest.to_bytes(MARK_SIZE, "little")
         if isinstance(entry, Publish):
             entry.location = segments.append(index, mark + self._codec.publishes.encode(entry))
         elif isinstance(entry, Publishes):
@@ -357,6 +375,7 @@ class StreamLog(Log[GroupEntry]):
         self._is_touched = self.has_promised = False
         if self._ended:
             return False
+        self._record_newest_outcome()
         if self._headroom.is_low or self._reclaimer is not None:
             return self._flush_on_low_space()
         entries, self._flushed_to = self._segments.next_index - self._flushed_to, self._segments.next_index
@@ -385,6 +404,16 @@ class StreamLog(Log[GroupEntry]):
             return is_due or is_compressing
         self._reclaim_space()
         return True
+
+    def _record_newest_outcome(self) -> None:
+        """Append a no-op entry if a replay of a damaged log would need the last sequence after the newest entry."""
+        entry, stream = self._newest, self.replica.stream
+        if entry is None or self._committed:
+            return
+        self._newest = None
+        is_updated = self.replica.revision > max(self._checkpoint_revision, 1)  # Revision 1 is the creation.
+        if needs_recorded_outcome(stream, entry, self._seq_before_newest, is_updated=is_updated):
+            self._segments.append(self._segments.next_index, MARK.pack(stream.store.last_seq) + _NO_OP)
 
     def _flush_on_low_space(self) -> bool:
         """Flush with little disk space left, where the ``Reclaimer`` takes the place of ordinary compaction."""
@@ -491,6 +520,7 @@ class StreamLog(Log[GroupEntry]):
         self._headroom.reserve_for_checkpoint(len(checkpoint))
         segments.roll_segment(checkpoint)
         self._checkpoint_config, self._overhead = stream.config, segments.size - len(checkpoint)
+        self._checkpoint_revision = self.replica.revision
         segments.usage.record_msg_id_range(segments.number, stream.msg_id_seq_bounds())
 
     def checkpoint_at_shutdown(self) -> None:

@@ -25,12 +25,21 @@ def check_can_store_copy(stream: Stream, entry: Publish, *, mirrored: bool) -> A
     return _check_copied_message(stream, entry, rollup, mirrored=mirrored)
 
 
-def copy(stream: Stream, entry: Publish, seq: Seq, *, wanted: bool, remembers_id: bool = False) -> PublishOutcome:
+def is_duplicate_copy(stream: Stream, entry: Publish) -> bool:
+    """Return whether a source would drop a message because its ID is in the duplicate window."""
+    conditions = _parse_publish_headers(entry)
+    return conditions is not None and bool(conditions.msg_id and stream.window.find(conditions.msg_id, entry.timestamp))
+
+
+def copy(
+    stream: Stream, entry: Publish, seq: Seq, *, wanted: bool, remembers_id: bool = False, checked: bool = False
+) -> PublishOutcome:
     """Store a message that a mirror or source has copied from its origin stream.
 
     For a mirror, ``seq`` is the message's sequence in the origin stream. For a source, ``seq`` is 0, because the
     message gets a new sequence. A mirror never drops a duplicate. With ``remembers_id``, it still records the message's
-    ID, which counts after the mirror is promoted (STR-MIR-007).
+    ID, which counts after the mirror is promoted (STR-MIR-007). If ``checked`` is true, the stream has accepted the
+    message before, so neither its ID nor a limit can reject it.
     """
     conditions = _parse_publish_headers(entry)
     rollup, msg_id = _allowed_rollup_scope(stream, conditions), b"" if conditions is None else conditions.msg_id
@@ -38,9 +47,9 @@ def copy(stream: Stream, entry: Publish, seq: Seq, *, wanted: bool, remembers_id
         stream.timestamp = max(stream.timestamp, entry.timestamp)
         stream.window.forget(entry.timestamp)
         known = stream.window.find(msg_id, entry.timestamp) if msg_id else 0
-        if known:
+        if known and not checked:
             return Duplicate(known)
-    error = _check_copied_message(stream, entry, rollup, mirrored=seq != 0) if wanted else None
+    error = _check_copied_message(stream, entry, rollup, mirrored=seq != 0) if wanted and not checked else None
     if error is not None:
         return Refused(error)
     if stream.config.allow_msg_counter and wanted:

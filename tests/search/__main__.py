@@ -24,7 +24,7 @@ from tests.search.judge import Judge
 from tests.search.reference_on_server import NAME as ON_SERVER
 from tests.search.reference_on_server import ServerJudge
 
-_IN_PROCESS: Final = ("reference", "simulator", "storage", ON_SERVER)
+_IN_PROCESS: Final = ("reference", "simulator", "storage", "replay", ON_SERVER)
 _WITH_SERVER: Final = ("oracle", ON_SERVER)
 
 

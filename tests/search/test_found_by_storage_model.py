@@ -19,6 +19,8 @@ from tests.search import storage
         ("schedule-damaged-everywhere", 25, "damage everywhere"),
         ("consumer-deletion-damaged", 26, "damage"),
         ("sealed-stream-scales", 42, "3 replicas"),
+        ("last-publish-accepted-before-damage", 158, "damage everywhere"),
+        ("last-publish-refused-before-damage", 40, "damage everywhere"),
     ],
 )
 def test_trace_that_once_failed_now_passes_under_its_fault(name: str, seed: int, fault: str) -> None:

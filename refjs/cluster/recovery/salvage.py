@@ -9,16 +9,14 @@ from refjs.cluster.logs import ClusterLogs
 from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.raft.durable_state import NO_PAST
 from refjs.raft.messages import Entry, EntryKind, Snapshot
-from refjs.replica.damaged_state import (
-    drop_lost_references,
+from refjs.replica.damaged_replay import (
     drop_unreadable_totals,
-    format_ranges,
-    recount_consumer_pending,
     replay_entry_after_loss,
+    skip_lost_entry,
 )
+from refjs.replica.damaged_state import drop_lost_references, format_ranges, recount_consumer_pending
 from refjs.replica.entries import Adopt, GroupCodec
 from refjs.replica.locations import count_messages
-from refjs.replica.lost_updates import loosen_limits_if_update_is_lost
 from refjs.replica.replica import Replica
 from refjs.stream import paging
 from refjs.types.log_line import Level
@@ -72,7 +70,7 @@ def apply_readable_entries(
             is_adrift, dropped = False, 0
         if entry is None:
             is_adrift = fact is None
-            loosen_limits_if_update_is_lost(replica, updates, latest)
+            skip_lost_entry(replica, updates, latest)
         elif entry.kind is EntryKind.NORMAL:
             decoded = codec.decode(entry.data)
             if fact is None or fact.after > fact.before:
@@ -83,7 +81,7 @@ def apply_readable_entries(
             elif is_adrift and count_messages(decoded):
                 dropped += count_messages(decoded)
             else:
-                replica.apply(decoded)
+                replay_entry_after_loss(replica, decoded, None)
             paging.make_room(replica.stream.store)
     if is_adrift and replica.stream.config.mirror is None:  # A mirror fetches the messages again.
         replica.stream.lose(replica.stream.store.last_seq + dropped + hidden)

@@ -318,15 +318,19 @@ def test_replayed_increment_of_a_lost_total_is_added_to_the_previous_total(later
 
 
 @pytest.mark.req("STR-SEQ-004", "STR-CTR-002")
-def test_increment_refused_for_a_lost_total_stays_refused_after_a_restart() -> None:
+@pytest.mark.parametrize("is_last", [True, False], ids=["last entry", "earlier entry"])
+def test_increment_refused_for_a_lost_total_stays_refused_after_a_restart(*, is_last: bool) -> None:
     """The entry after the increment shows that it stored no message."""
     server, disk = _with_counter()
     _lose(server, disk, b"SECOND")
     assert "error" in _publish(server, b"s.a", b"", Incr="4")
+    if is_last:
+        server.restart()
     _publish(server, b"s.b", b"", Incr="1")
     server.restart()
 
     assert _subjects(server) == {"s.a": 2, "s.b": 1}
+    assert _extent(server) == (3, 3)
 
 
 def _with_counter() -> tuple[VirtualServer, MemoryDisk]:

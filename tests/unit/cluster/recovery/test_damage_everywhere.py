@@ -24,10 +24,10 @@ def filled(compact_entries: int, replicas: int = 3, **config: object) -> tuple[C
     return net, client
 
 
-def damage(net: ClusterNet, server: str, data: bytes) -> None:
-    """Change one byte of every copy of ``data`` on a server's disk."""
+def damage(net: ClusterNet, server: str, data: bytes, path: str = "") -> None:
+    """Change one byte of every copy of ``data`` on a server's disk, in the files whose names contain ``path``."""
     disk = net.disks[server]
-    names = [name for name in disk.list("") if data in disk.read(name)]
+    names = [name for name in disk.list("") if path in name and data in disk.read(name)]
     assert names
     for name in names:
         disk.overwrite(name, disk.read(name).index(data) + 1, b"?")
@@ -119,6 +119,29 @@ def test_later_messages_keep_their_sequences_if_the_original_of_a_duplicate_is_l
     restart_all(net)
     net.run(15 * SECOND)
     assert_whole(net, {*range(1, 61), 62})
+
+
+@pytest.mark.req("CLU-REC-010", "STR-SEQ-004")
+@pytest.mark.parametrize("replicas", [1, 3])
+@pytest.mark.parametrize("copies", [{"mirror": {"name": "O"}}, {"sources": [{"name": "O"}]}], ids=["mirror", "source"])
+def test_copies_after_a_lost_copy_keep_their_sequences(copies: dict[str, object], replicas: int) -> None:
+    """Only the damaged copy is lost, and copying continues with the origin's next message."""
+    net = cluster(compact_entries=10_000)
+    client = net.connect("n1")
+    client.api("STREAM.CREATE.O", {"name": "O", "subjects": ["o"], "num_replicas": 3})
+    client.api("STREAM.CREATE.S", {"name": "S", "num_replicas": replicas, **copies})
+    for seq in range(1, 6):
+        client.store("o", body(seq))
+        net.run(SECOND)
+    for name in net.find_raft_groups(STREAM):
+        damage(net, name, body(2), "/S-")
+    restart_all(net)
+    net.run(15 * SECOND)
+    reader = start_consuming(net, "n1")
+    net.connect("n1").store("o", body(6))
+    net.run(15 * SECOND)
+    assert reader.take() == [body(seq) for seq in (1, 3, 4, 5, 6)]
+    assert reader.api("STREAM.INFO.S")["state"]["last_seq"] == 6
 
 
 @pytest.mark.req("CLU-REC-010")

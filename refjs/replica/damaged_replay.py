@@ -1,0 +1,126 @@
+"""Replays the intact entries of a damaged log, so that each one keeps the outcome that clients were told.
+
+Standalone servers and clusters share these rules. Both record the stream's last sequence after each entry.
+"""
+
+from __future__ import annotations
+
+from itertools import takewhile
+from typing import Final
+
+from refjs.consumer.entries import Deliver
+from refjs.replica.entries import Adopt, ForConsumer, GroupEntry, PublishBatch, Publishes
+from refjs.replica.lost_updates import loosen_limits_if_update_is_lost
+from refjs.replica.metadata_entries import AssignStream
+from refjs.replica.replica import Replica
+from refjs.stream.copied import MIRROR, Copied
+from refjs.stream.copying import is_duplicate_copy
+from refjs.stream.entries import Expire, Fire, MessageLost, Publish
+from refjs.stream.search import next_matching_message
+from refjs.stream.stream import Stream
+from refjs.types.units import Seq
+
+_ABOVE_ANY_LIMIT: Final = 1 << 60
+
+
+def needs_recorded_outcome(stream: Stream, entry: GroupEntry, seq_before: Seq, *, is_updated: bool) -> bool:
+    """Return whether a replay of a damaged log could misjudge how many sequences ``entry`` has used.
+
+    ``stream`` has just applied ``entry``, and had the last sequence ``seq_before`` until then. ``is_updated`` says that
+    the replay includes a stream update, whose loss would bring back the previous limits.
+    """
+    if isinstance(entry, (Publish, Publishes)):
+        message = entry if isinstance(entry, Publish) else entry.messages[-1]
+        return is_updated or message.header_size > 0 or not stream.takes_all(_ABOVE_ANY_LIMIT, _ABOVE_ANY_LIMIT)
+    if isinstance(entry, (PublishBatch, Copied)) or stream.store.last_seq != seq_before:
+        return True
+    return isinstance(entry, (Expire, Adopt)) and (is_updated or stream.config.subject_delete_marker_ttl > 0)
+
+
+def skip_lost_entry(replica: Replica, updates: list[Adopt], latest: AssignStream | None) -> None:
+    """Prepare a replica for the entries that follow a lost one, whatever the lost entry was.
+
+    ``updates`` holds the updates that the log still has, and ``latest`` is the stream's assignment in the metadata.
+    """
+    replica.restoring = False  # A restore without its last part would count as interrupted, which empties the stream.
+    if not replica.revision and updates and updates[0].revision > 1:
+        replica.revision = 1  # The first update must not be mistaken for the creation of the stream.
+    loosen_limits_if_update_is_lost(replica, updates, latest)
+
+
+def replay_entry_after_loss(replica: Replica, entry: GroupEntry, last_seq: Seq | None) -> None:
+    """Apply an entry after earlier entries were lost, with the outcome that clients were told.
+
+    ``last_seq`` is the stream's last sequence after the entry was first applied. Without it, a duplicate of a lost
+    message would now be stored, or a conditional publish refused, and all later messages would change their sequence.
+    ``last_seq`` is None if the log does not record it.
+    """
+    stream, messages = replica.stream, _messages_in_entry(entry)
+    if isinstance(entry, ForConsumer):
+        _restore_lost_deliveries(replica, entry)
+    if last_seq is None:
+        replica.apply(entry)
+    elif isinstance(entry, Copied):
+        _replay_copy(replica, entry, last_seq)
+    elif messages:
+        _replay_publishes(replica, messages, last_seq)
+    elif stream.store.last_seq < last_seq or not isinstance(entry, Fire):
+        stream.marker_seq_max = last_seq
+        replica.apply(entry)
+        stream.marker_seq_max = None
+
+
+def _restore_lost_deliveries(replica: Replica, entry: ForConsumer) -> None:
+    """Add the messages that a delivery would skip to ``entry``, because they would otherwise count as acknowledged."""
+    consumer, delivery, store = replica.consumers.get(entry.name), entry.entry, replica.stream.store
+    if consumer is None or not isinstance(delivery, Deliver) or delivery.revision != consumer.revision:
+        return
+    end, named = max(delivery.seqs, default=0), set(delivery.seqs)
+    undelivered, seq = list(takewhile(lambda each: each <= end, consumer.first)), consumer.next_seq
+    while seq <= end and (message := next_matching_message(store, consumer.filters, seq)) and message.seq <= end:
+        undelivered.append(message.seq)
+        seq = message.seq + 1
+    if not named.issuperset(undelivered):
+        delivery.seqs = sorted(named.union(undelivered))
+
+
+def _replay_publishes(replica: Replica, messages: list[Publish], last_seq: Seq) -> None:
+    store = replica.stream.store
+    for position, message in enumerate(messages):
+        if last_seq - store.last_seq == len(messages) - position:
+            replica.apply_unchecked(message)
+        elif store.last_seq < last_seq:
+            replica.apply(message)
+        else:
+            store.add_stray(message.location)
+
+
+def _replay_copy(replica: Replica, entry: Copied, last_seq: Seq) -> None:
+    """Replay a message of a mirror or a source, even if the copy that preceded it is lost."""
+    store = replica.stream.store
+    if store.last_seq < last_seq:
+        replica.apply_unchecked(entry)
+    elif entry.seq <= store.last_seq if entry.key == MIRROR else is_duplicate_copy(replica.stream, entry.message):
+        replica.apply(entry)  # This stores nothing, but it advances the position in the origin stream.
+    else:
+        store.add_stray(entry.message.location)
+
+
+def drop_unreadable_totals(replica: Replica, entry: GroupEntry) -> list[Seq]:
+    """Remove the unreadable counter totals that ``entry`` would add to, and return their sequences.
+
+    The increments of ``entry`` are then added to the newest readable total. Otherwise, the replay would refuse them.
+    """
+    stream, lost = replica.stream, list[Seq]()
+    for message in _messages_in_entry(entry) if stream.config.allow_msg_counter else ():
+        while (last := stream.last_message_on_subject(message.subject)) is not None and last.find_loss() is not None:
+            replica.apply(MessageLost(last.seq, stream.timestamp))
+            lost.append(last.seq)
+    return lost
+
+
+def _messages_in_entry(entry: GroupEntry) -> list[Publish]:
+    if isinstance(entry, (Publishes, PublishBatch)):
+        return entry.messages
+    message = entry.message if isinstance(entry, Copied) else entry
+    return [message] if isinstance(message, Publish) else []

@@ -1,0 +1,45 @@
+"""A damaged log entry of a standalone stream does not change the outcome of the other entries."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from refjs.conform.generator.draft import Option
+from refjs.conform.generator.generate import random_trace
+from refjs.conform.traces import trace
+from refjs.conform.traces.builder import TraceBuilder
+from tests.search import replay
+
+
+def _assert_passes(played: trace.Trace) -> None:
+    verdict = replay.decide(played, 0)
+    assert verdict.failure == ""
+    assert "damage" in verdict.features
+
+
+@pytest.mark.req("STR-SEQ-004")
+@pytest.mark.parametrize("option", [Option.COPIES, Option.CONSUMERS, Option.HEADERS])
+def test_generated_traces_lose_only_the_damaged_entry(option: Option) -> None:
+    """``make search`` gives the same judge new traces."""
+    verdicts = [replay.decide(random_trace(0, number, {**replay.FIXED, option: True}), number) for number in range(10)]
+    assert [each.failure for each in verdicts if each.failure] == []
+    assert any("damage" in each.features for each in verdicts)
+
+
+@pytest.mark.parametrize("path", sorted(Path(__file__).parent.glob("found/replay-*.json")), ids=lambda path: path.stem)
+def test_trace_that_once_failed_loses_only_the_damaged_entry(path: Path) -> None:
+    """Each file is named after the entry whose damage caused the failure."""
+    _assert_passes(trace.read(path))
+
+
+def test_lost_message_causes_no_extra_delete_marker() -> None:
+    """Without the second message, the expiry of the first would leave a marker at the sequence of the third."""
+    builder = TraceBuilder()
+    builder.create(storage="file", allow_msg_ttl=True, subject_delete_marker_ttl=10**9)
+    builder.publish("%.a", headers={"Nats-TTL": "1"})
+    builder.publish("%.a")
+    builder.wait(1500)
+    builder.publish("%.b")
+    _assert_passes(builder.trace())
