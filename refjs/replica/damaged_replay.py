@@ -6,7 +6,6 @@ Standalone servers and clusters share these rules. Both record the stream's last
 from __future__ import annotations
 
 from itertools import takewhile
-from typing import Final
 
 from refjs.consumer.entries import Deliver
 from refjs.replica.entries import Adopt, ForConsumer, GroupEntry, PublishBatch, Publishes
@@ -15,26 +14,9 @@ from refjs.replica.metadata_entries import AssignStream
 from refjs.replica.replica import Replica
 from refjs.stream.copied import MIRROR, Copied
 from refjs.stream.copying import is_duplicate_copy
-from refjs.stream.entries import Expire, Fire, MessageLost, Publish
+from refjs.stream.entries import Fire, MessageLost, Publish
 from refjs.stream.search import next_matching_message
-from refjs.stream.stream import Stream
 from refjs.types.units import Seq
-
-_ABOVE_ANY_LIMIT: Final = 1 << 60
-
-
-def needs_recorded_outcome(stream: Stream, entry: GroupEntry, seq_before: Seq, *, is_updated: bool) -> bool:
-    """Return whether a replay of a damaged log could misjudge how many sequences ``entry`` has used.
-
-    ``stream`` has just applied ``entry``, and had the last sequence ``seq_before`` until then. ``is_updated`` says that
-    the replay includes a stream update, whose loss would bring back the previous limits.
-    """
-    if isinstance(entry, (Publish, Publishes)):
-        message = entry if isinstance(entry, Publish) else entry.messages[-1]
-        return is_updated or message.header_size > 0 or not stream.takes_all(_ABOVE_ANY_LIMIT, _ABOVE_ANY_LIMIT)
-    if isinstance(entry, (PublishBatch, Copied)) or stream.store.last_seq != seq_before:
-        return True
-    return isinstance(entry, (Expire, Adopt)) and (is_updated or stream.config.subject_delete_marker_ttl > 0)
 
 
 def skip_lost_entry(replica: Replica, updates: list[Adopt], latest: AssignStream | None) -> None:

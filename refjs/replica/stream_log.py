@@ -16,12 +16,7 @@ from contextlib import suppress
 from typing import Final, final
 
 from refjs.consumer.entries import Deliver
-from refjs.replica.damaged_replay import (
-    drop_unreadable_totals,
-    needs_recorded_outcome,
-    replay_entry_after_loss,
-    skip_lost_entry,
-)
+from refjs.replica.damaged_replay import drop_unreadable_totals, replay_entry_after_loss, skip_lost_entry
 from refjs.replica.damaged_state import drop_lost_references, format_ranges, recount_consumer_pending
 from refjs.replica.entries import Adopt, ForConsumer, GroupCodec, GroupEntry, PublishBatch, Publishes, RestorePart
 from refjs.replica.erasure import erase_stray_records, mark_for_erasure
@@ -39,7 +34,7 @@ from refjs.storage.records import OVERHEAD, Damage
 from refjs.storage.segments import Hole, Opened, Segments
 from refjs.stream import compaction, paging
 from refjs.stream.copied import Copied, PassOver
-from refjs.stream.entries import MessageLost, Publish
+from refjs.stream.entries import Expire, MessageLost, Publish
 from refjs.types.config import Compression, StreamConfig
 from refjs.types.log_line import Level, LogLine
 from refjs.types.message import StoredMessage
@@ -77,6 +72,7 @@ _SUBJECTS_PER_ENTRY: Final = 20
 Replaying one entry takes about as long as saving ``_SUBJECTS_PER_ENTRY`` subjects, so a stream with very many subjects
 tolerates a longer replay.
 """
+_ABOVE_ANY_LIMIT: Final = 1 << 60
 _NO_OP: Final = GroupCodec().encode(PassOver(0))
 """An entry that has no effect in any version of refjs, so writing it needs no new store format."""
 
@@ -407,13 +403,24 @@ class StreamLog(Log[GroupEntry]):
 
     def _record_newest_outcome(self) -> None:
         """Append a no-op entry if a replay of a damaged log would need the last sequence after the newest entry."""
-        entry, stream = self._newest, self.replica.stream
+        entry = self._newest
         if entry is None or self._committed:
             return
         self._newest = None
-        is_updated = self.replica.revision > max(self._checkpoint_revision, 1)  # Revision 1 is the creation.
-        if needs_recorded_outcome(stream, entry, self._seq_before_newest, is_updated=is_updated):
-            self._segments.append(self._segments.next_index, MARK.pack(stream.store.last_seq) + _NO_OP)
+        if self._needs_recorded_outcome(entry):
+            self._segments.append(self._segments.next_index, MARK.pack(self.replica.stream.store.last_seq) + _NO_OP)
+
+    def _needs_recorded_outcome(self, entry: GroupEntry) -> bool:
+        """Return whether a replay of a damaged log could misjudge how many sequences the newest entry has used."""
+        stream = self.replica.stream
+        # The loss of an update would bring back the previous limits. Revision 1 is the creation.
+        is_updated = self.replica.revision > max(self._checkpoint_revision, 1)
+        if isinstance(entry, (Publish, Publishes)):
+            message = entry if isinstance(entry, Publish) else entry.messages[-1]
+            return is_updated or message.header_size > 0 or not stream.takes_all(_ABOVE_ANY_LIMIT, _ABOVE_ANY_LIMIT)
+        if isinstance(entry, (PublishBatch, Copied)) or stream.store.last_seq != self._seq_before_newest:
+            return True
+        return isinstance(entry, (Expire, Adopt)) and (is_updated or stream.config.subject_delete_marker_ttl > 0)
 
     def _flush_on_low_space(self) -> bool:
         """Flush with little disk space left, where the ``Reclaimer`` takes the place of ordinary compaction."""

@@ -9,11 +9,7 @@ from refjs.cluster.logs import ClusterLogs
 from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.raft.durable_state import NO_PAST
 from refjs.raft.messages import Entry, EntryKind, Snapshot
-from refjs.replica.damaged_replay import (
-    drop_unreadable_totals,
-    replay_entry_after_loss,
-    skip_lost_entry,
-)
+from refjs.replica.damaged_replay import drop_unreadable_totals, replay_entry_after_loss, skip_lost_entry
 from refjs.replica.damaged_state import drop_lost_references, format_ranges, recount_consumer_pending
 from refjs.replica.entries import Adopt, GroupCodec
 from refjs.replica.locations import count_messages
