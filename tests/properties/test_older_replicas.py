@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from refjs.consumer.entries import Requeue, Reset
@@ -25,6 +25,7 @@ from refjs.replica.entries import (
     Publishes,
     ReleaseForConsumer,
     RemoveUnneeded,
+    RestorePart,
 )
 from refjs.replica.replica import Replica
 from refjs.stream.entries import (
@@ -39,7 +40,7 @@ from refjs.stream.entries import (
     TrimRange,
 )
 from refjs.types.config import StreamConfig
-from refjs.types.plain import encode_config
+from refjs.types.plain import decode_stream_config, encode_config
 from refjs.types.profile import DEFAULT
 from refjs.types.units import SECOND
 from tests.properties.test_replica_determinism import CODEC, Send, entries, names, seqs, stream_configs
@@ -108,19 +109,36 @@ def without_newer_formats(entry: GroupEntry) -> GroupEntry:
     return DeleteConsumer(entry.name) if isinstance(entry, DeleteConsumer) else entry
 
 
+def snapshot_for_older_version(replica: Replica, entry: GroupEntry) -> bytes:
+    """Return the snapshot to which an older version applies ``entry``.
+
+    Those versions have a bug in the first ``Adopt`` entry. If the replica was opened with another configuration, the
+    first sequence of an empty stream falls from 1 to 0. Only then do they get a replica with the entry's configuration.
+    """
+    store = replica.stream.store
+    is_unused = not replica.revision and not replica.consumers and (store.first_seq, store.last_seq) == (1, 0)
+    if isinstance(entry, Adopt) and is_unused:
+        replica = Replica.restore(replica.snapshot(), DEFAULT)
+        replica.stream.config = decode_stream_config(entry.config)
+    return replica.snapshot()
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("version", ["0.2.0", "0.3.0"], scope="module")
 @given(config=stream_configs, log=entries(), further=st.lists(further_entries, min_size=1, max_size=4))
+@example(
+    config=StreamConfig(name="S", subjects=["a"]),
+    log=[RestorePart([], 0, [], 0, more=False)],
+    further=[Adopt(encode_config(StreamConfig(name="S", subjects=["b"])), 1, 0)],
+)
 def test_older_version_applies_each_entry_identically(
     version: str, apply_as_older: Apply, config: StreamConfig, log: list[GroupEntry | Send], further: list[GroupEntry]
 ) -> None:
     """The older version reads this version's snapshots and entries, and reaches a byte-identical state."""
     replica = Replica(config, 0, DEFAULT)
     for step in (*log, *further):
-        entry, before = (
-            step.entry(replica) if isinstance(step, Send) else without_newer_formats(step),
-            replica.snapshot(),
-        )
+        entry = step.entry(replica) if isinstance(step, Send) else without_newer_formats(step)
+        before = snapshot_for_older_version(replica, entry)
         outcome = replica.apply(entry)
         if version == "0.2.0" and isinstance(outcome, Removed) and outcome.markers:
             continue  # That version left some markers out of ``num_pending``, which 0.3.0 corrected.
