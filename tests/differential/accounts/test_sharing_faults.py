@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from itertools import permutations
 
 import pytest
 
@@ -136,7 +137,10 @@ def test_import_cycles_are_rejected(accounts: tuple[AccountConfig, ...]) -> None
     theirs = _refused(accounts)
 
     assert theirs
-    assert set(theirs) <= set(find_import_export_errors(accounts))
+    ours = [set(find_import_export_errors(order)) for order in permutations(accounts)]
+    assert all(ours)
+    # nats-server reads the accounts in a random order, which decides the import that closes the cycle.
+    assert any(set(theirs) <= errors for errors in ours)
 
 
 @pytest.mark.req("PRO-ACC-013")
