@@ -69,7 +69,7 @@ def measure(servers: int, streams: int) -> Row:
     placing = (process_time() - placing) / streams
     crowd.run(5)
     idle = crowd.measure_cost_per_sim_second()
-    crowd.publish(streams)
+    crowd.publish_at_constant_rate(streams)
     crowd.run(1)
     load = crowd.measure_cost_per_sim_second()
     crowd.loaded = False

@@ -42,7 +42,7 @@ def main() -> None:
     with infrequent_gc(), patch.object(Port, "received", count):
         while seconds["all"] < args.seconds:
             began, before = process_time(), operations["all"]
-            played = search.play(next(plans))
+            played = search.run_plan_with_coverage(next(plans))
             corpus.add_plan_if_new_coverage(played.plan, played.coverage, played.cpu_seconds)
             operations[played.plan.scenario] += operations["all"] - before
             for name in (played.plan.scenario, "all"):

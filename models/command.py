@@ -147,11 +147,11 @@ def _explore_with_checkpoints(scope: Scope, states_max: int, kept: Path, progres
         progress.log(f"cannot use {kept} ({error.strerror}), so this exploration will not be resumable")
         return explore(model, states_max=states_max, on_progress=progress)
     seen = explore(model, states_max=states_max, on_progress=progress, store=keeper)
-    keeper.close(done=seen.complete or seen.violation is not None)
+    keeper.close_and_delete_if_done(done=seen.complete or seen.violation is not None)
     return seen
 
 
-def text(row: Row) -> str:
+def format_result_row(row: Row) -> str:
     """Format one result as a row of the table."""
     figures = f"{row.states:>10,} {row.transitions:>12,} {row.depth:>5} {row.milliseconds / 1000:>7.1f}"
     rate = row.states * 1000 // max(1, row.milliseconds)
@@ -260,7 +260,7 @@ def _explore_and_report_scopes(arguments: argparse.Namespace) -> int:
             print("\nMutants: each one breaks a rule on purpose, and the shortest counterexample is shown.")
         rows.append(row)
         if shown:
-            print(text(row), flush=True)
+            print(format_result_row(row), flush=True)
             if row.violation:
                 print("\n".join(f"    {line}" for line in str(row.violation).splitlines()[1:]))
         if row.violation and arguments.plans and isinstance(task.scope, Scope):

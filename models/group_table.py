@@ -187,7 +187,7 @@ class GroupTable:
 
     # --- exporting cells, so that another table can assign the same IDs ----------------------------------------
 
-    def sizes(self) -> list[int]:
+    def count_cells_per_server(self) -> list[int]:
         """Return the number of cells for each server."""
         return [len(cells) for cells in self.cells]
 
@@ -239,7 +239,7 @@ class GroupTable:
         transitions = 0
         bad = -1
         for state in level:
-            successors = self.successors(state)
+            successors = self.successor_states(state)
             transitions += len(successors)
             for successor in successors:
                 if successor not in seen:
@@ -249,7 +249,7 @@ class GroupTable:
                         bad = successor
         return found, transitions, bad
 
-    def successors(self, state: int) -> list[int]:
+    def successor_states(self, state: int) -> list[int]:
         """Return the states that are one step from ``state``, excluding ``state`` itself."""
         found: list[int] = []
         if state >> self.end:
@@ -317,7 +317,9 @@ class GroupTable:
                 if change == -1:
                     change = cell.absorbed[sends] = self._inbox_delta(index, cell, sends)
                 if change == CONFLICTS:
-                    return self._with_violation(state, self.fault(self._find_inbox_conflict(sends, index, cell.inbox)))
+                    return self._with_violation(
+                        state, self.get_or_add_violation_code(self._find_inbox_conflict(sends, index, cell.inbox))
+                    )
                 state += change
         return state
 
@@ -410,7 +412,7 @@ class GroupTable:
         broken = step.fault or self._find_inbox_conflict(step.sends, position, cell.inbox)
         if self._has_conflicting_messages(step.sends):
             broken = broken or "R6"
-        fault = self.fault(broken)
+        fault = self.get_or_add_violation_code(broken)
         commit = RARE if fault or step.damages else self.commits[step.target]
         change = (new - cell.number) << self.shifts[position]
         return Edge(change, step.sends, commit, step.target, fault, damages=step.damages)
@@ -442,7 +444,7 @@ class GroupTable:
             if self.conflicts[target][number][position] & inbox
         )
 
-    def fault(self, property_id: str) -> int:
+    def get_or_add_violation_code(self, property_id: str) -> int:
         """Return the integer code for a violation of ``property_id``."""
         if property_id not in self.faults:
             self.faults.append(property_id)

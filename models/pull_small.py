@@ -185,7 +185,7 @@ class Pulls:
 
     # -- events -------------------------------------------------------------------------------------------------
 
-    def publish(self) -> None:
+    def publish_and_compare(self) -> None:
         """Publish one message to both implementations."""
         self.replica.apply(Publish(b"s", 0, b"", self.now))
         self.model.publish("s")
@@ -224,7 +224,7 @@ class Pulls:
             ranked=self.config.priority_policy is PriorityPolicy.PRIORITIZED,
         )
 
-    def answer(self, seq: Seq, *, acks: bool) -> None:
+    def ack_or_nak_and_compare(self, seq: Seq, *, acks: bool) -> None:
         """Ack or nak a pending message."""
         delivery = reference.Delivery("c", seq, self.queue.consumer.ack_pending[seq].consumer_seq, 0, 0)
         if acks:
@@ -242,7 +242,7 @@ class Pulls:
         self.queue.unpin(self.now)
         self._serve_and_compare_to_model()
 
-    def pause(self, seconds: int) -> None:
+    def set_pause_and_compare(self, seconds: int) -> None:
         """Pause the consumer for ``seconds``, or resume the consumer if ``seconds`` is 0."""
         until = self.now + seconds * SECOND if seconds else None
         self.changes.retry |= until != self.config.pause_until  # As ``ConsumerHost`` does (CON-PUL-020).
@@ -263,7 +263,7 @@ class Pulls:
                     self._apply_entry(ExhaustDeliveries(seq, self.now))
             self._serve_and_compare_to_model()
 
-    def fingerprint(self) -> tuple[object, ...]:
+    def state_fingerprint(self) -> tuple[object, ...]:
         """Return a hashable value that identifies the current state."""
         changes, pin, model = self.changes, self.waiting.pin, self.queue
         # Replace each pin ID by the name of the first pull request that carried the ID.
@@ -355,15 +355,15 @@ class PullsModel(Model[int]):
             case "asks":
                 pulls.add_pull_request(self._pull_request_at(pulls, which))
             case "is published":
-                pulls.publish()
+                pulls.publish_and_compare()
             case "is acknowledged" | "is nakked":
-                pulls.answer(which, acks=what == "is acknowledged")
+                pulls.ack_or_nak_and_compare(which, acks=what == "is acknowledged")
             case "passes":
                 pulls.advance_clock(TICK)
             case "is unpinned":
                 pulls.unpin_client()
             case _:
-                pulls.pause(TICK // SECOND)
+                pulls.set_pause_and_compare(TICK // SECOND)
 
     def _pull_request_at(self, pulls: Pulls, which: int) -> Asking:
         """Return the pull request at index ``which``, with the latest pin ID if the request is from a pinned client."""
@@ -372,7 +372,7 @@ class PullsModel(Model[int]):
         return replace(request, pin=pin)
 
     def _intern_state(self, transition: tuple[Event, ...], pulls: Pulls) -> int:
-        number = self._numbers.setdefault(pulls.fingerprint(), len(self._transitions))
+        number = self._numbers.setdefault(pulls.state_fingerprint(), len(self._transitions))
         if number == len(self._transitions):
             self._transitions.append(transition)
             self._faults.append(pulls.fault)

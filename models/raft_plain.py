@@ -89,7 +89,7 @@ class PlainRaft:
             servers, network = waiting.popleft()
             if network not in known[servers]:
                 continue  # The search has since reached the same server states with more messages in the network.
-            for after, in_flight in self._successors(servers, network):
+            for after, in_flight in self._iter_successor_states(servers, network):
                 others = known.setdefault(after, [])
                 if not any(in_flight & ~other == 0 for other in others):
                     others[:] = [other for other in others if other & ~in_flight]
@@ -99,7 +99,7 @@ class PlainRaft:
         shown = [self._summarize_server(raft) for raft in self._servers]
         return {tuple([shown[server] for server in servers]) for servers in known}
 
-    def _successors(self, servers: _Servers, network: int) -> Iterator[tuple[_Servers, int]]:
+    def _iter_successor_states(self, servers: _Servers, network: int) -> Iterator[tuple[_Servers, int]]:
         for index, server in enumerate(servers):
             for after, sent in self._sends_and_steps(server, network)[1]:
                 others = (*servers[:index], after, *servers[index + 1 :])

@@ -49,7 +49,7 @@ class Recovery:
         self._due: dict[tuple[Group, int], Group] = {}
         self._verdicts: dict[Group, str] = {}
 
-    def fault(self, servers: list[Server]) -> str:
+    def find_liveness_violation(self, servers: list[Server]) -> str:
         """Return the ID of a liveness property that fails when starting from ``servers``, or an empty string."""
         group: list[int] = []
         for server in servers:

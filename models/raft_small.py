@@ -156,7 +156,7 @@ class RaftModel(Model[int]):
         return self.table.state_from_servers([self._intern_server(server) for server in servers])
 
     def successors(self, state: int) -> list[int]:
-        return self.table.successors(state)
+        return self.table.successor_states(state)
 
     def add_successors(self, level: list[int], seen: set[int]) -> Found[int]:
         states, transitions, bad = self.table.add_successors(level, seen)
@@ -370,7 +370,7 @@ class RaftModel(Model[int]):
         if self.scope.slow_sync and not self._is_durable_on_majority(servers, history):
             return "R8"
         if self.scope.recovers:
-            return self._recovery.fault([self._servers[server] for server in servers])
+            return self._recovery.find_liveness_violation([self._servers[server] for server in servers])
         return ""
 
     def _check_against_committed(self, history: int, server: int) -> str:

@@ -44,7 +44,7 @@ class SavedLevels(LevelStore[int]):
         self._path = path
         self._model = model
         self._asked = 0
-        self._cells = model.table.sizes()
+        self._cells = model.table.count_cells_per_server()
         self._file: BinaryIO = path.open("a+b")
         try:
             fcntl.flock(self._file, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -98,9 +98,9 @@ class SavedLevels(LevelStore[int]):
         self._file.flush()
 
     def _remember_table_sizes(self) -> None:
-        self._asked, self._cells = len(self._model.asked), self._model.table.sizes()
+        self._asked, self._cells = len(self._model.asked), self._model.table.count_cells_per_server()
 
-    def close(self, *, done: bool) -> None:
+    def close_and_delete_if_done(self, *, done: bool) -> None:
         """Close the checkpoint file, and delete it if the exploration is ``done``."""
         if done:
             self._path.unlink(missing_ok=True)

@@ -88,7 +88,11 @@ class SmallStream(Model[int]):
         if known.fault:
             return found
         if known.model.last_seq < self.scope.publishes:
-            found += [self._publish(known, subject, msg_id) for subject in SUBJECTS for msg_id in self.scope.ids]
+            found += [
+                self._publish_and_compare_to_model(known, subject, msg_id)
+                for subject in SUBJECTS
+                for msg_id in self.scope.ids
+            ]
         if known.now < self.scope.time_max * TICK:
             now = known.now + TICK
             later = replace(known, now=now)
@@ -102,7 +106,7 @@ class SmallStream(Model[int]):
             found += self._states_after_removal(known)
         return [successor for successor in found if successor != state]
 
-    def _publish(self, known: Known, subject: str, msg_id: str) -> int:
+    def _publish_and_compare_to_model(self, known: Known, subject: str, msg_id: str) -> int:
         headers = (("Nats-Msg-Id", msg_id),) if msg_id else ()
         message = Message(known.model.last_seq + 1, known.now, subject, b"", headers)
         model = copy(known.model)  # The reference stream replaces its lists and never changes them in place.

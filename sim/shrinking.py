@@ -172,7 +172,7 @@ def shrink(
         while before != search.best.plan:
             before = search.best.plan
             for smaller in steps:
-                yield from search.follow(smaller(search.best, quiet_ms), seeds)
+                yield from search.try_candidate_plans(smaller(search.best, quiet_ms), seeds)
     yield search.restore_recovery_time(whole_ms)
 
 
@@ -191,7 +191,7 @@ class _Search:
     def progress(self) -> Progress:
         return Progress(self.best, len(self._tried))
 
-    def follow(self, steps: Steps, seeds: int) -> Iterator[Progress]:
+    def try_candidate_plans(self, steps: Steps, seeds: int) -> Iterator[Progress]:
         """Try each plan that ``steps`` yields, with up to ``seeds`` different seeds."""
         plan = next(steps, None)
         while plan is not None and not self._is_over():

@@ -1,8 +1,8 @@
 """Runs SPIN on the independent specification in ``models/promela``.
 
-``compare`` explores the same scope twice, once in the specification and once in the production code. The specification
-and the code must reach the same set of state summaries, which are called views. If only the specification or only the
-code can reach a state summary, one of the two has a bug.
+``compare_spec_and_code_states`` explores the same scope twice, once in the specification and once in the production
+code. The specification and the code must reach the same set of state summaries, which are called views. If only the
+specification or only the code can reach a state summary, one of the two has a bug.
 
 ``history_rejection_reason`` uses SPIN to check that the specification allows the history of a simulated Raft group.
 """
@@ -125,7 +125,7 @@ def _edited_specification_files(edits: Sequence[Edit]) -> dict[str, str]:
     return files
 
 
-def compare(scope: SharedScope) -> Compared:
+def compare_spec_and_code_states(scope: SharedScope) -> Compared:
     """Explore one scope in both the specification and the production code. Raise ``SpinError`` if SPIN fails."""
     found = run_spin_search(scope.spin_scope, views=True)
     plain = scope.code

@@ -43,7 +43,7 @@ class Row:
 
 def compare_spec_with_code(shared: SharedScope) -> Row:
     """Explore a scope in both the specification and the code. Raise ``SpinError`` if SPIN fails."""
-    scope, compared = shared.spin_scope, spin.compare(shared)
+    scope, compared = shared.spin_scope, spin.compare_spec_and_code_states(shared)
     wrong = _describe_failure(scope, compared.specification)
     if not wrong and (compared.only_code or compared.only_specification):
         wrong = f"{len(compared.only_code):,} views only in refjs, {len(compared.only_specification):,} only in SPIN"

@@ -62,7 +62,7 @@ class StreamLink:
 
         ``subject`` must match ``source``. The importing account's built-in services do not receive imported messages.
         """
-        there = subject if self._transform is None else self._transform.rewrite(subject, self._rng)
+        there = subject if self._transform is None else self._transform.rewrite_subject(subject, self._rng)
         if self._is_widened:
             there = self.importer.first_subscribed_literal(there)
         found = [s for s in self.importer.matching_subscriptions(there) if s.sink is None or not s.local]

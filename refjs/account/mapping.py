@@ -39,7 +39,7 @@ class Mapping:
             if weight:
                 self._bounds.append((total, transform))
 
-    def rewrite(self, subject: Subject, rng: Rng) -> Subject:
+    def rewrite_subject(self, subject: Subject, rng: Rng) -> Subject:
         """Return the destination for a message on ``subject``, which must match the mapping's source."""
         bounds = self._bounds
         if not bounds:
@@ -47,7 +47,7 @@ class Mapping:
         draw = 0 if bounds[0][0] == _ALL else rng.below(_ALL)
         for bound, transform in bounds:
             if draw < bound:
-                return transform.rewrite(subject, rng)
+                return transform.rewrite_subject(subject, rng)
         return subject
 
 
@@ -71,7 +71,7 @@ class Mappings:
         if not found:
             return subject
         first = found[0] if len(found) == 1 else min(found, key=_mapping_position)
-        return first.rewrite(subject, rng)
+        return first.rewrite_subject(subject, rng)
 
 
 def _mapping_position(mapping: Mapping) -> int:

@@ -18,8 +18,8 @@ from refjs.api_json.fields import (
     Record,
     Struct,
     Value,
-    decode,
     decode_leniently,
+    decode_request_body,
     is_empty_request,
 )
 from refjs.api_json.stream_config_request import STREAM_CONFIG, stream_config_of
@@ -38,7 +38,7 @@ from refjs.types.units import Nanos, Seq
 class _Counts(Kind):
     """A JSON object with unsigned integer values, which are decoded to decimal strings."""
 
-    def read(self, node: Json, path: str, old: Value) -> Value:
+    def decode_value(self, node: Json, path: str, old: Value) -> Value:
         del old
         if node.kind == "null":
             return None
@@ -46,7 +46,7 @@ class _Counts(Kind):
             raise self.type_mismatch_error(node, path)
         counts: dict[str, str] = {}
         for key, item in zip(node.keys, node.items, strict=True):
-            counts[key] = str(UINT64.read(item, f"{path}.{key}", 0))
+            counts[key] = str(UINT64.decode_value(item, f"{path}.{key}", 0))
         return counts
 
 
@@ -61,7 +61,7 @@ class _ByName(Kind):
         super().__init__(f"map[uint64]*{element.go_type}")
         self.element = element
 
-    def read(self, node: Json, path: str, old: Value) -> Value:
+    def decode_value(self, node: Json, path: str, old: Value) -> Value:
         del old
         if node.kind == "null":
             return None
@@ -69,7 +69,7 @@ class _ByName(Kind):
             raise self.type_mismatch_error(node, path)
         records: list[Record] = []
         for key, item in zip(node.keys, node.items, strict=True):
-            record = self.element.read(item, f"{path}.{key}", None)
+            record = self.element.decode_value(item, f"{path}.{key}", None)
             if isinstance(record, Record):
                 record.values["key"] = key
                 records.append(record)
@@ -146,11 +146,11 @@ class ConsumerBackup:
 
 def decode_snapshot_request(body: bytes, profile: Profile) -> SnapshotRequest | ApiError:
     """Decode the body of a STREAM.SNAPSHOT request."""
-    record = decode(body, SNAPSHOT, profile)
+    record = decode_request_body(body, SNAPSHOT, profile)
     if isinstance(record, ApiError):
         return record
     return SnapshotRequest(
-        record.text("deliver_subject"),
+        record.get_string("deliver_subject"),
         record.get_bool("no_consumers"),
         record.get_integer("chunk_size"),
         record.get_integer("window_size"),
@@ -164,8 +164,8 @@ def decode_restore_request(body: bytes, profile: Profile) -> StreamConfig | ApiE
     """
     if is_empty_request(body):
         return BAD_REQUEST
-    record = decode(body, _RESTORE, profile)
-    return record if isinstance(record, ApiError) else stream_config_of(record.record("config") or Record())
+    record = decode_request_body(body, _RESTORE, profile)
+    return record if isinstance(record, ApiError) else stream_config_of(record.get_record("config") or Record())
 
 
 def last_seq_from_state_json(text: bytes) -> Seq | str:
@@ -181,13 +181,13 @@ def decode_consumer_backup(text: bytes) -> ConsumerBackup | str:
     record = decode_leniently(text, _CONSUMER)
     if isinstance(record, str):
         return record
-    config = read_consumer_config(record.record("config") or Record())
-    state = record.record("state") or Record()
+    config = read_consumer_config(record.get_record("config") or Record())
+    state = record.get_record("state") or Record()
     backup = ConsumerBackup(
-        config, _read_sequence_info(state.record("delivered")), _read_sequence_info(state.record("ack_floor"))
+        config, _read_sequence_info(state.get_record("delivered")), _read_sequence_info(state.get_record("ack_floor"))
     )
-    for each in state.records("pending"):
-        key = each.text("key")
+    for each in state.get_records("pending"):
+        key = each.get_string("key")
         seq = parse_u64_text(key)
         if seq is None:
             return f"invalid sequence {key}"

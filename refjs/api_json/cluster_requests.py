@@ -4,7 +4,16 @@ from __future__ import annotations
 
 from typing import Final, final
 
-from refjs.api_json.fields import INT, TEXT, TEXTS, Record, Struct, decode, decode_optional_body, is_empty_request
+from refjs.api_json.fields import (
+    INT,
+    TEXT,
+    TEXTS,
+    Record,
+    Struct,
+    decode_optional_body,
+    decode_request_body,
+    is_empty_request,
+)
 from refjs.api_json.stream_config_request import PLACEMENT
 from refjs.errors import table
 from refjs.errors.table import ApiError
@@ -48,11 +57,11 @@ def decode_step_down(body: bytes, profile: Profile) -> Placement | ApiError:
     record = decode_optional_body(body, STEP_DOWN, profile)
     if isinstance(record, ApiError):
         return record
-    wish = record.record("placement")
+    wish = record.get_record("placement")
     return (
         Placement()
         if wish is None
-        else Placement(wish.text("cluster"), wish.get_strings("tags"), wish.text("preferred"))
+        else Placement(wish.get_string("cluster"), wish.get_strings("tags"), wish.get_string("preferred"))
     )
 
 
@@ -61,24 +70,24 @@ def decode_peer_remove(body: bytes, kind: str, profile: Profile) -> str | ApiErr
 
     ``kind`` is the type of the response to the request.
     """
-    record = decode(body, _PEER[kind], profile)
-    return record if isinstance(record, ApiError) else record.text("peer") or table.BAD_REQUEST
+    record = decode_request_body(body, _PEER[kind], profile)
+    return record if isinstance(record, ApiError) else record.get_string("peer") or table.BAD_REQUEST
 
 
 def decode_server_remove(body: bytes, profile: Profile) -> str | ApiError:
     """Decode the name or ID of the server to remove from the cluster (CLU-MET-007)."""
-    return _read_peer_id_or_name(decode(body, _REMOVE, profile))
+    return _read_peer_id_or_name(decode_request_body(body, _REMOVE, profile))
 
 
 def decode_server_evacuate(body: bytes, profile: Profile) -> str | ApiError:
     """Decode the name or ID of the server whose streams are to be moved to other servers (CLU-CHG-007)."""
-    return _read_peer_id_or_name(decode(body, _EVACUATE, profile))
+    return _read_peer_id_or_name(decode_request_body(body, _EVACUATE, profile))
 
 
 def _read_peer_id_or_name(record: Record | ApiError) -> str | ApiError:
     if isinstance(record, ApiError):
         return record
-    return record.text("peer_id") or record.text("peer") or table.BAD_REQUEST
+    return record.get_string("peer_id") or record.get_string("peer") or table.BAD_REQUEST
 
 
 def decode_stream_move(body: bytes, profile: Profile) -> MoveRequest | ApiError:
@@ -86,9 +95,11 @@ def decode_stream_move(body: bytes, profile: Profile) -> MoveRequest | ApiError:
 
     The ``cluster`` and ``domain`` fields are ignored, because a stream can move only within one cluster.
     """
-    record = decode(body, MOVE, profile)
+    record = decode_request_body(body, MOVE, profile)
     return (
-        record if isinstance(record, ApiError) else MoveRequest(record.text("server"), record.get_strings("tags") or [])
+        record
+        if isinstance(record, ApiError)
+        else MoveRequest(record.get_string("server"), record.get_strings("tags") or [])
     )
 
 
@@ -96,5 +107,5 @@ def decode_meta_rescue(body: bytes, profile: Profile) -> int | ApiError:
     """Decode the requested quorum size for the metadata group from a META.RESCUE request (CLU-MET-010)."""
     if is_empty_request(body):
         return table.BAD_REQUEST
-    record = decode(body, _RESCUE, profile)
+    record = decode_request_body(body, _RESCUE, profile)
     return record if isinstance(record, ApiError) else record.get_integer("quorum_needed")

@@ -18,9 +18,9 @@ from refjs.api_json.fields import (
     Record,
     Struct,
     Word,
-    decode,
     decode_leniently,
     decode_optional_body,
+    decode_request_body,
 )
 from refjs.errors.table import (
     CONSUMER_CREATE_FILTER_SUBJECT_MISMATCH,
@@ -119,14 +119,14 @@ class ConsumerCreateRequest:
 
 def decode_consumer_create(body: bytes, profile: Profile) -> ConsumerCreateRequest | ApiError:
     """Decode the body of a CONSUMER.CREATE request."""
-    record = decode(body, CREATE, profile)
+    record = decode_request_body(body, CREATE, profile)
     if isinstance(record, ApiError):
         return record
-    config = record.record("config") or Record()
+    config = record.get_record("config") or Record()
     return ConsumerCreateRequest(
-        record.text("stream_name"),
+        record.get_string("stream_name"),
         read_consumer_config(config),
-        Action(record.text("action")),
+        Action(record.get_string("action")),
         record.get_bool("pedantic"),
     )
 
@@ -144,7 +144,7 @@ def decode_consumer_pause(body: bytes, profile: Profile) -> Nanos | ApiError | N
     consumer.
     """
     record = decode_optional_body(body, PAUSE, profile)
-    return record if isinstance(record, ApiError) else _none_if_zero_time(record.time("pause_until"))
+    return record if isinstance(record, ApiError) else _none_if_zero_time(record.get_time("pause_until"))
 
 
 def decode_consumer_unpin(body: bytes) -> str | ApiError:
@@ -152,7 +152,7 @@ def decode_consumer_unpin(body: bytes) -> str | ApiError:
     record = decode_leniently(body, UNPIN)
     if isinstance(record, str):
         return INVALID_JSON.filled(record)
-    return record.text("group") or INVALID_JSON.filled("consumer group not specified")
+    return record.get_string("group") or INVALID_JSON.filled("consumer group not specified")
 
 
 def decode_consumer_reset(body: bytes) -> Seq | ApiError:
@@ -209,25 +209,25 @@ def _check_filter_matches_subject(config: ConsumerConfig, subject: str) -> ApiEr
 def read_consumer_config(record: Record) -> ConsumerConfig:
     """Build a consumer configuration from decoded JSON fields, without applying defaults."""
     return ConsumerConfig(
-        durable_name=record.text("durable_name"),
-        name=record.text("name"),
-        description=record.text("description"),
-        deliver_policy=DeliverPolicy(record.text("deliver_policy", "all")),
+        durable_name=record.get_string("durable_name"),
+        name=record.get_string("name"),
+        description=record.get_string("description"),
+        deliver_policy=DeliverPolicy(record.get_string("deliver_policy", "all")),
         opt_start_seq=record.get_integer("opt_start_seq"),
-        opt_start_time=record.time("opt_start_time"),
-        ack_policy=AckPolicy(record.text("ack_policy", "none")),
+        opt_start_time=record.get_time("opt_start_time"),
+        ack_policy=AckPolicy(record.get_string("ack_policy", "none")),
         ack_wait=record.get_integer("ack_wait"),
         max_deliver=record.get_integer("max_deliver"),
         backoff=record.get_integers("backoff"),
-        filter_subject=record.text("filter_subject"),
+        filter_subject=record.get_string("filter_subject"),
         filter_subjects=record.get_strings("filter_subjects"),
-        replay_policy=ReplayPolicy(record.text("replay_policy", "instant")),
+        replay_policy=ReplayPolicy(record.get_string("replay_policy", "instant")),
         rate_limit_bps=record.get_integer("rate_limit_bps"),
-        sample_freq=record.text("sample_freq"),
+        sample_freq=record.get_string("sample_freq"),
         max_waiting=record.get_integer("max_waiting"),
         max_ack_pending=record.get_integer("max_ack_pending"),
-        deliver_subject=record.text("deliver_subject"),
-        deliver_group=record.text("deliver_group"),
+        deliver_subject=record.get_string("deliver_subject"),
+        deliver_group=record.get_string("deliver_group"),
         flow_control=record.get_bool("flow_control"),
         idle_heartbeat=record.get_integer("idle_heartbeat"),
         headers_only=record.get_bool("headers_only"),
@@ -238,11 +238,11 @@ def read_consumer_config(record: Record) -> ConsumerConfig:
         num_replicas=record.get_integer("num_replicas"),
         mem_storage=record.get_bool("mem_storage"),
         metadata=dict(record.get_string_map("metadata")),
-        pause_until=record.time("pause_until"),
+        pause_until=record.get_time("pause_until"),
         direct=record.get_bool("direct"),
         sourcing=record.get_bool("sourcing"),
         priority_groups=record.get_strings("priority_groups"),
-        priority_policy=PriorityPolicy(record.text("priority_policy", "none")),
+        priority_policy=PriorityPolicy(record.get_string("priority_policy", "none")),
         priority_timeout=record.get_integer("priority_timeout"),
     )
 

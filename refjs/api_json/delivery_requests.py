@@ -100,10 +100,10 @@ def decode_pull_request(body: bytes) -> PullDemand:
         idle_heartbeat=record.get_integer("idle_heartbeat"),
         error=_pull_heartbeat_error(record),
         is_json=True,
-        group=record.text("group"),
+        group=record.get_string("group"),
         min_pending=record.get_integer("min_pending"),
         min_ack_pending=record.get_integer("min_ack_pending"),
-        id=record.text("id"),
+        id=record.get_string("id"),
         priority=record.get_integer("priority"),
     )
 
@@ -158,15 +158,15 @@ def _decode_direct_get(body: bytes) -> DirectGetRequest:
         return DirectGetRequest(refusal="408 Malformed Request")
     return DirectGetRequest(
         seq=record.get_integer("seq"),
-        last_by_subj=record.text("last_by_subj"),
-        next_by_subj=record.text("next_by_subj"),
-        start_time=record.time("start_time"),
+        last_by_subj=record.get_string("last_by_subj"),
+        next_by_subj=record.get_string("next_by_subj"),
+        start_time=record.get_time("start_time"),
         no_hdr=record.get_bool("no_hdr"),
         batch=record.get_integer("batch"),
         max_bytes=record.get_integer("max_bytes"),
         multi_last=record.get_strings("multi_last"),
         up_to_seq=record.get_integer("up_to_seq"),
-        up_to_time=record.time("up_to_time"),
+        up_to_time=record.get_time("up_to_time"),
     )
 
 

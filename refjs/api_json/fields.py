@@ -31,7 +31,7 @@ class Record:
     def __init__(self) -> None:
         self.values: dict[str, Value] = {}
 
-    def text(self, name: str, default: str = "") -> str:
+    def get_string(self, name: str, default: str = "") -> str:
         """Return the value of a string or enum field."""
         value = self.values.get(name, default)
         assert isinstance(value, str), name
@@ -49,7 +49,7 @@ class Record:
         assert isinstance(value, bool), name
         return value
 
-    def time(self, name: str) -> Nanos | None:
+    def get_time(self, name: str) -> Nanos | None:
         """Return the value of a time field, or None if the field is unset."""
         value = self.values.get(name)
         assert value is None or isinstance(value, int), name
@@ -70,13 +70,13 @@ class Record:
         value = self.values.get(name)
         return value if isinstance(value, dict) else {}
 
-    def record(self, name: str) -> Record | None:
+    def get_record(self, name: str) -> Record | None:
         """Return the value of a struct field, or None if the field is unset."""
         value = self.values.get(name)
         assert value is None or isinstance(value, Record), name
         return value
 
-    def records(self, name: str) -> list[Record]:
+    def get_records(self, name: str) -> list[Record]:
         """Return the value of a field that holds a list of structs."""
         value = self.values.get(name)
         return [item for item in value if isinstance(item, Record)] if isinstance(value, list) else []
@@ -99,15 +99,15 @@ class Kind(ABC):
         self.go_type = go_type
 
     @abstractmethod
-    def read(self, node: Json, path: str, old: Value) -> Value:
+    def decode_value(self, node: Json, path: str, old: Value) -> Value:
         """Decode ``node`` as the new value of the field at ``path``, whose previous value is ``old``.
 
         Raise ``FieldError`` if the JSON value is invalid for the field.
         """
 
     def read_ignoring_unknown_fields(self, node: Json, path: str, old: Value) -> Value:
-        """Decode a JSON value like ``read``, but ignore unknown fields."""
-        return self.read(node, path, old)
+        """Decode a JSON value like ``decode_value``, but ignore unknown fields."""
+        return self.decode_value(node, path, old)
 
     def type_mismatch_error(self, node: Json, path: str) -> FieldError:
         """Return the error for a JSON value of the wrong type."""
@@ -120,7 +120,7 @@ class Kind(ABC):
 class Text(Kind):
     """A string field."""
 
-    def read(self, node: Json, path: str, old: Value) -> Value:
+    def decode_value(self, node: Json, path: str, old: Value) -> Value:
         if node.kind == "null":
             return old if isinstance(old, str) else ""
         if node.kind != "string":
@@ -132,7 +132,7 @@ class Text(Kind):
 class Flag(Kind):
     """A boolean field."""
 
-    def read(self, node: Json, path: str, old: Value) -> Value:
+    def decode_value(self, node: Json, path: str, old: Value) -> Value:
         if node.kind == "null":
             return old if isinstance(old, bool) else False
         if node.kind != "bool":
@@ -149,7 +149,7 @@ class Integer(Kind):
         self.low = low
         self.high = high
 
-    def read(self, node: Json, path: str, old: Value) -> Value:
+    def decode_value(self, node: Json, path: str, old: Value) -> Value:
         if node.kind == "null":
             return old if isinstance(old, int) else 0
         if node.kind != "number":
@@ -171,7 +171,7 @@ class Integer(Kind):
 class Time(Kind):
     """A time field in RFC 3339 format, where ``null`` means unset."""
 
-    def read(self, node: Json, path: str, old: Value) -> Value:
+    def decode_value(self, node: Json, path: str, old: Value) -> Value:
         del old
         if node.kind == "null":
             return None
@@ -205,7 +205,7 @@ class Word(Kind):
         self.refusal = refusal
         self.any_case = any_case
 
-    def read(self, node: Json, path: str, old: Value) -> Value:
+    def decode_value(self, node: Json, path: str, old: Value) -> Value:
         del path, old
         raw = node.raw.decode(errors="replace")
         word = self.words.get((raw.lower() if self.any_case else raw)[1:-1]) if node.kind == "string" else None
@@ -218,7 +218,7 @@ class Word(Kind):
 class CompressionWord(Kind):
     """The compression algorithm field, which nats-server decodes as a plain string before validating the value."""
 
-    def read(self, node: Json, path: str, old: Value) -> Value:
+    def decode_value(self, node: Json, path: str, old: Value) -> Value:
         del path, old
         if node.kind not in ("string", "null"):
             raise self.type_mismatch_error(node, "")
@@ -231,13 +231,13 @@ class CompressionWord(Kind):
 class Texts(Kind):
     """A field that holds a list of strings."""
 
-    def read(self, node: Json, path: str, old: Value) -> Value:
+    def decode_value(self, node: Json, path: str, old: Value) -> Value:
         del old
         if node.kind == "null":
             return None
         if node.kind != "array":
             raise self.type_mismatch_error(node, path)
-        values = [TEXT.read(item, f"{path}.{index}", "") for index, item in enumerate(node.items)]
+        values = [TEXT.decode_value(item, f"{path}.{index}", "") for index, item in enumerate(node.items)]
         return [value for value in values if isinstance(value, str)]
 
 
@@ -245,13 +245,13 @@ class Texts(Kind):
 class Durations(Kind):
     """A field that holds a list of durations."""
 
-    def read(self, node: Json, path: str, old: Value) -> Value:
+    def decode_value(self, node: Json, path: str, old: Value) -> Value:
         del old
         if node.kind == "null":
             return None
         if node.kind != "array":
             raise self.type_mismatch_error(node, path)
-        values = [DURATION.read(item, f"{path}.{index}", 0) for index, item in enumerate(node.items)]
+        values = [DURATION.decode_value(item, f"{path}.{index}", 0) for index, item in enumerate(node.items)]
         return [value for value in values if isinstance(value, int)]
 
 
@@ -259,14 +259,14 @@ class Durations(Kind):
 class TextMap(Kind):
     """A field that maps strings to strings."""
 
-    def read(self, node: Json, path: str, old: Value) -> Value:
+    def decode_value(self, node: Json, path: str, old: Value) -> Value:
         if node.kind == "null":
             return None
         if node.kind != "object":
             raise self.type_mismatch_error(node, path)
         merged = dict(old) if isinstance(old, dict) else {}
         for key, item in zip(node.keys, node.items, strict=True):
-            value = TEXT.read(item, f"{path}.{key}", "")
+            value = TEXT.decode_value(item, f"{path}.{key}", "")
             assert isinstance(value, str)
             merged[key] = value
         return merged
@@ -280,7 +280,7 @@ class Struct(Kind):
         super().__init__(go_type)
         self.fields = fields
 
-    def read(self, node: Json, path: str, old: Value) -> Value:
+    def decode_value(self, node: Json, path: str, old: Value) -> Value:
         return self._decode_object(node, path, old, strict=True)
 
     def read_ignoring_unknown_fields(self, node: Json, path: str, old: Value) -> Value:
@@ -301,7 +301,7 @@ class Struct(Kind):
             name = key if key in self.fields else _casefold_key(key)
             kind = self.fields.get(name)
             if kind is not None:
-                read = kind.read if strict else kind.read_ignoring_unknown_fields
+                read = kind.decode_value if strict else kind.read_ignoring_unknown_fields
                 record.values[name] = read(item, f"{path}.{name}", record.values.get(name))
             elif strict:
                 raise FieldError(f"json: unknown field {go_quote(key)}")
@@ -315,9 +315,9 @@ class Structs(Kind):
         super().__init__(f"[]*{element.go_type}")
         self.element = element
 
-    def read(self, node: Json, path: str, old: Value) -> Value:
+    def decode_value(self, node: Json, path: str, old: Value) -> Value:
         del old
-        return self._decode_object_array(node, path, self.element.read)
+        return self._decode_object_array(node, path, self.element.decode_value)
 
     def read_ignoring_unknown_fields(self, node: Json, path: str, old: Value) -> Value:
         del old
@@ -347,7 +347,7 @@ DURATIONS: Final = Durations("[]time.Duration")
 TEXT_MAP: Final = TextMap("map[string]string")
 
 
-def decode(body: bytes, request: Struct, profile: Profile) -> Record | ApiError:
+def decode_request_body(body: bytes, request: Struct, profile: Profile) -> Record | ApiError:
     """Decode ``body`` using the field definitions in ``request``; an empty body gives an empty record (STR-API-008)."""
     record = Record()
     values, fault = parse_json_values(body)
@@ -401,7 +401,7 @@ def decode_leniently(body: bytes, request: Struct) -> Record | str:
 
 def decode_optional_body(body: bytes, request: Struct, profile: Profile) -> Record | ApiError:
     """Decode an optional request body, ignoring a body that does not start with ``{`` or ``[`` (STR-API-010)."""
-    return decode(body if body.lstrip(_BLANKS)[:1] in (b"{", b"[") else b"", request, profile)
+    return decode_request_body(body if body.lstrip(_BLANKS)[:1] in (b"{", b"[") else b"", request, profile)
 
 
 def is_empty_request(body: bytes) -> bool:

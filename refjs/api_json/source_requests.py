@@ -52,7 +52,7 @@ class CopyRequest:
         plain = f"CONSUMER.CREATE.{self.stream}"
         return f"{plain}.{self.name}.{self.filters[0]}" if len(self.filters) == 1 else plain
 
-    def body(self) -> bytes:
+    def encode_body(self) -> bytes:
         """Encode the JSON body of the consumer create request."""
         config = Members()
         config.text("name", self.name)
@@ -111,15 +111,17 @@ def decode_copy_response(body: bytes) -> CopyAnswer:
     record = decode_leniently(body, _ANSWER)
     if isinstance(record, str):
         return CopyAnswer(ApiError(500, 0, record))
-    error = record.record("error")
+    error = record.get_record("error")
     if error is not None:
-        return CopyAnswer(ApiError(error.get_integer("code"), error.get_integer("err_code"), error.text("description")))
-    if not record.text("name"):
+        return CopyAnswer(
+            ApiError(error.get_integer("code"), error.get_integer("err_code"), error.get_string("description"))
+        )
+    if not record.get_string("name"):
         return CopyAnswer(ApiError(500, 0, "the answer names no consumer"))
-    delivered = record.record("delivered")
+    delivered = record.get_record("delivered")
     after = (
         (0, 0) if delivered is None else (delivered.get_integer("consumer_seq"), delivered.get_integer("stream_seq"))
     )
-    config = record.record("config")
-    flow_control = config is not None and config.text("ack_policy") == "flow_control"
-    return CopyAnswer(None, record.text("name"), *after, record.get_integer("num_pending"), flow_control)
+    config = record.get_record("config")
+    flow_control = config is not None and config.get_string("ack_policy") == "flow_control"
+    return CopyAnswer(None, record.get_string("name"), *after, record.get_integer("num_pending"), flow_control)

@@ -20,7 +20,7 @@ from refjs.api_json.fields import (
     Struct,
     Structs,
     Word,
-    decode,
+    decode_request_body,
 )
 from refjs.errors.table import ApiError
 from refjs.lazy_dataclass import dataclass
@@ -117,7 +117,7 @@ class StreamConfigRequest:
 
 def decode_stream_config(body: bytes, profile: Profile) -> StreamConfigRequest | ApiError:
     """Decode the body of a STREAM.CREATE or STREAM.UPDATE request."""
-    record = decode(body, STREAM_CONFIG, profile)
+    record = decode_request_body(body, STREAM_CONFIG, profile)
     if isinstance(record, ApiError):
         return record
     return StreamConfigRequest(stream_config_of(record), record.get_bool("pedantic"))
@@ -126,29 +126,29 @@ def decode_stream_config(body: bytes, profile: Profile) -> StreamConfigRequest |
 def stream_config_of(record: Record) -> StreamConfig:
     """Build a stream configuration from decoded JSON fields, without applying defaults."""
     return StreamConfig(
-        name=record.text("name"),
-        description=record.text("description"),
+        name=record.get_string("name"),
+        description=record.get_string("description"),
         subjects=record.get_strings("subjects"),
-        retention=Retention(record.text("retention", "limits")),
+        retention=Retention(record.get_string("retention", "limits")),
         max_consumers=record.get_integer("max_consumers"),
         max_msgs=record.get_integer("max_msgs"),
         max_bytes=record.get_integer("max_bytes"),
         max_age=record.get_integer("max_age"),
         max_msgs_per_subject=record.get_integer("max_msgs_per_subject"),
         max_msg_size=record.get_integer("max_msg_size"),
-        discard=Discard(record.text("discard", "old")),
+        discard=Discard(record.get_string("discard", "old")),
         discard_new_per_subject=record.get_bool("discard_new_per_subject"),
-        storage=StorageKind(record.text("storage", "file")),
+        storage=StorageKind(record.get_string("storage", "file")),
         num_replicas=record.get_integer("num_replicas"),
         no_ack=record.get_bool("no_ack"),
         duplicate_window=record.get_integer("duplicate_window"),
-        placement=_read_placement(record.record("placement")),
-        mirror=_read_optional_source(record.record("mirror")),
-        sources=[_read_source(each) for each in record.records("sources")],
-        compression=Compression(record.text("compression", "none")),
+        placement=_read_placement(record.get_record("placement")),
+        mirror=_read_optional_source(record.get_record("mirror")),
+        sources=[_read_source(each) for each in record.get_records("sources")],
+        compression=Compression(record.get_string("compression", "none")),
         first_seq=record.get_integer("first_seq"),
-        subject_transform=_read_optional_transform(record.record("subject_transform")),
-        republish=_read_republish(record.record("republish")),
+        subject_transform=_read_optional_transform(record.get_record("subject_transform")),
+        republish=_read_republish(record.get_record("republish")),
         allow_direct=record.get_bool("allow_direct"),
         mirror_direct=record.get_bool("mirror_direct"),
         sealed=record.get_bool("sealed"),
@@ -160,9 +160,9 @@ def stream_config_of(record: Record) -> StreamConfig:
         allow_msg_counter=record.get_bool("allow_msg_counter"),
         allow_atomic=record.get_bool("allow_atomic"),
         allow_msg_schedules=record.get_bool("allow_msg_schedules"),
-        persist_mode=PersistMode(record.text("persist_mode") or "default"),
+        persist_mode=PersistMode(record.get_string("persist_mode") or "default"),
         allow_batched=record.get_bool("allow_batched"),
-        consumer_limits=_read_consumer_limits(record.record("consumer_limits")),
+        consumer_limits=_read_consumer_limits(record.get_record("consumer_limits")),
         metadata=dict(record.get_string_map("metadata")),
     )
 
@@ -171,7 +171,7 @@ def _read_placement(record: Record | None) -> Placement | None:
     if record is None:
         return None
     tags = record.get_strings("tags") if record.values.get("tags") is not None else None
-    return Placement(record.text("cluster"), tags, record.text("preferred"))
+    return Placement(record.get_string("cluster"), tags, record.get_string("preferred"))
 
 
 def _read_consumer_limits(record: Record | None) -> ConsumerLimits:
@@ -185,15 +185,19 @@ def _read_optional_source(record: Record | None) -> StreamSource | None:
 
 
 def _read_source(record: Record) -> StreamSource:
-    external, consumer = record.record("external"), record.record("consumer")
+    external, consumer = record.get_record("external"), record.get_record("consumer")
     return StreamSource(
-        name=record.text("name"),
+        name=record.get_string("name"),
         opt_start_seq=record.get_integer("opt_start_seq"),
-        opt_start_time=record.time("opt_start_time"),
-        filter_subject=record.text("filter_subject"),
-        subject_transforms=[_read_transform(each) for each in record.records("subject_transforms")],
-        external=None if external is None else ExternalStream(external.text("api"), external.text("deliver")),
-        consumer=None if consumer is None else SourceConsumer(consumer.text("name"), consumer.text("deliver_subject")),
+        opt_start_time=record.get_time("opt_start_time"),
+        filter_subject=record.get_string("filter_subject"),
+        subject_transforms=[_read_transform(each) for each in record.get_records("subject_transforms")],
+        external=None
+        if external is None
+        else ExternalStream(external.get_string("api"), external.get_string("deliver")),
+        consumer=None
+        if consumer is None
+        else SourceConsumer(consumer.get_string("name"), consumer.get_string("deliver_subject")),
     )
 
 
@@ -202,10 +206,10 @@ def _read_optional_transform(record: Record | None) -> SubjectTransform | None:
 
 
 def _read_transform(record: Record) -> SubjectTransform:
-    return SubjectTransform(record.text("src"), record.text("dest"))
+    return SubjectTransform(record.get_string("src"), record.get_string("dest"))
 
 
 def _read_republish(record: Record | None) -> Republish | None:
     if record is None:
         return None
-    return Republish(record.text("src"), record.text("dest"), record.get_bool("headers_only"))
+    return Republish(record.get_string("src"), record.get_string("dest"), record.get_bool("headers_only"))

@@ -12,8 +12,8 @@ from refjs.api_json.fields import (
     TIME,
     UINT64,
     Struct,
-    decode,
     decode_optional_body,
+    decode_request_body,
     is_empty_request,
 )
 from refjs.errors.table import BAD_REQUEST, ApiError
@@ -100,7 +100,7 @@ def decode_purge(body: bytes, profile: Profile) -> PurgeRequest | ApiError:
     record = decode_optional_body(body, PURGE, profile)
     if isinstance(record, ApiError):
         return record
-    request = PurgeRequest(record.text("filter"), record.get_integer("seq"), record.get_integer("keep"))
+    request = PurgeRequest(record.get_string("filter"), record.get_integer("seq"), record.get_integer("keep"))
     return BAD_REQUEST if request.seq and request.keep else request
 
 
@@ -111,14 +111,14 @@ def decode_message_get(body: bytes, profile: Profile) -> MessageGetRequest | Api
     """
     if is_empty_request(body):
         return BAD_REQUEST
-    record = decode(body, MESSAGE_GET, profile)
+    record = decode_request_body(body, MESSAGE_GET, profile)
     if isinstance(record, ApiError):
         return record
     request = MessageGetRequest(
         seq=record.get_integer("seq"),
-        last_by_subj=record.text("last_by_subj"),
-        next_by_subj=record.text("next_by_subj"),
-        start_time=record.time("start_time"),
+        last_by_subj=record.get_string("last_by_subj"),
+        next_by_subj=record.get_string("next_by_subj"),
+        start_time=record.get_time("start_time"),
         no_hdr=record.get_bool("no_hdr"),
     )
     batched = record.get_integer("batch") > 0 or record.get_integer("max_bytes") > 0
@@ -129,7 +129,7 @@ def decode_message_delete(body: bytes, profile: Profile) -> MessageDeleteRequest
     """Decode a STREAM.MSG.DELETE request, returning a "bad request" error for an empty body (STR-MDEL-003)."""
     if is_empty_request(body):
         return BAD_REQUEST
-    record = decode(body, MESSAGE_DELETE, profile)
+    record = decode_request_body(body, MESSAGE_DELETE, profile)
     if isinstance(record, ApiError):
         return record
     return MessageDeleteRequest(record.get_integer("seq"), record.get_bool("no_erase"))
@@ -141,7 +141,7 @@ def decode_stream_info(body: bytes, profile: Profile) -> StreamInfoRequest | Api
     if isinstance(record, ApiError):
         return record
     return StreamInfoRequest(
-        record.get_bool("deleted_details"), record.text("subjects_filter"), max(record.get_integer("offset"), 0)
+        record.get_bool("deleted_details"), record.get_string("subjects_filter"), max(record.get_integer("offset"), 0)
     )
 
 
@@ -159,7 +159,7 @@ def _decode_page_request(body: bytes, request: Struct, profile: Profile) -> Stre
     record = decode_optional_body(body, request, profile)
     if isinstance(record, ApiError):
         return record
-    return StreamPageRequest(max(record.get_integer("offset"), 0), record.text("subject"))
+    return StreamPageRequest(max(record.get_integer("offset"), 0), record.get_string("subject"))
 
 
 def _has_valid_selectors(request: MessageGetRequest) -> bool:

@@ -82,7 +82,7 @@ class Identities:
 
         assert self.claimed is not None, "the server must be in operator mode"
         assert self._updates is not None, "``watch_jwt_updates`` must be called first"
-        self.claimed.reload(Trust(config, self._engine.crypto.signature_matches))
+        self.claimed.reload_from_store(Trust(config, self._engine.crypto.signature_matches))
         self._updates.close_untrusted_connections()
         for account in config.leaf_accounts:
             self.claimed.load_when_available(account)

@@ -256,7 +256,7 @@ class DetachedMember:
             _, ticket = group.ready()
             if ticket:
                 waiting.append((group, ticket))
-            self._compaction.follow(group, jetstream)
+            self._compaction.apply_and_compact(group, jetstream)
             if group.raft.lags() or group.has_reclaimable_space():
                 group.schedule_processing()
             cluster.refresh_group_timer_and_state(group)

@@ -125,7 +125,7 @@ def encode_initial_info(hello: Hello) -> bytes:
     return b"INFO " + hello.encode() + _END
 
 
-def answer(hello: Hello) -> bytes:
+def encode_connect_line(hello: Hello) -> bytes:
     """Return the CONNECT line that the connecting server sends in response to INFO."""
     return b"CONNECT " + hello.encode() + _END
 
@@ -160,7 +160,7 @@ class Outgoing:
         self.pieces: list[bytes] = []
 
 
-def split(effects: Sequence[NodeEffect]) -> tuple[list[Effect], dict[ServerId, Outgoing]]:
+def split_local_and_peer_effects(effects: Sequence[NodeEffect]) -> tuple[list[Effect], dict[ServerId, Outgoing]]:
     """Split the effects of one ``Node.step`` call into local effects and encoded frames for each remote server."""
     here: list[Effect] = []
     batch: dict[ServerId, Outgoing] = {}

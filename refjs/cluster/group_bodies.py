@@ -375,7 +375,7 @@ class GroupBodies(BodyStore):
             moved = sum(find_messages_to_move(store, self.segments).values())
             rewritten = self.segments.max_uncompressed_size([each[0] for each in usage.stray_record_ranges()])
             needed = 2 * (moved + rewritten + self.checkpoint_size)
-            disk.measure()
+            disk.refresh_free_space()
             self.room_awaited = needed if needed > disk.free_bytes_including_reserve else 0
         return not self.room_awaited
 

@@ -46,7 +46,7 @@ class GroupCompaction:
         self._logs = logs
         self._entries_max = entries_max
 
-    def follow(self, group: Group, jetstream: JetStream) -> None:
+    def apply_and_compact(self, group: Group, jetstream: JetStream) -> None:
         """Apply the committed entries and compact the log if it is long. May raise ``DiskError``.
 
         This method returns immediately if the group has nothing to apply or compact, which is the common case.

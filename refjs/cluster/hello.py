@@ -94,13 +94,13 @@ def parse_hello(text: bytes) -> Hello | None:
     if given is None:
         return None
     hello = Hello(
-        server_id=given.text("server_id"),
-        name=given.text("server_name"),
-        cluster=given.text("cluster"),
+        server_id=given.get_string("server_id"),
+        name=given.get_string("server_name"),
+        cluster=given.get_string("cluster"),
         dynamic=given.get_bool("cluster_dynamic"),
-        protocol=given.number("refjs_routes"),
-        release=given.text("version"),
-        route=given.text("route"),
+        protocol=given.get_int("refjs_routes"),
+        release=given.get_string("version"),
+        route=given.get_string("route"),
         connect_urls=tuple(given.get_strings("connect_urls")),
         ws_connect_urls=tuple(given.get_strings("ws_connect_urls")),
         leafnode_urls=tuple(given.get_strings("leafnode_urls")),
@@ -108,11 +108,13 @@ def parse_hello(text: bytes) -> Hello | None:
         jetstream=given.get_bool("jetstream"),
         bootstrapped=given.get_bool("founded"),
         initial_members=tuple(given.get_strings("founders")),
-        user=given.text("user"),
-        password=given.text("pass"),
+        user=given.get_string("user"),
+        password=given.get_string("pass"),
         auth_required=given.get_bool("auth_required"),
         tls_required=given.get_bool("tls_required"),
-        capabilities=_announced_or_legacy_features(given.get_strings("refjs_capabilities"), given.text("version")),
+        capabilities=_announced_or_legacy_features(
+            given.get_strings("refjs_capabilities"), given.get_string("version")
+        ),
     )
     return None if given.failed else hello
 

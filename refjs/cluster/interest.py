@@ -238,7 +238,7 @@ class ClusterInterest(AccountWatcher):
             if not peer.known or message.birth != peer.birth or message.version != peer.version:
                 self._request_snapshot(message.sender, peer, now)
         elif isinstance(message, InterestSnapshot):
-            self._replace(message.sender, peer, message)
+            self._replace_peer_interest(message.sender, peer, message)
         elif isinstance(message, InterestRequest):
             self._send_snapshot(message.sender)
         else:
@@ -283,7 +283,7 @@ class ClusterInterest(AccountWatcher):
             peer.asked_at = now
             self._advertised.append(SendPeer(other, InterestRequest(self._me)))
 
-    def _replace(self, sender: ServerId, peer: Peer, snapshot: InterestSnapshot) -> None:
+    def _replace_peer_interest(self, sender: ServerId, peer: Peer, snapshot: InterestSnapshot) -> None:
         """Replace the recorded interest of a remote server with ``snapshot``.
 
         If a delayed snapshot dates from before the remote server restarted, the next heartbeat reveals the mismatch and

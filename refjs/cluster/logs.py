@@ -367,7 +367,7 @@ class ClusterLogs(Logs):
         group = self.groups.get(assignment.group)
         if group is None:  # the group's files are unusable
             return
-        self._founders.follow(assignment)
+        self._founders.update_assignment(assignment)
         group.wanted = () if assignment.move is None else tuple(sorted(_to_server_ids(assignment.peers)))
         group.origin = () if assignment.move is None else tuple(_to_server_ids(assignment.move.origin))
         if group.revision != assignment.revision:
@@ -493,7 +493,7 @@ class ClusterLogs(Logs):
         if self._founders.waiting or self._founders.unopened:
             self._founders.postpone_election(group, self.now)
             if group.name == META and group.catch_up.is_current(self.now):
-                self._founders.release(self.now)
+                self._founders.allow_founder_elections(self.now)
         deadline = group.raft.next_deadline()
         if deadline != group.timer.deadline:
             self.timers.set(group.timer, deadline)

@@ -351,7 +351,7 @@ class Node:
             self._roster.receive(message, now)
             self._accounts.mark_peer_online(message.sender)
         elif isinstance(message, AccountNote):
-            self._accounts.receive(message)
+            self._accounts.handle_peer_note(message)
         elif isinstance(message, ReplicaNote):
             self._dispatch_replica_note(message)
         elif isinstance(message, (LeaderQuery, LeaderReply)):
@@ -370,7 +370,7 @@ class Node:
         if account is not None and routed.traced is None:
             self.broker.engine.router.receive_routed(account, routed)
         elif account is not None and routed.traced is not None:
-            tracing.receive(self.broker.engine, account, routed, routed.traced)
+            tracing.deliver_routed_traced_message(self.broker.engine, account, routed, routed.traced)
 
     def _dispatch_replica_note(self, note: ReplicaNote) -> None:
         if note.topic == Topic.SESSIONS.value:
@@ -481,7 +481,7 @@ class Node:
             self._wanted.append((group, sync))
         if self.broker.jetstream is not None:
             try:
-                self._compaction.follow(group, self.broker.jetstream)
+                self._compaction.apply_and_compact(group, self.broker.jetstream)
             except DiskError as error:  # a partly applied entry is applied again after a restart
                 self._logs.fault = str(error)
         if group.raft.lags() or ((group.has_reclaimable_space() or group.work.has_more) and not self._logs.fault):

@@ -52,7 +52,7 @@ def _create_snapshot_source(logs: ClusterLogs, group: Group, host: StreamHost) -
     if applied not in work.sources:
         group.compact_to_index_snapshot(host.replica, host.replica.stream.store.bytes)
         work.sources[applied] = SnapshotSource(host.replica), logs.now
-        group.stream_body_store.segments.usage.pin()
+        group.stream_body_store.segments.usage.prevent_deletion()
 
 
 def send_snapshot_part(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNote) -> None:
@@ -122,7 +122,7 @@ def start_or_retry_download(logs: ClusterLogs, group: Group, host: StreamHost) -
         abandon_download(group)  # The builder may have removed messages that an older snapshot still has.
     download = work.download or _begin_download(group, host, reuses_messages=True)
     if download.index != offer.snapshot.index:
-        download.builder.restart()
+        download.builder.resume_with_newer_snapshot()
         download.index, download.ask_at, download.patience = offer.snapshot.index, 0, _PATIENCE_MIN
     if logs.now >= download.ask_at:
         download.ask_at, download.patience = logs.now + download.patience, min(2 * download.patience, _PATIENCE_MAX)

@@ -157,7 +157,7 @@ class StorageLimits:
         A follower uses half of the margin, so that it accepts whatever a leader with an equal disk has accepted.
         """
         disk = self.quota.disk
-        disk.measure()
+        disk.refresh_free_space()
         return disk.free - disk.margin // 2
 
     def _has_disk_room(self, size: int, growth: int) -> bool:

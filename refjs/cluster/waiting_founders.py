@@ -49,7 +49,7 @@ class WaitingFounders:
     def __init__(self) -> None:
         self.waiting: dict[str, _Waiting] = {}
         self.unopened: dict[str, AssignStream] = {}
-        """The latest assignment of each unopened stream that ``release`` has not examined yet, by group name."""
+        """The latest assignment of each unopened stream that ``allow_founder_elections`` has not seen, by group."""
         self._released: set[str] = set()
         """The groups of the unopened streams whose first election will not be postponed."""
 
@@ -69,7 +69,7 @@ class WaitingFounders:
         self._released.discard(name)
 
     def add(self, group: Group, assignment: AssignStream, now: Nanos) -> None:
-        """Postpone the first election of a group until ``release``."""
+        """Postpone the first election of a group until ``allow_founder_elections``."""
         if group.name not in self._released:
             self.waiting[group.name] = _Waiting(group, assignment, now)
             self.postpone_election(group, now)
@@ -85,12 +85,12 @@ class WaitingFounders:
         else:
             group.raft.postpone_election(now + HOUR)
 
-    def follow(self, assignment: AssignStream) -> None:
+    def update_assignment(self, assignment: AssignStream) -> None:
         """Take note of a newer assignment."""
         if assignment.group in self.waiting:
             self.waiting[assignment.group].assignment = assignment
 
-    def release(self, now: Nanos) -> None:
+    def allow_founder_elections(self, now: Nanos) -> None:
         """Allow the elections of the groups that have only their founders. The metadata must be current."""
         for name, assignment in self.unopened.items():
             if set(assignment.initial_members).issuperset(assignment.replica_servers()):

@@ -86,7 +86,7 @@ def find(start: Path) -> Path:
     raise CatalogueError(f"no docs/spec above {start}")
 
 
-def load(folder: Path) -> dict[str, Requirement]:
+def load_rules(folder: Path) -> dict[str, Requirement]:
     """Return the rules in all files of ``folder``, keyed by ID and ordered by file name and line.
 
     Raises ``CatalogueError`` if an ID is defined twice or if there are no rules.

@@ -254,7 +254,7 @@ def _run_vectors(args: argparse.Namespace, console: Console) -> int:
     with Progress("Examining the server") as progress:
         survey = _detect_release_and_levels(args, excused)
         profile = profile_of_release(survey.profile.checked_as)
-        written, decided = survey.split(written)
+        written, decided = survey.split_pending_and_decided(written)
         cases = _select_generated_cases(args, profile, survey.tests_worth_running)
         _require_nonempty_selection(
             args, [*decided, *written, *cases], " that applies to this server" * survey.tests_worth_running.is_empty
@@ -339,7 +339,7 @@ def _export_vectors(args: argparse.Namespace, console: Console) -> int:
     release = DEFAULT if args.release is None else _parse_release(args.release)
     try:
         with Progress("Writing vectors") as progress:
-            count = generated.export(args.folder, release, progress)
+            count = generated.export_vectors(args.folder, release, progress)
     except (OSError, ValueError) as error:
         reason = error.strerror if isinstance(error, OSError) else error
         raise UsageError(f"{args.folder}: cannot be written: {reason}.") from error

@@ -14,10 +14,10 @@ from refjs.conform.matching import (
     Absent,
     Json,
     Scope,
+    find_mismatch,
+    format_for_report,
     is_operator_object,
-    match,
     pair_patterns_to_values,
-    show,
     substitute_variables,
 )
 from refjs.conform.message import FACETS, Received, extract_message_part
@@ -62,7 +62,7 @@ def diff_message_parts(asked: Object, parts: Object, scope: Scope) -> list[Field
     If the status differs, or only one of the two responses is an error, the other parts are not compared.
     """
     status = parts.get("status")
-    if match(asked.get("status"), status, scope) is not None:
+    if find_mismatch(asked.get("status"), status, scope) is not None:
         payload = parts.get("text", parts.get("json"))
         actual = payload if status is None else f"NATS/1.0 {status} {parts['description']}".strip()
         return [FieldDifference("", _summarize_pattern(asked), actual)]
@@ -116,7 +116,7 @@ def _compare_responses(pattern: Json, actual: Object, scope: Scope) -> Iterator[
 
 def diff_value_against_pattern(pattern: Json, actual: object, location: str, scope: Scope) -> Iterator[FieldDifference]:
     """Yield every difference between a JSON value and a pattern whose variables are already substituted."""
-    if match(pattern, actual, scope) is None:
+    if find_mismatch(pattern, actual, scope) is None:
         return
     found: list[FieldDifference] = []
     if isinstance(pattern, dict) and isinstance(actual, dict):
@@ -136,12 +136,12 @@ def diff_value_against_pattern(pattern: Json, actual: object, location: str, sco
 def _compare_objects(pattern: Object, actual: Object, location: str, scope: Scope) -> Iterator[FieldDifference]:
     if is_operator_object(pattern):
         others = {name: each for name, each in pattern.items() if name not in _OBJECTS}
-        if match(others, actual, scope) is not None:
+        if find_mismatch(others, actual, scope) is not None:
             return
     asked = required_fields(pattern)
     for name, each in asked.items():
         if name not in actual:
-            if match(each, ABSENT, scope) is not None:
+            if find_mismatch(each, ABSENT, scope) is not None:
                 expected = example_for_pattern(each)
                 yield FieldDifference(
                     location, {name: expected}, {}, imitation.classify_missing_field(location, name, expected)
@@ -225,9 +225,9 @@ def _describe_pattern(pattern: Object) -> str:
         case {"$approx": [value, tolerance]}:
             return f"within {tolerance} of {value}"
         case {"$one_of": choices}:
-            return f"one of {show(example_for_pattern(choices))}"
+            return f"one of {format_for_report(example_for_pattern(choices))}"
         case {"$contains": items}:
-            return f"a list that contains {show(example_for_pattern(items))}"
+            return f"a list that contains {format_for_report(example_for_pattern(items))}"
         case {"$absent": _}:
             return "absent"
         case _:

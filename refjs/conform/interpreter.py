@@ -27,9 +27,9 @@ from refjs.conform.matching import (
     Difference,
     PatternError,
     Scope,
-    match,
+    find_mismatch,
+    format_for_report,
     pair_patterns_to_values,
-    show,
     substitute_in_text,
     substitute_variables,
 )
@@ -216,7 +216,7 @@ class VectorRun:
     def login_refusal_reason(self) -> str:
         """Log in on a new connection. Return how the server refused the login, or an empty string if it did not."""
         try:
-            self._connect(Connect(on="login", options={"verbose": False}))
+            self._run_connect_step(Connect(on="login", options={"verbose": False}))
         except _StepFailedError as failed:
             refusal = failed.difference.actual
             return "" if refusal == NOTHING_RECEIVED else self._secrets.redact(refusal)
@@ -302,11 +302,11 @@ class VectorRun:
             case Silent():
                 self._expect_silence(step)
             case Sub():
-                self._subscribe(step)
+                self._run_subscribe_step(step)
             case Unsub():
-                self._unsubscribe(step)
+                self._run_unsubscribe_step(step)
             case Connect():
-                self._connect(step)
+                self._run_connect_step(step)
             case Open():
                 self._open_session(step, raw=True)
             case Close():
@@ -340,14 +340,16 @@ class VectorRun:
         if not session.greeting.startswith("INFO {") or not _is_json(session.info):
             raise _StepFailedError(
                 Difference(
-                    "", "INFO", show(session.greeting) if session.greeting else _describe_closed_or_silent(session)
+                    "",
+                    "INFO",
+                    format_for_report(session.greeting) if session.greeting else _describe_closed_or_silent(session),
                 )
             )
         if step.info is not ABSENT:
             self._check_server_info_matches(substitute_variables(step.info, self.scope), json.loads(session.info))
         return session
 
-    def _connect(self, step: Connect) -> None:
+    def _run_connect_step(self, step: Connect) -> None:
         info = json.loads(self._open_session(step, raw=False).info)
         # Like an official client, ask for headers only if the server offers them.
         standard = STANDARD_OPTIONS | ({} if info.get("headers") else {"headers": False, "no_responders": False})
@@ -423,15 +425,17 @@ class VectorRun:
         self._wait_until(lambda: len(session.received) >= len(wanted) or session.closed, parse_duration(step.within))
         got = session.received[: len(wanted)]
         if got != wanted:
-            raise _StepFailedError(Difference("", show(decode_utf8_lossless(wanted)), _describe_received(session, got)))
+            raise _StepFailedError(
+                Difference("", format_for_report(decode_utf8_lossless(wanted)), _describe_received(session, got))
+            )
         session.received = session.received[len(wanted) :]
 
     def _expect_protocol_line(self, session: Session, pattern: object, within: str) -> None:
         self._wait_until(lambda: b"\r\n" in session.received or session.closed, parse_duration(within))
         line, found, rest = session.received.partition(b"\r\n")
         if not found:
-            raise _StepFailedError(Difference("", show(pattern), _describe_received(session, line)))
-        difference = match(pattern, decode_utf8_lossless(line), self.scope)
+            raise _StepFailedError(Difference("", format_for_report(pattern), _describe_received(session, line)))
+        difference = find_mismatch(pattern, decode_utf8_lossless(line), self.scope)
         if difference is not None:
             self._fail_unless_tolerated(
                 _StepFailedError(
@@ -445,13 +449,15 @@ class VectorRun:
         session = self._get_session(step.on)
         self._wait_until(lambda: session.closed, parse_duration(step.within))
         if session.received:
-            raise _StepFailedError(Difference("", "no more data", show(decode_utf8_lossless(session.received))))
+            raise _StepFailedError(
+                Difference("", "no more data", format_for_report(decode_utf8_lossless(session.received)))
+            )
         if not session.closed:
             raise _StepFailedError(Difference("", "a closed connection", "an open connection"))
 
     # -------------------------------------------------------------------------------- subscriptions and messages
 
-    def _subscribe(self, step: Sub) -> None:
+    def _run_subscribe_step(self, step: Sub) -> None:
         subscription = self._new_subscription(step.on, step.sub)
         self._send(
             step.on,
@@ -468,7 +474,7 @@ class VectorRun:
         self._subscriptions[name] = subscription
         return subscription
 
-    def _unsubscribe(self, step: Unsub) -> None:
+    def _run_unsubscribe_step(self, step: Unsub) -> None:
         subscription = self._get_subscription(step.sub)
         self._send(subscription.conn, client.unsub(subscription.sid, step.max))
         self._flush_with_ping(subscription.conn)
@@ -595,7 +601,7 @@ class VectorRun:
         return Received(message, self._subscription_name(message.sid))
 
     def _check_server_info_matches(self, pattern: object, info: object) -> None:
-        difference = match(pattern, info, self.scope)
+        difference = find_mismatch(pattern, info, self.scope)
         if difference is not None:
             self._fail_unless_tolerated(
                 _StepFailedError(difference, fields=list(diff_value_against_pattern(pattern, info, "info", self.scope)))
@@ -748,7 +754,7 @@ def _describe_closed_or_silent(session: Session) -> str:
 
 
 def _describe_received(session: Session, data: bytes) -> str:
-    return show(decode_utf8_lossless(data)) if data else _describe_closed_or_silent(session)
+    return format_for_report(decode_utf8_lossless(data)) if data else _describe_closed_or_silent(session)
 
 
 def _summarize_step(step: Step) -> str:

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from refjs.conform.limits import MAX_FILE_BYTES, MAX_NESTING, is_nested_too_deeply
-from refjs.conform.matching import Json, show
+from refjs.conform.matching import Json, format_for_report
 from refjs.types.saved_text import as_utf8
 
 _MAX_DIGITS: Final = 400
@@ -67,6 +67,6 @@ def _reject_duplicate_keys(pairs: list[tuple[str, Json]]) -> dict[str, Json]:
     fields: dict[str, Json] = {}
     for name, value in pairs:
         if name in fields:
-            raise JsonFileError(f"the key {show(name)} appears twice in one object")
+            raise JsonFileError(f"the key {format_for_report(name)} appears twice in one object")
         fields[name] = value
     return fields

@@ -15,7 +15,7 @@ _MOST_PAGES: Final = 100
 _NAMES: Final = Message(json={"total": {"$type": "int"}, "streams": {"$as": "names"}})
 
 
-def sweep(connect: Callable[[], Link], tokens: Collection[str]) -> list[str] | None:
+def delete_leftover_streams(connect: Callable[[], Link], tokens: Collection[str]) -> list[str] | None:
     """Delete the streams whose names contain one of ``tokens``, and return the names of those that remain.
 
     All tokens have the same length. Returns None if the server does not list its streams.

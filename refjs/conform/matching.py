@@ -53,7 +53,7 @@ class Difference(NamedTuple):
     actual: str
 
 
-def show(value: object) -> str:
+def format_for_report(value: object) -> str:
     """Format ``value`` as JSON for a report, and truncate the result if it is long."""
     if isinstance(value, Absent):
         return "nothing"
@@ -92,7 +92,7 @@ def _look_up_variable(name: str, scope: Mapping[str, Json]) -> Json:
     return scope[name]
 
 
-def match(pattern: Json, actual: object, scope: Scope, location: str = "$") -> Difference | None:
+def find_mismatch(pattern: Json, actual: object, scope: Scope, location: str = "$") -> Difference | None:
     """Return the first difference between ``actual`` and ``pattern``, or None if they match.
 
     The pattern's variables must already be substituted. Values that ``$as`` captures are saved in ``scope``.
@@ -103,7 +103,11 @@ def match(pattern: Json, actual: object, scope: Scope, location: str = "$") -> D
         return _match_object_fields(pattern, actual, scope, location)
     if isinstance(pattern, list):
         return _match_array_items(pattern, actual, scope, location)
-    return None if _has_same_type_and_value(pattern, actual) else Difference(location, show(pattern), show(actual))
+    return (
+        None
+        if _has_same_type_and_value(pattern, actual)
+        else Difference(location, format_for_report(pattern), format_for_report(actual))
+    )
 
 
 def is_operator_object(pattern: Mapping[str, Json]) -> bool:
@@ -118,9 +122,9 @@ def _has_same_type_and_value(pattern: Json, actual: object) -> bool:
 
 def _match_object_fields(pattern: Mapping[str, Json], actual: object, scope: Scope, location: str) -> Difference | None:
     if not isinstance(actual, dict):
-        return Difference(location, "an object", show(actual))
+        return Difference(location, "an object", format_for_report(actual))
     for key, wanted in pattern.items():
-        difference = match(wanted, actual.get(key, ABSENT), scope, f"{location}.{key}")
+        difference = find_mismatch(wanted, actual.get(key, ABSENT), scope, f"{location}.{key}")
         if difference is not None:
             return difference
     return None
@@ -128,11 +132,11 @@ def _match_object_fields(pattern: Mapping[str, Json], actual: object, scope: Sco
 
 def _match_array_items(pattern: list[Json], actual: object, scope: Scope, location: str) -> Difference | None:
     if not isinstance(actual, list):
-        return Difference(location, "an array", show(actual))
+        return Difference(location, "an array", format_for_report(actual))
     if len(pattern) != len(actual):
-        return Difference(location, f"{len(pattern)} elements", f"{len(actual)}: {show(actual)}")
+        return Difference(location, f"{len(pattern)} elements", f"{len(actual)}: {format_for_report(actual)}")
     for number, (wanted, item) in enumerate(zip(pattern, actual, strict=True)):
-        difference = match(wanted, item, scope, f"{location}[{number}]")
+        difference = find_mismatch(wanted, item, scope, f"{location}[{number}]")
         if difference is not None:
             return difference
     return None
@@ -140,7 +144,7 @@ def _match_array_items(pattern: list[Json], actual: object, scope: Scope, locati
 
 def _match_operators(pattern: Mapping[str, Json], actual: object, scope: Scope, location: str) -> Difference | None:
     if isinstance(actual, Absent) and "$absent" not in pattern:
-        return Difference(location, show(pattern), "nothing")
+        return Difference(location, format_for_report(pattern), "nothing")
     for name, argument in pattern.items():
         if name != "$as":
             difference = OPERATORS[name](argument, actual, scope, location)
@@ -159,7 +163,7 @@ def _match_anything(_argument: Json, _actual: object, _scope: Scope, _location: 
 
 
 def _match_absent(_argument: Json, actual: object, _scope: Scope, location: str) -> Difference | None:
-    return None if isinstance(actual, Absent) else Difference(location, "nothing", show(actual))
+    return None if isinstance(actual, Absent) else Difference(location, "nothing", format_for_report(actual))
 
 
 def _is_int(value: object) -> bool:
@@ -186,7 +190,7 @@ TYPES: Final[Mapping[str, Callable[[object], bool]]] = {
 
 
 def _match_type(argument: Json, actual: object, _scope: Scope, location: str) -> Difference | None:
-    return None if TYPES[str(argument)](actual) else Difference(location, f"type {argument}", show(actual))
+    return None if TYPES[str(argument)](actual) else Difference(location, f"type {argument}", format_for_report(actual))
 
 
 def _match_regex(argument: Json, actual: object, _scope: Scope, location: str) -> Difference | None:
@@ -195,7 +199,7 @@ def _match_regex(argument: Json, actual: object, _scope: Scope, location: str) -
     )  # Validate the regex again, because substituting variables can make it invalid.
     if isinstance(actual, str) and re.fullmatch(str(argument), actual, re.DOTALL) is not None:
         return None
-    return Difference(location, f"text matching {argument}", show(actual))
+    return Difference(location, f"text matching {argument}", format_for_report(actual))
 
 
 def _match_range(argument: Json, actual: object, _scope: Scope, location: str) -> Difference | None:
@@ -204,7 +208,9 @@ def _match_range(argument: Json, actual: object, _scope: Scope, location: str) -
     _require_numeric_arguments([bound for bound in argument if bound is not None], "$range", location)
     if _is_number(actual) and (low is None or actual >= low) and (high is None or actual <= high):
         return None
-    return Difference(location, f"a number from {show(low)} to {show(high)}", show(actual))
+    return Difference(
+        location, f"a number from {format_for_report(low)} to {format_for_report(high)}", format_for_report(actual)
+    )
 
 
 def _is_number(value: object) -> bool:
@@ -213,7 +219,9 @@ def _is_number(value: object) -> bool:
 
 def _require_numeric_arguments(values: list[Json], name: str, location: str) -> None:
     if not all(isinstance(value, (int, float)) and _is_number(value) and abs(value) < _HUGE for value in values):
-        raise PatternError(f"at {location}: `{name}` takes numbers between -{_HUGE} and {_HUGE}, not {show(values)}")
+        raise PatternError(
+            f"at {location}: `{name}` takes numbers between -{_HUGE} and {_HUGE}, not {format_for_report(values)}"
+        )
 
 
 def _match_approx(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
@@ -231,7 +239,7 @@ def _match_without_extra_fields(argument: Json, actual: object, scope: Scope, lo
     assert isinstance(actual, dict)
     for key, value in actual.items():
         if key not in argument:
-            return Difference(f"{location}.{key}", "nothing", show(value))
+            return Difference(f"{location}.{key}", "nothing", format_for_report(value))
     return None
 
 
@@ -243,36 +251,36 @@ def _match_object(argument: Json, actual: object, scope: Scope, location: str) -
 def _match_unordered(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
     assert isinstance(argument, list)
     if not isinstance(actual, list) or len(actual) != len(argument):
-        return Difference(location, f"an array of {len(argument)} elements", show(actual))
+        return Difference(location, f"an array of {len(argument)} elements", format_for_report(actual))
     assigned = pair_patterns_to_values(
-        len(argument), len(actual), lambda i, j: match(argument[i], actual[j], dict(scope)) is None
+        len(argument), len(actual), lambda i, j: find_mismatch(argument[i], actual[j], dict(scope)) is None
     )
     if assigned is None:
-        return Difference(location, f"{show(argument)} in any order", show(actual))
+        return Difference(location, f"{format_for_report(argument)} in any order", format_for_report(actual))
     for number, index in enumerate(assigned):
-        match(argument[number], actual[index], scope)
+        find_mismatch(argument[number], actual[index], scope)
     return None
 
 
 def _match_array_contains(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
     assert isinstance(argument, list)
     for wanted in argument:
-        if not isinstance(actual, list) or all(match(wanted, item, scope) is not None for item in actual):
-            return Difference(location, f"an array containing {show(wanted)}", show(actual))
+        if not isinstance(actual, list) or all(find_mismatch(wanted, item, scope) is not None for item in actual):
+            return Difference(location, f"an array containing {format_for_report(wanted)}", format_for_report(actual))
     return None
 
 
-def _size(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
+def _match_length(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
     if not isinstance(actual, (str, list, dict)):
-        return Difference(location, "a string, an array or an object", show(actual))
-    return match(argument, len(actual), scope, f"{location}.length")
+        return Difference(location, "a string, an array or an object", format_for_report(actual))
+    return find_mismatch(argument, len(actual), scope, f"{location}.length")
 
 
 def _match_subject_tokens(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
     if not isinstance(actual, str):
-        return Difference(location, "a subject", show(actual))
+        return Difference(location, "a subject", format_for_report(actual))
     tokens: list[object] = [int(token) if _is_decimal(token) else token for token in actual.split(".")]
-    return match(argument, tokens, scope, location)
+    return find_mismatch(argument, tokens, scope, location)
 
 
 def _is_decimal(token: str) -> bool:
@@ -283,15 +291,15 @@ def _match_base64(argument: Json, actual: object, scope: Scope, location: str) -
     try:
         decoded = base64.b64decode(str(actual), validate=True).decode("utf-8", "surrogateescape")
     except (binascii.Error, ValueError):
-        return Difference(location, "base64", show(actual))
-    return match(argument, decoded, scope, location)
+        return Difference(location, "base64", format_for_report(actual))
+    return find_mismatch(argument, decoded, scope, location)
 
 
 def _match_one_of(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
     assert isinstance(argument, list)
-    if any(match(pattern, actual, scope) is None for pattern in argument):
+    if any(find_mismatch(pattern, actual, scope) is None for pattern in argument):
         return None
-    return Difference(location, f"one of {show(argument)}", show(actual))
+    return Difference(location, f"one of {format_for_report(argument)}", format_for_report(actual))
 
 
 Operator: TypeAlias = Callable[[Json, object, Scope, str], "Difference | None"]
@@ -307,7 +315,7 @@ OPERATORS: Final[Mapping[str, Operator]] = {
     "$object": _match_object,
     "$unordered": _match_unordered,
     "$contains": _match_array_contains,
-    "$size": _size,
+    "$size": _match_length,
     "$tokens": _match_subject_tokens,
     "$base64": _match_base64,
     "$one_of": _match_one_of,
@@ -375,7 +383,7 @@ def _validate_operator_argument(name: str, argument: object, location: str) -> N
     if name not in OPERATORS:
         raise PatternError(f"at {location}: unknown matcher `{name}`")
     if name == "$type" and str(argument) not in TYPES:
-        raise PatternError(f"at {location}: unknown type {show(argument)}")
+        raise PatternError(f"at {location}: unknown type {format_for_report(argument)}")
     if name == "$regex":
         _validate_regex_syntax(argument, location)
     wanted = _operator_argument_type(name)

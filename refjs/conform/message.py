@@ -9,7 +9,15 @@ from typing import Final, NamedTuple
 
 from refjs.conform.frames import decode_utf8_lossless, parse_headers, parse_status
 from refjs.conform.limits import is_nested_too_deeply
-from refjs.conform.matching import ABSENT, Difference, Json, Scope, match, show, substitute_variables
+from refjs.conform.matching import (
+    ABSENT,
+    Difference,
+    Json,
+    Scope,
+    find_mismatch,
+    format_for_report,
+    substitute_variables,
+)
 from refjs.conform.vector import Message
 from refjs.wire.client import MsgReceived
 
@@ -27,7 +35,7 @@ def first_pattern_mismatch(pattern: Message, received: Received, scope: Scope, l
         wanted: Json = getattr(pattern, name)
         if wanted is not ABSENT:
             filled = substitute_variables(wanted, scope)
-            difference = match(filled, extract_message_part(received, name, filled), scope, f"{location}{name}")
+            difference = find_mismatch(filled, extract_message_part(received, name, filled), scope, f"{location}{name}")
             if difference is not None:
                 return difference
     return None
@@ -40,8 +48,8 @@ def extract_message_part(received: Received, name: str, pattern: Json) -> Json:
 
 def summarize_message(message: MsgReceived) -> str:
     """Return a one-line summary of a message."""
-    block = f" {show(decode_utf8_lossless(message.headers))}" if message.headers else ""
-    return f"{decode_utf8_lossless(message.subject)}{block} {show(decode_utf8_lossless(message.payload))}"
+    block = f" {format_for_report(decode_utf8_lossless(message.headers))}" if message.headers else ""
+    return f"{decode_utf8_lossless(message.subject)}{block} {format_for_report(decode_utf8_lossless(message.payload))}"
 
 
 def _status_code(received: Received) -> Json:

@@ -15,7 +15,7 @@ from refjs.conform.concurrency import map_groups_concurrently
 from refjs.conform.corpus import Entry, Profile, profile_from_info, reason_to_skip
 from refjs.conform.internal_error import InternalError, catch_and_record_errors
 from refjs.conform.interpreter import CLOSED, Failure, VectorRun
-from refjs.conform.leftovers import sweep
+from refjs.conform.leftovers import delete_leftover_streams
 from refjs.conform.levels import configures_authentication, needs_global_subjects
 from refjs.conform.link import Link, TargetError
 from refjs.conform.liveness import Liveness, is_first_connect_failure
@@ -175,7 +175,7 @@ def run(  # noqa: PLR0913 (many independent options)
         checked = runner.rerun_failed_vectors(_run_concurrently(runner.check, ordinary, more, jobs, pool))
     checked += map(runner.run_exclusive_vector, exclusive)
     positions = {id(entry): number for number, entry in enumerate(entries)}
-    return runner.report(target, sorted(checked, key=lambda each: positions.get(id(each.entry), len(entries))))
+    return runner.build_report(target, sorted(checked, key=lambda each: positions.get(id(each.entry), len(entries))))
 
 
 @final
@@ -254,10 +254,12 @@ class _Runner:
             and not outcome.failure.is_imitation
             and not is_first_connect_failure(outcome.failure)
         ):
-            self._captured_by = None if sweep(self.connect, {str(outcome.names["u"])}) == [] else outcome
+            self._captured_by = (
+                None if delete_leftover_streams(self.connect, {str(outcome.names["u"])}) == [] else outcome
+            )
         return outcome
 
-    def report(self, target: str, outcomes: list[Outcome]) -> Report:
+    def build_report(self, target: str, outcomes: list[Outcome]) -> Report:
         """Build the report. If the server became unreachable, vectors that could not connect count as skipped."""
         if self._liveness.lost:
             outcomes = [
@@ -265,7 +267,7 @@ class _Runner:
                 for each in outcomes
             ]
             return Report(target, self.profile, outcomes, self._liveness.lost, self.errors)
-        leftovers = sweep(self.connect, self._tokens) if self._tokens else []
+        leftovers = delete_leftover_streams(self.connect, self._tokens) if self._tokens else []
         if leftovers is None:
             leftovers = [] if self._captured_by is None else _streams_deleted_in_cleanup(self._captured_by)
         return Report(target, self.profile, outcomes, "", self.errors, leftovers, self._captured_by is not None)
@@ -319,7 +321,7 @@ def _run_concurrently(
     stages.append([(late, pool.max_concurrent_vectors)])
     outcomes = [outcome for stage in stages for done in map_groups_concurrently(run_one, stage) for outcome in done]
     with suppress(TargetError):  # The vector that left the server unable to start has already failed.
-        pool.restore()
+        pool.ensure_shared_server_running()
     return outcomes
 
 

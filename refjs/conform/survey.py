@@ -95,7 +95,7 @@ class Survey:
         avoided = frozenset(entry.name for entry in self.broken if entry.name in SUBSCRIPTIONS)
         return Selection(frozenset(self.absent | levels), self.wanted, avoided)
 
-    def split(self, entries: Iterable[Entry]) -> tuple[list[Entry], list[Outcome]]:
+    def split_pending_and_decided(self, entries: Iterable[Entry]) -> tuple[list[Entry], list[Outcome]]:
         """Return the vectors that still have to run, and the outcomes of the vectors that ran or cannot run.
 
         Vectors of levels that the user did not ask for are omitted, unless they explain why others cannot run.
@@ -154,7 +154,7 @@ class Survey:
         self._outcomes[entry.vector.id] = outcome
 
     def merge_outcomes(self, report: Report, decided: Iterable[Outcome]) -> Report:
-        """Return ``report`` with the outcomes that ``split`` returned."""
+        """Return ``report`` with the outcomes that ``split_pending_and_decided`` returned."""
         return replace(
             report,
             outcomes=[*decided, *report.outcomes],

@@ -25,7 +25,7 @@ from jsonschema.exceptions import ValidationError, best_match
 from refjs.conform import json_file, limits
 from refjs.conform.frames import encode_utf8_lossless
 from refjs.conform.json_file import JsonFileError
-from refjs.conform.matching import ABSENT, Json, PatternError, show, validate_pattern_syntax
+from refjs.conform.matching import ABSENT, Json, PatternError, format_for_report, validate_pattern_syntax
 from refjs.lazy_dataclass import dataclass
 from refjs.types.units import HOUR, MILLISECOND, MINUTE, SECOND, Nanos
 
@@ -399,7 +399,7 @@ def load(path: Path, *, trusted: bool = False) -> Vector:
     """
     try:
         data = json_file.read_file_as_utf8(path)
-        return build(json.loads(data)) if trusted else parse_vector(data)
+        return build_vector_from_json(json.loads(data)) if trusted else parse_vector(data)
     except (JsonFileError, PatternError) as error:
         raise VectorError(f"{path}: {error}.") from error
     except RecursionError as error:
@@ -416,7 +416,7 @@ def parse_vector(data: bytes) -> Vector:
         encode_utf8_lossless(json.dumps(value, ensure_ascii=False))
     except UnicodeEncodeError as error:
         raise PatternError(f"a string contains the unpaired surrogate {error.object[error.start]!a}") from error
-    vector = build(value)
+    vector = build_vector_from_json(value)
     _check_total_cost_limits(_cost_of_steps([*vector.steps, *vector.cleanup]))
     return vector
 
@@ -463,7 +463,7 @@ def _check_total_cost_limits(cost: _Cost) -> None:
         raise PatternError(f"the vector's waits and timeouts add up to more than {limits.MAX_HOURS} hours")
 
 
-def build(value: _Object) -> Vector:
+def build_vector_from_json(value: _Object) -> Vector:
     """Build a vector from schema-valid JSON. Raise ``PatternError`` for errors that the schema cannot detect."""
     if value["id"].split("/")[0] not in value["requirements"]:
         raise PatternError("at $.requirements: the list must include the requirement that the ID starts with")
@@ -475,7 +475,10 @@ def build(value: _Object) -> Vector:
 def _describe_schema_error(misfit: ValidationError) -> str:
     """Return a one-line description of a schema violation and its location."""
     if misfit.validator == "pattern":
-        return f"at {misfit.json_path}: {show(misfit.instance)} does not match the pattern {misfit.validator_value}"
+        return (
+            f"at {misfit.json_path}: {format_for_report(misfit.instance)} "
+            f"does not match the pattern {misfit.validator_value}"
+        )
     if misfit.validator == "maximum":
         return f"at {misfit.json_path}: the limit is {misfit.validator_value:,}"
     return f"at {misfit.json_path}: {misfit.message[:_SHOWN]}"
@@ -498,16 +501,16 @@ def _parse_step(value: _Object, location: str) -> Step:
     if "steps" in members:
         members["steps"] = _parse_steps(members["steps"], f"{location}.steps")
     if "expect" in members:
-        members["expect"] = _check_message_pattern(members["expect"], f"{location}.expect")
+        members["expect"] = _parse_message_pattern(members["expect"], f"{location}.expect")
     if "messages" in members:
         messages = enumerate(members["messages"])
         members["messages"] = [
-            _check_message_pattern(each, f"{location}.messages[{number}]") for number, each in messages
+            _parse_message_pattern(each, f"{location}.messages[{number}]") for number, each in messages
         ]
     return STEPS[value["op"]](**members)
 
 
-def _check_message_pattern(value: _Object, location: str) -> Message:
+def _parse_message_pattern(value: _Object, location: str) -> Message:
     for name, pattern in value.items():
         validate_pattern_syntax(pattern, f"{location}.{name}")
     _check_payload_fields(value, location, needed=False)

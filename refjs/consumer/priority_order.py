@@ -66,17 +66,20 @@ class Line:
             early, request = line.popleft()
             line.append((early + by, request))
 
-    def items(self) -> list[tuple[int, PullRequest]]:
+    def list_waiting_requests(self) -> list[tuple[int, PullRequest]]:
         """Return the waiting pull requests with their positions in the serving order."""
         return [(turn + self._later, request) for turn, request in self._line if request.waiting]
 
-    def compact(self) -> None:
+    def drop_finished_requests(self) -> None:
         """Remove the pull requests that are no longer waiting from this queue."""
-        self._line, self._later = deque(self.items()), 0
+        self._line, self._later = deque(self.list_waiting_requests()), 0
 
     def merge_queue(self, other: Line) -> None:
         """Move all waiting pull requests from the queue ``other`` into this queue."""
-        self._line, self._later = deque(sorted([*self.items(), *other.items()], key=_serving_order_sort_key)), 0
+        self._line, self._later = (
+            deque(sorted([*self.list_waiting_requests(), *other.list_waiting_requests()], key=_serving_order_sort_key)),
+            0,
+        )
         other._line.clear()
 
 
@@ -140,7 +143,7 @@ class _Lines(RequestOrder):
             self.add(others[0])
 
     def all(self) -> list[PullRequest]:
-        items = [item for line in self._all_queues() for item in line.items()]
+        items = [item for line in self._all_queues() for item in line.list_waiting_requests()]
         return [request for _, request in sorted(items, key=_serving_order_sort_key)]
 
     def slots(self) -> int:
@@ -148,7 +151,7 @@ class _Lines(RequestOrder):
 
     def remove_ended_requests(self) -> None:
         for line in self._all_queues():
-            line.compact()
+            line.drop_finished_requests()
 
 
 @final
@@ -248,7 +251,7 @@ class Prioritized(_Lines):
         self._next.pop_request()
 
     def all(self) -> list[PullRequest]:
-        return [request for line in self._lines for _, request in line.items()]
+        return [request for line in self._lines for _, request in line.list_waiting_requests()]
 
 
 @final
@@ -298,7 +301,7 @@ class Pinned(_Lines):
         request.priority_options = PriorityOptions(request.priority_options.group, pin=pin)
         self._named.add_first(head[0], request)
 
-    def release(self) -> None:
+    def unpin_client(self) -> None:
         """Unpin the pinned client."""
         self.pin = ""
         self._former.merge_queue(self._named)

@@ -55,7 +55,7 @@ class _Advance:
         """Let clients react, and move to the next timer. Return False if there is none until ``end``."""
         sandbox = self._sandbox
         await self.wait_for_clients(end)
-        timers = [each for each in sandbox.timers() if sandbox.now < each.at <= end]
+        timers = [each for each in sandbox.list_data_and_fault_timers() if sandbox.now < each.at <= end]
         if not timers and (not to_end or sandbox.now >= end):
             return False
         if time.monotonic() >= self._give_up:
@@ -149,7 +149,7 @@ async def advance(sandbox: Sandbox, *, duration: Nanos | None, to: Moment | None
     async with sandbox.lock:
         with sandbox.clock.pause_temporarily():
             run = _Advance(sandbox, wait, timeout)
-            end = run.start + (duration or 0) if to is None else to.resolve(run.start)
+            end = run.start + (duration or 0) if to is None else to.to_absolute_time(run.start)
             if end < run.start:
                 now = format_time(run.start)
                 raise ControlError(f"the clock is at {now} and cannot go back; restore a snapshot or reset the server")
@@ -202,6 +202,6 @@ def unfreeze(sandbox: Sandbox) -> Json:
 
 def timers(sandbox: Sandbox) -> Json:
     """Handle the operation ``timers``."""
-    found = sorted(sandbox.timers())[:_LISTED_MAX]
+    found = sorted(sandbox.list_data_and_fault_timers())[:_LISTED_MAX]
     text = [f"+{format_duration(max(0, each.at - sandbox.now))}: {_describe_timer(each)}" for each in found]
     return {"timers": [_timer_json(each) for each in found], "text": text or ["No timer is set."]}

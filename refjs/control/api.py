@@ -18,7 +18,7 @@ class Api(Protocol):
     def check_auth_token(self, header: bytes) -> None:
         """Raise ``ControlError`` if a token is required and the ``Authorization`` header does not have it."""
 
-    async def answer(self, receiver: str, name: str, body: bytes) -> Json:
+    async def handle_control_request(self, receiver: str, name: str, body: bytes) -> Json:
         """Perform an authorized request that the test server ``receiver`` got, and return the reply or the error."""
 
     def run_in_background(self, work: Coroutine[Any, Any, None]) -> None:

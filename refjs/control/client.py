@@ -178,7 +178,7 @@ def connect(url: str, token: str | None = None) -> Control:
     ``token`` defaults to the environment variable ``REFJS_TESTING_TOKEN``.
     """
     remote = Remote(url, os.environ.get(TOKEN_VARIABLE, "") if token is None else token)
-    status = _raise_on_error(remote.request("status", {}))
+    status = _raise_on_error(remote.send_control_request("status", {}))
     # The HTTP port stays open while a fault keeps the server down.
     return Control(remote.http_endpoint_from_status(status), status)
 

@@ -57,26 +57,26 @@ class TestClock:
 
     def freeze(self, *, frozen: bool) -> None:
         """Stop the clock, or let it run again."""
-        self._rebase()
+        self._reset_base_to_now()
         self._frozen = frozen
 
     @contextmanager
     def pause_temporarily(self) -> Iterator[None]:
         """Stop the clock temporarily, so that the time spent waiting for clients does not count."""
-        self._rebase()
+        self._reset_base_to_now()
         self._is_held = True
         try:
             yield
         finally:
-            self._rebase()
+            self._reset_base_to_now()
             self._is_held = False
 
     def move_to(self, moment: Nanos) -> None:
         """Move the clock forward to ``moment``. Do nothing if ``moment`` is in the past."""
-        self._rebase()
+        self._reset_base_to_now()
         self._base = max(self._base, moment)
 
-    def _rebase(self) -> None:
+    def _reset_base_to_now(self) -> None:
         now, offset = self.read()
         self._base, self._since = now, now - offset
 
@@ -84,4 +84,4 @@ class TestClock:
 def new_clock(start: Moment | None = None, *, frozen: bool = False) -> TestClock:
     """Return a clock that starts at ``start``, or at the present time."""
     now = time.time_ns()
-    return TestClock(now if start is None else check_time_in_range(start.resolve(now)), frozen=frozen)
+    return TestClock(now if start is None else check_time_in_range(start.to_absolute_time(now)), frozen=frozen)

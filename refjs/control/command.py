@@ -89,9 +89,9 @@ def _run_operation(arguments: argparse.Namespace) -> Json:
     request = {each.name: _parse_argument(each, given[each.name]) for each in fields}
     remote = Remote(given.get("url") or os.environ.get("NATS_URL") or _DEFAULT_URL, os.environ.get(TOKEN_VARIABLE, ""))
     if any(each.kind is BYTES for each in fields):  # A file can exceed the maximum payload of a NATS message.
-        status = remote.request("status", {})
+        status = remote.send_control_request("status", {})
         remote = remote if "error" in status else remote.http_endpoint_from_status(status)
-    reply = remote.request(operation.name, request)
+    reply = remote.send_control_request(operation.name, request)
     return write_snapshot_file(arguments.file, reply) if "data" in reply and "data" in operation.reply else reply
 
 

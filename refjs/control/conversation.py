@@ -328,7 +328,7 @@ class Conversation:
         except ControlError as error:
             reply = error.reply()
         name = message.subject.removeprefix(_CONTROL).decode(errors="replace")
-        reply = reply or await api.answer(self._sandbox.id, name, message.payload())
+        reply = reply or await api.handle_control_request(self._sandbox.id, name, message.payload())
         if sid:
             self._write_to_client(encode.msg(message.reply, sid, b"", json.dumps(reply).encode()))
         self._requests -= 1

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from refjs import explain as explaining
 from refjs.control.fields import ControlError, Json
 from refjs.explain import Decision, Question, QuestionError, Recorder
-from refjs.explain.answer import describe
+from refjs.explain.answer import format_decision
 from refjs.explain.overview import Selection, describe_test_server
 
 if TYPE_CHECKING:
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 def _format_decisions(decisions: list[Decision], otherwise: str) -> list[str]:
-    return [line for each in decisions for line in describe(each).split("\n")] or [otherwise]
+    return [line for each in decisions for line in format_decision(each).split("\n")] or [otherwise]
 
 
 def _recorder_with_current_faults(sandbox: Sandbox) -> Recorder:

@@ -81,7 +81,7 @@ class Field:
     positional: bool = False
     """Whether the command line and the Python method accept the value without its name."""
 
-    def read(self, request: Mapping[str, Any]) -> Any:  # noqa: ANN401 - the type depends on ``kind``
+    def parse_from_request(self, request: Mapping[str, Any]) -> Any:  # noqa: ANN401 - the type depends on ``kind``
         """Return the parsed value of this field in ``request``, or None if the field has no value and no default."""
         value = request.get(self.name)
         value = self.default if value is None else value
@@ -106,7 +106,7 @@ class Moment:
     value: Nanos
     is_relative: bool
 
-    def resolve(self, now: Nanos) -> Nanos:
+    def to_absolute_time(self, now: Nanos) -> Nanos:
         """Return the time in nanoseconds since the Unix epoch."""
         return now + self.value if self.is_relative else self.value
 
@@ -142,7 +142,7 @@ def _parse_text(value: object, longest: int = _TEXT_MAX) -> str | None:
     return value if is_valid and isinstance(value, str) and not re.search("[\ud800-\udfff]", value) else None
 
 
-def _subject(value: object) -> str | None:
+def _parse_subject_filter(value: object) -> str | None:
     text = _parse_text(value)
     return text if text is not None and is_valid_pattern(text.encode()) and not re.search(r"\s", text) else None
 
@@ -163,7 +163,7 @@ def _parse_probability(value: object) -> float | None:
     return float(value) if isinstance(value, int | float) and not isinstance(value, bool) and 0 < value <= 1 else None
 
 
-def integer(least: int, most: int = _NUMBER_MAX) -> Kind:
+def make_integer_field_type(least: int, most: int = _NUMBER_MAX) -> Kind:
     """Return the type of whole numbers from ``least`` to ``most``."""
     expected = f"a whole number of at least {least}" if most == _NUMBER_MAX else f"a number from {least} to {most}"
     return Kind(
@@ -190,7 +190,7 @@ CONFIG: Final = Kind(
     lambda value: _parse_text(value, _CONFIG_MAX),
 )
 TEXTS: Final = Kind("a list of names", {"type": ["array", "string"], "items": _STRING, "minItems": 1}, _parse_text_list)
-SUBJECT: Final = Kind("a subject, which may contain the wildcards * and >", _STRING, _subject)
+SUBJECT: Final = Kind("a subject, which may contain the wildcards * and >", _STRING, _parse_subject_filter)
 FLAG: Final = Kind("true or false", {"type": "boolean"}, lambda value: value if isinstance(value, bool) else None)
 CHANCE: Final = Kind(
     "a number above 0 and at most 1", {"type": "number", "exclusiveMinimum": 0, "maximum": 1}, _parse_probability

@@ -54,7 +54,7 @@ class PageApi(Protocol):
     def check_auth_token(self, header: bytes) -> None:
         """Raise ``ControlError`` if the ``Authorization`` header lacks a required token."""
 
-    async def answer(self, receiver: str, name: str, body: bytes, /) -> Json:
+    async def handle_control_request(self, receiver: str, name: str, body: bytes, /) -> Json:
         """Perform an authorized request, and return the reply or the error."""
 
 
@@ -79,35 +79,45 @@ class HttpApi:
             return 0
         return self._body_max
 
-    async def answer(self, method: str, path: str, headers: Mapping[str, str], body: bytes | None) -> Reply:
+    async def handle_http_request(
+        self, method: str, path: str, headers: Mapping[str, str], body: bytes | None
+    ) -> Reply:
         """Return the response to a request. ``body`` is None if it is larger than ``body_read_limit``."""
         try:
             self._check_host_and_origin(headers)
             if not path.startswith(API_PATH):
                 return _serve_page(path.removeprefix(PAGE_PATH))
-            _require(method == "POST", "a control request must use the method POST", HTTPStatus.METHOD_NOT_ALLOWED)
+            _raise_control_error_unless(
+                method == "POST", "a control request must use the method POST", HTTPStatus.METHOD_NOT_ALLOWED
+            )
             self._check_token_and_content_type(headers)
-            _require(body is not None, f"a request must be at most {self._body_max} bytes", 413)
+            _raise_control_error_unless(body is not None, f"a request must be at most {self._body_max} bytes", 413)
         except ControlError as error:
             return _json_reply(error.reply())
-        return _json_reply(await self._api.answer(self._receiver, path.removeprefix(API_PATH), body or b""))
+        return _json_reply(
+            await self._api.handle_control_request(self._receiver, path.removeprefix(API_PATH), body or b"")
+        )
 
     def _check_host_and_origin(self, headers: Mapping[str, str]) -> None:
         host = headers.get("host", "")
         is_local = is_loopback(split_address(host, 0)[0])
         rule = "the URL must name localhost or 127.0.0.1"
-        _require(is_local or not self._is_local_only, rule, HTTPStatus.FORBIDDEN)
-        _require(is_local or self._api.has_token, f"without {TOKEN_VARIABLE}, {rule}", HTTPStatus.FORBIDDEN)
+        _raise_control_error_unless(is_local or not self._is_local_only, rule, HTTPStatus.FORBIDDEN)
+        _raise_control_error_unless(
+            is_local or self._api.has_token, f"without {TOKEN_VARIABLE}, {rule}", HTTPStatus.FORBIDDEN
+        )
         is_own = headers.get("origin") in (None, f"http://{host}", f"https://{host}")
-        _require(is_own, "a web page from another origin cannot use the control API", HTTPStatus.FORBIDDEN)
+        _raise_control_error_unless(
+            is_own, "a web page from another origin cannot use the control API", HTTPStatus.FORBIDDEN
+        )
 
     def _check_token_and_content_type(self, headers: Mapping[str, str]) -> None:
         self._api.check_auth_token(headers.get("authorization", "").encode("latin-1"))
         is_json = headers.get("content-type", "").partition(";")[0].strip().lower() == _JSON
-        _require(is_json, f'a control request needs the header "Content-Type: {_JSON}"', 415)
+        _raise_control_error_unless(is_json, f'a control request needs the header "Content-Type: {_JSON}"', 415)
 
 
-def _require(condition: bool, message: str, code: int) -> None:  # noqa: FBT001 - a condition, not an option
+def _raise_control_error_unless(condition: bool, message: str, code: int) -> None:  # noqa: FBT001 - a condition, not an option
     if not condition:
         raise ControlError(message, int(code))
 
@@ -115,7 +125,9 @@ def _require(condition: bool, message: str, code: int) -> None:  # noqa: FBT001 
 def _serve_page(name: str) -> Reply:
     file_name, kind = _PAGES.get(name, ("", ""))
     file = files("refjs.control") / "page" / file_name
-    _require(file.is_file(), f"there is no such page; send control requests to {API_PATH}OPERATION", 404)
+    _raise_control_error_unless(
+        file.is_file(), f"there is no such page; send control requests to {API_PATH}OPERATION", 404
+    )
     return Reply(HTTPStatus.OK, kind, file.read_bytes(), shared=False, headers=_HEADERS)
 
 

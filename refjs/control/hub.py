@@ -186,7 +186,7 @@ class Hub:
             how = f'send the header "Authorization: Bearer TOKEN", or set {TOKEN_VARIABLE} for refjs ctl'
             raise ControlError(f"the token is missing or wrong; {how}", 401)
 
-    async def answer(self, receiver: str, name: str, body: bytes) -> Json:
+    async def handle_control_request(self, receiver: str, name: str, body: bytes) -> Json:
         """Perform an authorized request that the test server ``receiver`` got, and return the reply or the error."""
         try:
             request = json.loads(body.strip() or b"{}")
@@ -211,8 +211,8 @@ class Hub:
         for key in request:
             if key not in names:
                 raise ControlError(str(unknown_name_error(f"{name} field", key, names)))
-        arguments = {each.name: each.read(request) for each in operation.fields}
-        identity = SERVER.read(request) or receiver
+        arguments = {each.name: each.parse_from_request(request) for each in operation.fields}
+        identity = SERVER.parse_from_request(request) or receiver
         if identity not in self.sandboxes:
             raise unknown_name_error("test server", identity, self.sandboxes)
         sandbox = self.sandboxes[identity]

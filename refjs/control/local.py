@@ -66,7 +66,7 @@ class LocalHub:
 
     def send(self, name: str, request: Json) -> Future[Json]:
         """Start a control request, and return the future of its reply."""
-        return self.submit(self.hub.answer(ROOT, name, json.dumps(request, default=repr).encode()))
+        return self.submit(self.hub.handle_control_request(ROOT, name, json.dumps(request, default=repr).encode()))
 
     async def _start_hub(self) -> None:
         self.hub = Hub(self._options, self._log)

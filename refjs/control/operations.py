@@ -29,8 +29,8 @@ from refjs.control.fields import (
     TEXTS,
     Field,
     Json,
-    integer,
     make_enum_field_type,
+    make_integer_field_type,
 )
 from refjs.types.guarantee import Guarantee
 
@@ -56,34 +56,38 @@ class Operation:
     reply: Mapping[str, Json] = field(default_factory=dict)
 
 
-def value(kind: str | list[str], description: str) -> Json:
+def make_field_schema(kind: str | list[str], description: str) -> Json:
     """Return the schema of a reply field with the JSON type ``kind``."""
     return {"type": kind, "description": description}
 
 
-def records(description: str, **fields: Json) -> Json:
+def make_object_array_schema(description: str, **fields: Json) -> Json:
     """Return the schema of a reply field that is a list of objects with the given fields."""
     item: dict[str, Any] = {"type": "object", "properties": fields, "required": list(fields)}
     return {"type": "array", "description": description, "items": item}
 
 
 _TIMER: Final = {
-    "kind": value("string", "redelivery, inactivity, pause, replay, rate_limit, pin, expiry, schedule, batch or fault"),
-    "stream": value("string", "the stream, if any"),
-    "consumer": value("string", "the consumer, if any"),
-    "at": value("string", "the time of the timer, or of its first firing"),
+    "kind": make_field_schema(
+        "string", "redelivery, inactivity, pause, replay, rate_limit, pin, expiry, schedule, batch or fault"
+    ),
+    "stream": make_field_schema("string", "the stream, if any"),
+    "consumer": make_field_schema("string", "the consumer, if any"),
+    "at": make_field_schema("string", "the time of the timer, or of its first firing"),
 }
 _ADVANCED: Final = {
-    "advanced": value("string", "how far the clock moved"),
-    "quiet": value("boolean", "whether the clients became quiet at every step"),
-    "fired": records("the timers that fired", **_TIMER, count=value("integer", "how often the timer fired")),
-    "silent": records(
+    "advanced": make_field_schema("string", "how far the clock moved"),
+    "quiet": make_field_schema("boolean", "whether the clients became quiet at every step"),
+    "fired": make_object_array_schema(
+        "the timers that fired", **_TIMER, count=make_field_schema("integer", "how often the timer fired")
+    ),
+    "silent": make_object_array_schema(
         "the clients that did not react in time",
-        client=value("string", "the client's name, or its address"),
-        missed=value("string", "ping, delivery or reconnect"),
-        stream=value("string", "the stream of the delivery"),
-        consumer=value("string", "the consumer of the delivery"),
-        count=value("integer", "how many pings or deliveries got no reaction"),
+        client=make_field_schema("string", "the client's name, or its address"),
+        missed=make_field_schema("string", "ping, delivery or reconnect"),
+        stream=make_field_schema("string", "the stream of the delivery"),
+        consumer=make_field_schema("string", "the consumer of the delivery"),
+        count=make_field_schema("integer", "how many pings or deliveries got no reaction"),
     ),
 }
 _PACE: Final = (
@@ -114,13 +118,13 @@ _TIME: Final = (
         "keep advance and next from moving the clock while a handler works",
         "refjs.control.advance:hold_clock",
         (Field("name", TEXT, "what holds the clock, for error messages", "a handler", positional=True),),
-        {"id": value("integer", "the hold's ID, for release")},
+        {"id": make_field_schema("integer", "the hold's ID, for release")},
     ),
     Operation(
         "release",
         "end a hold",
         "refjs.control.advance:release_clock",
-        (Field("id", integer(1), "the hold to end", required=True, positional=True),),
+        (Field("id", make_integer_field_type(1), "the hold to end", required=True, positional=True),),
     ),
     Operation("freeze", "stop the clock, so that only advance and next move it", "refjs.control.advance:freeze"),
     Operation("unfreeze", "let the clock run again", "refjs.control.advance:unfreeze"),
@@ -128,23 +132,25 @@ _TIME: Final = (
         "timers",
         "list the timers that advance would fire next",
         "refjs.control.advance:timers",
-        reply={"timers": records("the first 100 timers, earliest first", **_TIMER)},
+        reply={"timers": make_object_array_schema("the first 100 timers, earliest first", **_TIMER)},
     ),
 )
 
 _STATUS: Final = {
-    "url": value("string", "the URL for NATS clients; in a cluster, that of the first server"),
+    "url": make_field_schema("string", "the URL for NATS clients; in a cluster, that of the first server"),
     "urls": {"type": "array", "items": {"type": "string"}, "description": "the client URL of each server"},
-    "http_url": value("string", "the URL of the monitoring port, which also serves the control API"),
-    "frozen": value("boolean", "whether the clock is frozen"),
-    "seed": value("integer", "the seed of the servers' random choices"),
-    "used_guarantees": value("array", "the guarantees that only refjs gives, and that have affected a request"),
-    "members": records(
+    "http_url": make_field_schema("string", "the URL of the monitoring port, which also serves the control API"),
+    "frozen": make_field_schema("boolean", "whether the clock is frozen"),
+    "seed": make_field_schema("integer", "the seed of the servers' random choices"),
+    "used_guarantees": make_field_schema(
+        "array", "the guarantees that only refjs gives, and that have affected a request"
+    ),
+    "members": make_object_array_schema(
         "the servers",
-        name=value("string", "the server's name"),
-        url=value("string", "the server's client URL"),
-        state=value("string", "up, paused or down"),
-        leader=value("boolean", "whether the server is the metadata leader"),
+        name=make_field_schema("string", "the server's name"),
+        url=make_field_schema("string", "the server's client URL"),
+        state=make_field_schema("string", "up, paused or down"),
+        leader=make_field_schema("boolean", "whether the server is the metadata leader"),
     ),
 }
 _CLOCK: Final = (
@@ -152,7 +158,10 @@ _CLOCK: Final = (
     Field("start", MOMENT, "the time at which the clock starts (default: now)"),
 )
 _NAME: Final = Field("name", TEXT, "the name of the snapshot", required=True, positional=True)
-_SAVED: Final = {"name": value("string", "the name of the snapshot"), "bytes": value("integer", "its size")}
+_SAVED: Final = {
+    "name": make_field_schema("string", "the name of the snapshot"),
+    "bytes": make_field_schema("integer", "its size"),
+}
 _SERVERS: Final = (
     Operation("status", "show a test server's URLs, clock and members", "refjs.control.servers:status", (), _STATUS),
     Operation(
@@ -160,10 +169,14 @@ _SERVERS: Final = (
         "start a new test server or cluster with its own ports, clock and rules",
         "refjs.control.servers:create",
         (
-            Field("size", integer(1, 7), "the number of servers (default: 1)"),
+            Field("size", make_integer_field_type(1, 7), "the number of servers (default: 1)"),
             *_CLOCK,
             Field("snapshot", TEXT, "start with the data and the clock of this snapshot"),
-            Field("seed", integer(0, (1 << 53) - 1), "the seed of the servers' random choices (default: random)"),
+            Field(
+                "seed",
+                make_integer_field_type(0, (1 << 53) - 1),
+                "the seed of the servers' random choices (default: random)",
+            ),
             Field("sync_always", FLAG, "fsync every write before acknowledging it", default=False),
             Field("config", CONFIG, "accounts, users and limits, in the format of a configuration file"),
             Field(
@@ -185,8 +198,10 @@ _SERVERS: Final = (
         "list the test servers and the snapshots",
         "refjs.control.servers:servers",
         reply={
-            "servers": records("the test servers", server=value("string", "the ID"), url=_STATUS["url"]),
-            "snapshots": records("the snapshots", **_SAVED),
+            "servers": make_object_array_schema(
+                "the test servers", server=make_field_schema("string", "the ID"), url=_STATUS["url"]
+            ),
+            "snapshots": make_object_array_schema("the snapshots", **_SAVED),
         },
     ),
     Operation("reset", "delete all data and faults, and disconnect all clients", "refjs.control.servers:reset", _CLOCK),
@@ -225,7 +240,7 @@ ACTIONS: Final = (
     "crash_after_write",
 )
 TRAFFIC: Final = ("publish", "ack", "pull", "api", "delivery", "reply")
-_FAULT_ID: Final = {"id": value("integer", "the fault's ID, for heal")}
+_FAULT_ID: Final = {"id": make_field_schema("integer", "the fault's ID, for heal")}
 _LASTING: Final = Field("duration", DURATION, "how long the fault lasts on the test clock (default: until heal)")
 _WHOSE: Final = Field("stream", TEXT, "the stream whose leader or follower is meant (default: the metadata group)")
 _TARGET: Final = Field("target", TEXT, "a server's name, leader or follower", "leader", positional=True)
@@ -248,13 +263,13 @@ _FAULTS: Final = (
             Field("stream", TEXT, "match the messages of this stream"),
             Field("consumer", TEXT, "match the messages of this consumer"),
             Field("client", TEXT, "match the connections with this name"),
-            Field("nth", integer(1), "apply only to the n-th match"),
-            Field("every", integer(1), "apply only to every n-th match"),
+            Field("nth", make_integer_field_type(1), "apply only to the n-th match"),
+            Field("every", make_integer_field_type(1), "apply only to every n-th match"),
             Field("chance", CHANCE, "apply to each match with this probability"),
-            Field("seed", integer(0), "the seed for chance", 0),
-            Field("limit", integer(1), "stop after this many hits"),
+            Field("seed", make_integer_field_type(0), "the seed for chance", 0),
+            Field("limit", make_integer_field_type(1), "stop after this many hits"),
             Field("duration", DURATION, "the delay, or how long a crashed server stays down (default: 0)"),
-            Field("error", integer(1), "the JetStream error code for refuse (default: no responders)"),
+            Field("error", make_integer_field_type(1), "the JetStream error code for refuse (default: no responders)"),
         ),
         _FAULT_ID,
     ),
@@ -263,13 +278,13 @@ _FAULTS: Final = (
         "list the faults, with the hits of each rule or its nearest miss",
         "refjs.control.outages:faults",
         reply={
-            "faults": records(
+            "faults": make_object_array_schema(
                 "the rules and the server faults that are in force",
                 **_FAULT_ID,
-                fault=value("string", "the fault and its conditions"),
-                matches=value("integer", "how many messages met the rule's conditions"),
-                hits=value("integer", "how often the fault was applied"),
-                nearest_miss=value("string", "why the most similar message did not match, if none matched"),
+                fault=make_field_schema("string", "the fault and its conditions"),
+                matches=make_field_schema("integer", "how many messages met the rule's conditions"),
+                hits=make_field_schema("integer", "how often the fault was applied"),
+                nearest_miss=make_field_schema("string", "why the most similar message did not match, if none matched"),
             )
         },
     ),
@@ -277,7 +292,7 @@ _FAULTS: Final = (
         "heal",
         "end one fault or all faults",
         "refjs.control.outages:heal",
-        (Field("id", integer(1), "the fault to end (default: all)", positional=True),),
+        (Field("id", make_integer_field_type(1), "the fault to end (default: all)", positional=True),),
     ),
     Operation(
         "kill",
@@ -311,7 +326,7 @@ _FAULTS: Final = (
         "disk_full",
         "make a server's writes fail until it restarts at the fault's end, or limit its disk to a capacity",
         "refjs.control.outages:disk_full",
-        (_TARGET, _WHOSE, _LASTING, Field("capacity", integer(0), "the size of the disk in bytes")),
+        (_TARGET, _WHOSE, _LASTING, Field("capacity", make_integer_field_type(0), "the size of the disk in bytes")),
         _FAULT_ID,
     ),
     Operation(
@@ -335,7 +350,7 @@ _FAULTS: Final = (
             Field("stream", TEXT, "the stream (default: the metadata group)", positional=True),
             Field("to", TEXT, "the new leader (default: any other replica)"),
         ),
-        {"leader": value("string", "the new leader")},
+        {"leader": make_field_schema("string", "the new leader")},
     ),
 )
 
@@ -357,7 +372,7 @@ _EXPLANATIONS: Final = (
         "refjs.control.explanations:explain",
         (
             Field("stream", TEXT, "the stream"),
-            Field("seq", integer(1), "the sequence of a message in the stream"),
+            Field("seq", make_integer_field_type(1), "the sequence of a message in the stream"),
             Field("msg_id", TEXT, "the Nats-Msg-Id of a message"),
             Field("consumer", TEXT, "the consumer, which may have been deleted"),
             Field("subject", TEXT, "the subject of a publish or a request"),
@@ -368,8 +383,10 @@ _EXPLANATIONS: Final = (
         {
             "reasons": _DECISIONS,
             "history": _DECISIONS,
-            "complete": value("boolean", "whether the record still holds every decision"),
-            "unusual": value("boolean", "whether any reason describes something other than normal operation"),
+            "complete": make_field_schema("boolean", "whether the record still holds every decision"),
+            "unusual": make_field_schema(
+                "boolean", "whether any reason describes something other than normal operation"
+            ),
         },
     ),
     Operation(
@@ -391,23 +408,25 @@ _EXPLANATIONS: Final = (
         (
             Field("stream", TEXT, "also list the latest messages of this stream"),
             _ACCOUNT,
-            Field("before", integer(0), "list the messages below this sequence instead of the latest", 0),
+            Field(
+                "before", make_integer_field_type(0), "list the messages below this sequence instead of the latest", 0
+            ),
             Field("consumer", TEXT, "also return the configuration of this consumer"),
-            Field("seq", integer(1), "also return the message with this sequence"),
+            Field("seq", make_integer_field_type(1), "also return the message with this sequence"),
             Field("key", TEXT, "list the revisions of this key instead of the latest messages"),
             Field("find_stream", TEXT, "list only the streams whose names contain this text"),
             Field("find_item", TEXT, "list only the chosen stream's consumers and keys that contain this text"),
         ),
         {
-            "streams": value("array", "the first 200 streams, with their consumers"),
-            "stream_count": value("integer", "the number of streams"),
-            "messages": value("array", "the messages of the chosen stream"),
-            "connections": value("array", "the first 200 connections"),
+            "streams": make_field_schema("array", "the first 200 streams, with their consumers"),
+            "stream_count": make_field_schema("integer", "the number of streams"),
+            "messages": make_field_schema("array", "the messages of the chosen stream"),
+            "connections": make_field_schema("array", "the first 200 connections"),
             "problems": _DECISIONS,
-            "problem_count": value("integer", "the number of problems, of which the worst 200 are listed"),
-            "placement": value("array", "how many streams each server of a cluster holds and leads"),
-            "offline_streams": value("array", "the names of the streams that are unavailable"),
-            "selected": value(["object", "null"], "the chosen stream, with its configuration and its keys"),
+            "problem_count": make_field_schema("integer", "the number of problems, of which the worst 200 are listed"),
+            "placement": make_field_schema("array", "how many streams each server of a cluster holds and leads"),
+            "offline_streams": make_field_schema("array", "the names of the streams that are unavailable"),
+            "selected": make_field_schema(["object", "null"], "the chosen stream, with its configuration and its keys"),
         },
     ),
 )
@@ -416,7 +435,11 @@ _SCHEMAS: Final = Operation(
     "schemas",
     "show the JSON schemas of all requests and replies",
     "refjs.control.schemas:show",
-    reply={"schemas": value("object", "the schemas of each operation's request and reply, by the operation's name")},
+    reply={
+        "schemas": make_field_schema(
+            "object", "the schemas of each operation's request and reply, by the operation's name"
+        )
+    },
 )
 
 OPERATIONS: Final = {each.name: each for each in (*_TIME, *_SERVERS, *_FAULTS, *_EXPLANATIONS, _SCHEMAS)}

@@ -75,7 +75,7 @@ def kill(sandbox: Sandbox, *, target: str, stream: str | None, duration: Nanos |
     members = _select_servers(sandbox, [target], stream)
     for member in members:
         member.kill()
-    return _begin_outage(sandbox, Outage("kill", members, sandbox.restart), duration)
+    return _begin_outage(sandbox, Outage("kill", members, sandbox.restart_member_unless_killed), duration)
 
 
 def power_failure(sandbox: Sandbox, *, targets: list[str], stream: str | None, duration: Nanos | None) -> Json:
@@ -87,7 +87,7 @@ def power_failure(sandbox: Sandbox, *, targets: list[str], stream: str | None, d
     if len(members) > 1 and not members[0].broker.options.sync_always:
         sandbox.used_guarantees |= {Guarantee.SYNCED_ACKS} - {*sandbox.without}
     sandbox.recorder.record_power_failure([each.name for each in members])
-    return _begin_outage(sandbox, Outage("power_failure", members, sandbox.restart), duration)
+    return _begin_outage(sandbox, Outage("power_failure", members, sandbox.restart_member_unless_killed), duration)
 
 
 def pause(sandbox: Sandbox, *, target: str, stream: str | None, duration: Nanos | None) -> Json:
@@ -118,10 +118,10 @@ def disk_full(
         jetstream = member.broker.jetstream
         has_failed = member.disk.is_full or not member.is_up or (jetstream is not None and jetstream.fault != "")
         member.disk.is_full, member.disk.capacity = False, -1
-        member.broker.engine.logs.disk.measure()  # The test clock may stand still until the next publish.
+        member.broker.engine.logs.disk.refresh_free_space()  # The test clock may stand still until the next publish.
         if has_failed:
             member.kill()  # A failed write disables JetStream until a restart.
-            sandbox.restart(member)
+            sandbox.restart_member_unless_killed(member)
 
     members = _select_servers(sandbox, [target], stream)
     for member in members:
@@ -129,7 +129,7 @@ def disk_full(
             member.disk.is_full = True
         else:
             member.disk.capacity = capacity
-        member.broker.engine.logs.disk.measure()
+        member.broker.engine.logs.disk.refresh_free_space()
     return _begin_outage(sandbox, Outage("disk_full", members, free), duration)
 
 

@@ -57,14 +57,14 @@ class Remote:
         def work() -> None:
             if future.set_running_or_notify_cancel():
                 try:
-                    future.set_result(self.request(name, request))
+                    future.set_result(self.send_control_request(name, request))
                 except Exception as error:  # noqa: BLE001 - the caller receives the exception
                     future.set_exception(error)
 
         threading.Thread(target=work, daemon=True).start()
         return future
 
-    def request(self, name: str, request: Json) -> Json:
+    def send_control_request(self, name: str, request: Json) -> Json:
         """Send a request and return the reply. Raise ``ControlError`` if no reply arrives."""
         body = json.dumps(request, default=repr).encode()
         seconds = min(_REPLY_SECONDS + (DURATION.parse(request.get("timeout")) or 0) / SECOND, _WAIT_MAX)

@@ -239,7 +239,7 @@ class Sandbox:
 
     # -- moving the clock -----------------------------------------------------------------------------------------
 
-    def timers(self) -> list[DataTimer]:
+    def list_data_and_fault_timers(self) -> list[DataTimer]:
         """Return all data timers, and the times at which delays and faults end."""
         found = [timer for host in self.leader_stream_hosts() for timer in core_state.stream_and_consumer_timers(host)]
         return found + [DataTimer(at, "fault") for at, _, _ in self._scheduled[:1]]
@@ -287,7 +287,7 @@ class Sandbox:
         """Return whether a fault of one of the ``kinds`` affects ``member``."""
         return any(each.kind in kinds and member in each.members for each in self.outages.values())
 
-    def restart(self, member: Member) -> None:
+    def restart_member_unless_killed(self, member: Member) -> None:
         """Restart a member that is down, unless another fault keeps it down."""
         if not self.has_fault(member, "kill", "power_failure"):
             member.restart()
@@ -297,7 +297,7 @@ class Sandbox:
         group, members = self.raft_groups_by_stream().get(stream, ("", []))
         victim = leader_of(members, group) or next(each for each in self.members if each.name == otherwise)
         victim.kill()
-        self.begin_outage(Outage("kill", [victim], self.restart), duration)
+        self.begin_outage(Outage("kill", [victim], self.restart_member_unless_killed), duration)
 
     # -- starting and stopping members ----------------------------------------------------------------------------
 

@@ -6,12 +6,12 @@ import json
 from typing import Final
 
 from refjs.control.fields import Json
-from refjs.control.operations import OPERATIONS, SERVER, Operation, value
+from refjs.control.operations import OPERATIONS, SERVER, Operation, make_field_schema
 
 _DIALECT: Final = "https://json-schema.org/draft/2020-12/schema"
 _COMMON: Final = {
-    "server": value("string", "the ID of the test server"),
-    "now": value("string", "the time on the test server's clock, in RFC 3339 format"),
+    "server": make_field_schema("string", "the ID of the test server"),
+    "now": make_field_schema("string", "the time on the test server's clock, in RFC 3339 format"),
     "text": {"type": "array", "items": {"type": "string"}, "description": "the reply as lines for people to read"},
 }
 _FAILURE: Final = {
@@ -19,7 +19,10 @@ _FAILURE: Final = {
     "properties": {
         "error": {
             "type": "object",
-            "properties": {"code": value("integer", "an HTTP status"), "description": value("string", "one sentence")},
+            "properties": {
+                "code": make_field_schema("integer", "an HTTP status"),
+                "description": make_field_schema("string", "one sentence"),
+            },
             "required": ["code", "description"],
         }
     },

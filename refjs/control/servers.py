@@ -81,7 +81,7 @@ async def create(  # noqa: PLR0913 - one argument per request field
         if saved is None:
             created.replace_clock_and_brokers(new_clock(start, frozen=frozen))
         else:
-            snapshots.start(saved, created, frozen=frozen)
+            snapshots.load_snapshot_into_sandbox(saved, created, frozen=frozen)
     except BaseException:
         await hub.stop_sandbox(created)
         raise

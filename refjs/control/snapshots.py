@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 _SNAPSHOTS_MAX: Final = 1000
 
 
-def start(snapshot: Snapshot, sandbox: Sandbox, *, frozen: bool = False) -> None:
+def load_snapshot_into_sandbox(snapshot: Snapshot, sandbox: Sandbox, *, frozen: bool = False) -> None:
     """Give a test server the data and the clock of a snapshot."""
     try:
         sandbox.replace_clock_and_brokers(TestClock(snapshot.now, frozen=snapshot.frozen or frozen), snapshot)
@@ -65,7 +65,7 @@ async def restore(hub: Hub, sandbox: Sandbox, *, name: str) -> Json:
         raise ControlError(f"the snapshot {sizes}; pass the snapshot to create instead", 409)
     async with sandbox.lock:
         sandbox.raise_if_stopped()
-        start(snapshot, sandbox)
+        load_snapshot_into_sandbox(snapshot, sandbox)
     return {"text": [f"Restored snapshot {name}. The clock is at {format_time(snapshot.now)}."]}
 
 

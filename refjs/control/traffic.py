@@ -46,7 +46,9 @@ def _classify_by_ack_subject(kind: str, subject: Subject, ack: Subject) -> Traff
     if not old:
         return Traffic(kind, subject)
     _, _, stream, consumer, _, seq, *_ = old.split(b".")
-    return Traffic(kind, subject, _name(stream), _name(consumer), parse_clamped_number(seq) or 0)
+    return Traffic(
+        kind, subject, _decode_subject_token(stream), _decode_subject_token(consumer), parse_clamped_number(seq) or 0
+    )
 
 
 def _classify_api_request(subject: Subject, tokens: list[bytes]) -> Traffic:
@@ -57,9 +59,12 @@ def _classify_api_request(subject: Subject, tokens: list[bytes]) -> Traffic:
     is_pull = (group, verb, names[0]) == (b"CONSUMER", b"MSG", b"NEXT")
     stream, consumer, *_ = names[1:] if verb in _VERBS_WITH_OBJECT else names
     return Traffic(
-        "pull" if is_pull else "api", subject, _name(stream), _name(consumer) if group == b"CONSUMER" else ""
+        "pull" if is_pull else "api",
+        subject,
+        _decode_subject_token(stream),
+        _decode_subject_token(consumer) if group == b"CONSUMER" else "",
     )
 
 
-def _name(token: bytes) -> str:
+def _decode_subject_token(token: bytes) -> str:
     return token.decode(errors="replace")

@@ -80,7 +80,7 @@ class Backlog:
         is_long = depth > SHORT_CHAIN
         # A message must not overtake the queued messages for the same service.
         if (is_long and self.is_spent) or (self._waiting and subscription.sink in self._waiting):
-            self._enqueue(subscription, message, requester)
+            self._enqueue_or_drop_message(subscription, message, requester)
             return True
         if is_long or self._rounds >= self._free_rounds:
             self._charge_budget(message)
@@ -90,7 +90,9 @@ class Backlog:
         self._left -= 1 + len(message.body) // _BYTES_PER_HOP
         self.is_spent = self._left <= 0
 
-    def _enqueue(self, subscription: Subscription, message: Message, requester: RequestInfo | None) -> None:
+    def _enqueue_or_drop_message(
+        self, subscription: Subscription, message: Message, requester: RequestInfo | None
+    ) -> None:
         # A loop that multiplies its messages would otherwise fill the server's memory.
         if len(self._queue) >= _QUEUE_MAX or self._bytes >= _QUEUE_BYTES_MAX:
             self._on_drop()

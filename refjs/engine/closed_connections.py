@@ -177,7 +177,7 @@ class ClosedConnection:
         If the connection had many subscriptions, the record has fewer lines than ``num_subs``.
         """
 
-    def subscriptions(self) -> list[Subscription]:
+    def decode_subscriptions(self) -> list[Subscription]:
         """Return the closed connection's recorded subscriptions as standalone ``Subscription`` objects."""
         return [_decode_subscription(line) for line in self.lines.split(b"\n")] if self.lines else []
 
@@ -212,7 +212,7 @@ class ClosedConnections:
     def __len__(self) -> int:
         return len(self._kept)
 
-    def all(self) -> list[ClosedConnection]:
+    def list_oldest_first(self) -> list[ClosedConnection]:
         """Return all recorded connections, oldest first."""
         return [ClosedConnection(record) for record in self._kept]
 

@@ -173,7 +173,7 @@ class Engine:
         In incremental mode, the messages are freed in batches so that other clients are not delayed.
         """
         if not self.incremental:
-            discarded.clear()
+            discarded.free_all()
         elif not discarded.is_empty():
             self._discarded.append(discarded)
             self.timers.set(self._freeing, self.now + 1)

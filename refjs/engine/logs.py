@@ -244,7 +244,7 @@ class LocalLogs(Logs):
         if log.problem or log.is_torn or log.is_missing or disk.list(UNIDENTIFIED):
             from refjs.replica.metadata_repair import MetadataRepair
 
-            self._lines += MetadataRepair(disk, keys, log, self._accounts, self._server_name).run()
+            self._lines += MetadataRepair(disk, keys, log, self._accounts, self._server_name).repair_log_if_damaged()
 
     def open_group(
         self, assignment: AssignStream, config: StreamConfig, profile: Profile
@@ -346,7 +346,7 @@ class LocalLogs(Logs):
 
     def prepare_restart(self) -> None:
         self.flush()
-        self.disk.measure()
+        self.disk.refresh_free_space()
         for log in () if self.disk.is_low else self._streams.values():
             log.checkpoint_at_shutdown()
 

@@ -1,8 +1,9 @@
 """The beginning and the end of a message trace on one server, and traced messages on routes (PRO-TRC-001, 002).
 
 A server applies stream imports before it routes a message, so a peer can be owed one delivery for each importing
-account. A trace shows a single hop to that peer, and the peer's trace shows the imports. ``end`` therefore combines the
-deliveries for each peer into one routed message, and ``receive`` takes them apart.
+account. A trace shows a single hop to that peer, and the peer's trace shows the imports.
+``end_trace_and_route_message`` therefore combines the deliveries for each peer into one routed message, and
+``deliver_routed_traced_message`` takes them apart.
 """
 
 from __future__ import annotations
@@ -33,14 +34,14 @@ def find_trace_destination(engine: Engine, account: Account, block: bytes, *, co
 
 
 def begin_message_trace(engine: Engine, account: Account, target: Subject, block: bytes, size: int) -> MessageTrace:
-    """Start tracing the next message, and publish its trace on ``target`` in ``account`` after ``end``."""
+    """Start tracing the next message, and publish its trace on ``target`` in ``account`` when the trace ends."""
     router = engine.router
     router.propose_deferred()  # Earlier messages must not appear in this message's trace.
     router.trace = trace = MessageTrace(target, block, size, engine.now, partial(_publish_trace, engine, account))
     return trace
 
 
-def end(engine: Engine) -> None:
+def end_trace_and_route_message(engine: Engine) -> None:
     """End the current trace, and send the traced message to the cluster servers that need it."""
     router = engine.router
     trace, router.trace = router.trace, None
@@ -52,7 +53,7 @@ def end(engine: Engine) -> None:
     trace.finish()
 
 
-def receive(engine: Engine, account: Account, routed: RouteTo, hop: TracedHop) -> None:
+def deliver_routed_traced_message(engine: Engine, account: Account, routed: RouteTo, hop: TracedHop) -> None:
     """Deliver and trace a traced message from another cluster server."""
     message, router = routed.message, engine.router
     block = message.headers()
@@ -70,7 +71,7 @@ def receive(engine: Engine, account: Account, routed: RouteTo, hop: TracedHop) -
             trace.begin_stream_import(account, message.target, receiver.name, part.message.target)
             router.receive_routed(receiver, part)
             trace.end_stream_import()
-    end(engine)
+    end_trace_and_route_message(engine)
 
 
 def _route_traced_to_peer(engine: Engine, trace: MessageTrace, routed: RouteTo) -> None:

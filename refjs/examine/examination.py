@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from refjs.examine.listener import Listener
 from refjs.examine.live_facts import LiveFacts
 from refjs.examine.monitoring import Monitoring
-from refjs.explain.answer import Explanation, Question, answer_question, describe
+from refjs.explain.answer import Explanation, Question, answer_question, format_decision
 from refjs.explain.facts import StreamFacts, UnseenError
 from refjs.explain.phrases import format_count
 from refjs.explain.problems import dedupe_and_add_fix_commands, find_problems
@@ -47,7 +47,9 @@ class Report(NamedTuple):
         for each in reasons:
             counts[each.cause] += 1
             lines += (
-                [f"\n[{each.severity.name.lower()}] {describe(each)}"] if counts[each.cause] <= _SHOWN_PER_CAUSE else []
+                [f"\n[{each.severity.name.lower()}] {format_decision(each)}"]
+                if counts[each.cause] <= _SHOWN_PER_CAUSE
+                else []
             )
         lines += [
             f"\n--json lists all {count:,} problems with the cause `{cause}`."
@@ -75,7 +77,7 @@ def listen_and_collect_facts(
     with suppress(KeyboardInterrupt):
         on_start()
         monitoring.own.receive_until(duration, listener.has_reached_capture_limit)
-    listener.stop()
+    listener.unsubscribe_all()
     after = LiveFacts(monitoring, before.record, question.consumer)
     listener.add_final_findings(after)
     return after
@@ -86,7 +88,7 @@ def _select_streams(facts: LiveFacts, question: Question) -> list[StreamFacts] |
         return [stream] if (stream := facts.stream(facts.account, question.stream)) else []
     if question.subject:
         return facts.streams_for_subject(facts.account, question.subject.encode(errors="replace"))
-    streams = facts.streams(facts.account)
+    streams = facts.list_streams(facts.account)
     return [
         each for each in streams if question.consumer and not each.outage and question.consumer in each.consumers
     ] or None
@@ -97,7 +99,7 @@ def answer_or_list_problems(facts: LiveFacts, question: Question) -> Report:
     scope, is_blind = "", False
     try:
         if question == Question():
-            streams, consumers = facts.streams(facts.account), 0
+            streams, consumers = facts.list_streams(facts.account), 0
             answer = Explanation(find_problems(facts), [], is_complete=False)
             for each in streams:
                 with suppress(UnseenError):

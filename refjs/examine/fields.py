@@ -24,7 +24,7 @@ class Fields:
         self.raw: dict[str, object] = value if isinstance(value, dict) else {}
 
     @classmethod
-    def parse(cls, data: bytes | str) -> Fields:
+    def from_json(cls, data: bytes | str) -> Fields:
         """Parse JSON text. Anything but an object is an empty object."""
         try:
             return cls(json.loads(data))
@@ -37,25 +37,25 @@ class Fields:
     def __getitem__(self, name: str) -> Fields:
         return Fields(self.raw.get(name))
 
-    def text(self, name: str) -> str:
+    def get_string(self, name: str) -> str:
         """Return a string that can be encoded as UTF-8."""
         return value.encode(errors="replace").decode() if isinstance(value := self.raw.get(name), str) else ""
 
-    def number(self, name: str) -> int:
+    def get_integer(self, name: str) -> int:
         """Return an integer, or a boolean as 0 or 1."""
         return int(value) if isinstance(value := self.raw.get(name), int) and abs(value) < _NUMBER_LIMIT else 0
 
-    def time(self, name: str) -> Nanos:
+    def get_timestamp(self, name: str) -> Nanos:
         """Return a time, or 0 for Go's zero time."""
         try:
-            return max(parse_time(value), 0) if (value := self.text(name)) else 0
+            return max(parse_time(value), 0) if (value := self.get_string(name)) else 0
         except TimeTextError:
             return 0
 
-    def data(self, name: str) -> bytes:
+    def get_base64_bytes(self, name: str) -> bytes:
         """Return the bytes of a base64 string."""
         try:
-            return base64.b64decode(self.text(name))
+            return base64.b64decode(self.get_string(name))
         except ValueError:
             return b""
 

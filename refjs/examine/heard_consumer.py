@@ -117,8 +117,8 @@ class HeardConsumer:
 
     def record_pull_request(self, message: MsgReceived) -> None:
         """Record a pull request, and the limit that it exceeds."""
-        request, config = Fields.parse(message.payload), self.config
-        self._pull_bytes = max(self._pull_bytes, request.number("max_bytes"))
+        request, config = Fields.from_json(message.payload), self.config
+        self._pull_bytes = max(self._pull_bytes, request.get_integer("max_bytes"))
         self.record_event(
             Decision(
                 "pulled",
@@ -133,13 +133,16 @@ class HeardConsumer:
             ("expires", "max_expires", config.max_expires, "MaxRequestExpires"),
             ("max_bytes", "max_bytes", config.max_bytes, "MaxRequestMaxBytes"),
         ):
-            if 0 < limit < request.number(field):
+            if 0 < limit < request.get_integer(field):
                 show = describe_duration if field == "expires" else str
                 self._record_pull_rejection(
                     status,
-                    f"its `{field}` ({show(request.number(field))}) exceeds the consumer's `{setting}` ({show(limit)})",
+                    (
+                        f"its `{field}` ({show(request.get_integer(field))}) "
+                        f"exceeds the consumer's `{setting}` ({show(limit)})"
+                    ),
                 )
-        if config.priority_groups and request.text("group") not in config.priority_groups:
+        if config.priority_groups and request.get_string("group") not in config.priority_groups:
             self._record_pull_rejection("Bad Request", "it names none of the consumer's priority groups")
 
     def _record_pull_rejection(self, status: str, why: str) -> None:
@@ -151,7 +154,7 @@ class HeardConsumer:
             )
         )
 
-    def conclude(self, later: LiveFacts) -> None:
+    def record_inferred_events(self, later: LiveFacts) -> None:
         """Record the naks that only advisories reported, and a pull request without room for the next message."""
         if self._naks and not any(self._naks.values()):
             seq = max(self._naks)

@@ -73,7 +73,7 @@ class HeardPublishes:
                 return 10071, f"its {backtick(name)} header did not match"
         return None
 
-    def conclude(self, later: LiveFacts) -> None:
+    def record_inferred_events(self, later: LiveFacts) -> None:
         """Record the suspected publishes, if the stream's last sequence shows that some were not stored."""
         before, after = self._stream, later.stream(later.account, self._stream.config.name)
         if after is None or after.created != before.created:

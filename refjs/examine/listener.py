@@ -50,10 +50,10 @@ class Listener:
         self._ended: set[tuple[str, str]] = set()
         self._messages = self._bytes = 0
         # Advisories come first, so that no deletion between reading a consumer and subscribing to it goes unnoticed.
-        self._subscribe(("", ""), f"{self._reader.settings.events}.ADVISORY.>", self._on_advisory)
+        self._subscribe_and_count_traffic(("", ""), f"{self._reader.settings.events}.ADVISORY.>", self._on_advisory)
         self._reader.flush()
         self._hears_clients &= not self._reader.denied
-        for stream in facts.streams(facts.account) if streams is None else streams:
+        for stream in facts.list_streams(facts.account) if streams is None else streams:
             with suppress(UnseenError):
                 for each in stream.list_consumers() if len(self._sids) <= _CONSUMERS_MAX else ():
                     if each.has_reader is not None and not self._ended & {
@@ -71,7 +71,7 @@ class Listener:
         """Return whether the listener has heard as much as it may."""
         return self._messages >= _MESSAGES_MAX or self._bytes >= _BYTES_MAX
 
-    def stop(self) -> None:
+    def unsubscribe_all(self) -> None:
         """End all subscriptions."""
         for key in list(self._sids):
             self._unsubscribe(key)
@@ -91,9 +91,11 @@ class Listener:
         heard: list[HeardConsumer | HeardPublishes] = [*self._consumers.values(), *self._publishes]
         for each in heard:
             with suppress(UnseenError):
-                each.conclude(later)
+                each.record_inferred_events(later)
 
-    def _subscribe(self, key: tuple[str, str], subject: str, hear: Callable[[MsgReceived], None]) -> None:
+    def _subscribe_and_count_traffic(
+        self, key: tuple[str, str], subject: str, hear: Callable[[MsgReceived], None]
+    ) -> None:
         def count_and_hear(message: MsgReceived) -> None:
             self._messages += 1
             self._bytes += len(message.body)
@@ -119,9 +121,11 @@ class Listener:
             and len(self._sids) <= _CONSUMERS_MAX
         ):
             if config.ack_policy in (AckPolicy.EXPLICIT, AckPolicy.ALL):  # Otherwise, the server does not listen.
-                self._subscribe(key, f"$JS.ACK.{stream}.{name}.*.*.*.*.*", heard.record_ack)
-                self._subscribe(key, f"$JS.ACK.*.*.{stream}.{name}.*.*.*.*.>", heard.record_ack)
-            self._subscribe(key, f"{API}.CONSUMER.MSG.NEXT.{stream}.{name}", heard.record_pull_request)
+                self._subscribe_and_count_traffic(key, f"$JS.ACK.{stream}.{name}.*.*.*.*.*", heard.record_ack)
+                self._subscribe_and_count_traffic(key, f"$JS.ACK.*.*.{stream}.{name}.*.*.*.*.>", heard.record_ack)
+            self._subscribe_and_count_traffic(
+                key, f"{API}.CONSUMER.MSG.NEXT.{stream}.{name}", heard.record_pull_request
+            )
         if len(self._sids) > _CONSUMERS_MAX:
             self._facts.record_unavailable_fact(
                 f"the traffic of more than {_CONSUMERS_MAX:,} consumers", "name a stream to listen to it"
@@ -135,26 +139,30 @@ class Listener:
         self._publishes.append(heard)
         for subject in stream.config.subjects if key not in self._ended else ():
             if not any(patterns_overlap(subject.encode(), each.encode()) for each in reserved):
-                self._subscribe(key, subject, heard.record_publish)
+                self._subscribe_and_count_traffic(key, subject, heard.record_publish)
 
     def _on_advisory(self, message: MsgReceived) -> None:
-        event = Fields.parse(message.payload)
-        kind, stream, name = event.text("type").rpartition(".")[2], event.text("stream"), event.text("consumer")
+        event = Fields.from_json(message.payload)
+        kind, stream, name = (
+            event.get_string("type").rpartition(".")[2],
+            event.get_string("stream"),
+            event.get_string("consumer"),
+        )
         if kind == "api_audit":
-            if event["client"].text("name") != CLIENT_NAME:
+            if event["client"].get_string("name") != CLIENT_NAME:
                 self._on_api_audit_advisory(event)
         elif not stream or (self._scope and stream not in self._scope):
             return
         elif name:
-            self._on_consumer_advisory(event.text("action") or kind, stream, name, event)
-        elif kind == "stream_quorum_lost" or event.text("action") == "delete":
+            self._on_consumer_advisory(event.get_string("action") or kind, stream, name, event)
+        elif kind == "stream_quorum_lost" or event.get_string("action") == "delete":
             for key in [(stream, ""), *[each for each in self._sids if each[0] == stream]]:
                 self._unsubscribe(key)
-        elif event.text("action") == "modify":  # The stream may have dropped a subject.
+        elif event.get_string("action") == "modify":  # The stream may have dropped a subject.
             self._unsubscribe((stream, ""))
 
     def _on_consumer_advisory(self, kind: str, stream: str, name: str, event: Fields) -> None:
-        heard, seq = self._get_or_create_consumer(stream, name), event.number("stream_seq")
+        heard, seq = self._get_or_create_consumer(stream, name), event.get_integer("stream_seq")
         if kind == "consumer_quorum_lost":
             self._unsubscribe((stream, name))
         elif kind == "delete":
@@ -163,31 +171,31 @@ class Listener:
         elif kind == "max_deliver":
             heard.record_event(consumer_log.max_deliver_decision(name, heard.config.max_deliver, [seq]), seq)
         elif kind == "terminated":
-            heard.note_termination(seq, event.text("reason"))
+            heard.note_termination(seq, event.get_string("reason"))
         elif kind == "nak":
             heard.note_nak(seq)
 
     def _on_api_audit_advisory(self, event: Fields) -> None:
-        subject, response = event.text("subject"), Fields.parse(event.text("response"))
+        subject, response = event.get_string("subject"), Fields.from_json(event.get_string("response"))
         stream, name = parse_stream_and_consumer(subject.encode())
         action, client, error = subject.removeprefix(f"{API}."), label_client(event["client"]), response["error"]
         if self._scope and stream not in self._scope:
             return
         found = None
-        if error and error.number("err_code") not in PROBES:
+        if error and error.get_integer("err_code") not in PROBES:
             said = (
-                f"The request {backtick(subject)} failed: {printable(error.text('description'))} "
-                f"({error.number('err_code')})."
+                f"The request {backtick(subject)} failed: {printable(error.get_string('description'))} "
+                f"({error.get_integer('err_code')})."
             )
             found = Decision(
-                "request_failed", said, *advice.advice_for_api_error(error.number("err_code")), consumer=name
+                "request_failed", said, *advice.advice_for_api_error(error.get_integer("err_code")), consumer=name
             )
-            found.level = Severity.NOTE if error.number("err_code") in _ALREADY_EXISTS else None
+            found.level = Severity.NOTE if error.get_integer("err_code") in _ALREADY_EXISTS else None
         elif error:
             return
         elif action.startswith(("CONSUMER.CREATE.", "CONSUMER.DURABLE.CREATE.")):
             if (config := response["config"].as_consumer_config()) is not None:
-                self._subscribe_to_consumer_traffic(stream, response.text("name"), config).note_creation(config)
+                self._subscribe_to_consumer_traffic(stream, response.get_string("name"), config).note_creation(config)
         elif action.startswith("CONSUMER.DELETE."):
             self._get_or_create_consumer(stream, name).note_deletion(client)
         else:
@@ -204,11 +212,13 @@ def _describe_removal(action: str, stream: str, client: str, event: Fields) -> D
             f"Stream {backtick(stream)} and its consumers were deleted at the request of `{client}`.",
             "STR-DEL-001",
         )
-    if action.startswith("STREAM.PURGE.") and (count := Fields.parse(event.text("response")).number("purged")):
+    if action.startswith("STREAM.PURGE.") and (
+        count := Fields.from_json(event.get_string("response")).get_integer("purged")
+    ):
         said = f"`{client}` purged {format_count(count, 'message')} from stream {backtick(stream)}."
         return Decision("removed_by_purge", said, "STR-PRG-001", "Limit the purge with `filter`, `seq` or `keep`.")
     if action.startswith("STREAM.MSG.DELETE."):
-        seq = Fields.parse(event.text("request")).number("seq")
+        seq = Fields.from_json(event.get_string("request")).get_integer("seq")
         said = f"`{client}` deleted message {seq} from stream {backtick(stream)}."
         return Decision(
             "removed_by_request",

@@ -56,7 +56,7 @@ class LiveFacts(Facts):
     def __init__(self, monitoring: Monitoring, record: Record | None = None, consumer: str = "") -> None:
         self.record, self.consumer = record or Record(), consumer
         self.reader, self._monitoring = monitoring.own, monitoring
-        self.max_payload = self.reader.info.number("max_payload")
+        self.max_payload = self.reader.info.get_integer("max_payload")
         self.account = monitoring.read_account_name()
         self.unseen: dict[str, bool] = {}
         """A sentence for each thing that could not be seen, and whether the verdict depends on it."""
@@ -70,7 +70,7 @@ class LiveFacts(Facts):
         self.unseen[f"Could not see {what}: {why}."] = is_essential
         return UnseenError()
 
-    def read(self, what: str, kind: Read, *names: str, **body: object) -> Fields:
+    def fetch_api_response(self, what: str, kind: Read, *names: str, **body: object) -> Fields:
         """Return a response, which is empty if the thing does not exist. Raise ``UnseenError`` on any other error."""
         is_essential = kind is not Read.MESSAGE and "subjects_filter" not in body
         self._sent[kind] += 1
@@ -83,14 +83,14 @@ class LiveFacts(Facts):
         except RequestError as error:
             self._failures[kind] += _TIMEOUT_WEIGHT if isinstance(error, NoResponseError) else 1
             raise self.record_unavailable_fact(what, error, is_essential=is_essential) from None
-        self._failures[kind], err_code = 0, response["error"].number("err_code")
-        self._bytes += len(response["message"].text("data"))
+        self._failures[kind], err_code = 0, response["error"].get_integer("err_code")
+        self._bytes += len(response["message"].get_string("data"))
         if err_code in _NOT_FOUND:
             return Fields()
         if (response["error"] or not response) and not (
             kind is Read.STREAM and is_essential and err_code in _UNAVAILABLE
         ):
-            why = printable(response["error"].text("description")) or "the response is not valid"
+            why = printable(response["error"].get_string("description")) or "the response is not valid"
             raise self.record_unavailable_fact(what, why, is_essential=is_essential)
         return response
 
@@ -98,14 +98,17 @@ class LiveFacts(Facts):
         """Yield the name and the info of each item of a list. The info is empty if the item's server did not answer."""
         offset, seen = 0, set[str]()
         while True:
-            page = self.read(f"the {field}", kind, *names, offset=offset)
+            page = self.fetch_api_response(f"the {field}", kind, *names, offset=offset)
             items = dict.fromkeys([*page.get_strings("missing"), *map(printable, page["offline"].raw)], Fields())
-            items |= {each.text("name") or each["config"].text("name"): each for each in page.get_object_array(field)}
+            items |= {
+                each.get_string("name") or each["config"].get_string("name"): each
+                for each in page.get_object_array(field)
+            }
             fresh = [(name, info) for name, info in items.items() if name not in seen]
             yield from fresh
             seen.update(items)
-            offset += min(len(items), page.number("limit") or len(items))
-            if not fresh or offset >= page.number("total"):
+            offset += min(len(items), page.get_integer("limit") or len(items))
+            if not fresh or offset >= page.get_integer("total"):
                 return
 
     def now(self) -> Nanos:
@@ -114,7 +117,7 @@ class LiveFacts(Facts):
     def jetstream_accounts(self) -> list[str]:
         return [self.account]
 
-    def streams(self, account: str) -> list[StreamFacts]:
+    def list_streams(self, account: str) -> list[StreamFacts]:
         if not self._is_listed and not self.has_lost_jetstream():
             for name, info in self.iter_paged_list_items("streams", Read.STREAMS):
                 with suppress(UnseenError):
@@ -124,13 +127,13 @@ class LiveFacts(Facts):
 
     def stream(self, account: str, name: str) -> StreamFacts | None:
         if name not in self._streams:
-            info = self.read("a stream", Read.STREAM, name)
+            info = self.fetch_api_response("a stream", Read.STREAM, name)
             self._streams[name] = self._build_stream(name, Fields() if info["error"] else info) if info else None
         return self._streams[name]
 
     def _build_stream(self, name: str, info: Fields) -> StreamFacts:
-        if info.time("ts"):  # Ages must come from the server's clock, which may differ from ours.
-            self._clock_offset = info.time("ts") - self.reader.link.now()
+        if info.get_timestamp("ts"):  # Ages must come from the server's clock, which may differ from ours.
+            self._clock_offset = info.get_timestamp("ts") - self.reader.link.now()
         config = info["config"].as_stream_config() if info else StreamConfig(name=name)
         if config is None:
             raise self.record_unavailable_fact(
@@ -158,13 +161,13 @@ class LiveFacts(Facts):
         except RequestError as error:
             self.record_unavailable_fact("the connections", error)
             return []
-        if not closed and any(each.number("total") > each.number("limit") > 0 for each in reports):
+        if not closed and any(each.get_integer("total") > each.get_integer("limit") > 0 for each in reports):
             self.record_unavailable_fact("all connections", "only the first page of each server is read")
         return [
             each
             for report in reports
             for each in report.get_object_array("connections")
-            if each.text("name") != CLIENT_NAME
+            if each.get_string("name") != CLIENT_NAME
         ]
 
     @cached_property
@@ -173,14 +176,14 @@ class LiveFacts(Facts):
             Subscription(
                 self.account,
                 server_rules.label_client(client),
-                each.text("subject").encode(),
-                each.text("qgroup").encode(),
+                each.get_string("subject").encode(),
+                each.get_string("qgroup").encode(),
             )
             for client in self.connections
             for each in client.get_object_array("subscriptions_list_detail")
         ]
 
-    def subscriptions(self) -> list[Subscription]:
+    def list_subscriptions(self) -> list[Subscription]:
         return self._subscriptions
 
     @cached_property
@@ -197,8 +200,8 @@ class LiveFacts(Facts):
         except RequestError as error:
             self.record_unavailable_fact("the account's limits", error)
             return []
-        if info["error"].number("err_code") in _NOT_ENABLED:
-            return [server_rules.explain_missing_jetstream(printable(info["error"].text("description")))]
+        if info["error"].get_integer("err_code") in _NOT_ENABLED:
+            return [server_rules.explain_missing_jetstream(printable(info["error"].get_string("description")))]
         return server_rules.find_account_problems(info)
 
     @cached_property
@@ -219,32 +222,36 @@ class _LiveStream(StreamFacts):
         self._facts, self._state = facts, info["state"]
         self._messages: dict[str, MessageFacts | None] = {}
         state, replicas = self._state, _read_replicas(info["cluster"])
-        messages, size, first, last = map(state.number, ("messages", "bytes", "first_seq", "last_seq"))
-        contents = Contents(messages, size, first, last, state.time("first_ts"), state.time("last_ts"))
-        reports = {each.text("name"): each for each in (info["mirror"], *info.get_object_array("sources"))}
+        messages, size, first, last = map(state.get_integer, ("messages", "bytes", "first_seq", "last_seq"))
+        contents = Contents(
+            messages, size, first, last, state.get_timestamp("first_ts"), state.get_timestamp("last_ts")
+        )
+        reports = {each.get_string("name"): each for each in (info["mirror"], *info.get_object_array("sources"))}
         origins = [
-            Origin(source, report["error"].text("description"), report.number("active") < 0)
+            Origin(source, report["error"].get_string("description"), report.get_integer("active") < 0)
             for source in (config.mirror, *config.sources)
             if source is not None and (report := reports.get(source.name, Fields())) is not None
         ]
         # If all of a stream's servers are offline, the metadata leader answers with an empty state.
         is_readable = bool(info) and not 0 < config.num_replicas <= len(replicas.offline)
         outage = _explain_outage(config, replicas, is_readable=is_readable)
-        super().__init__(facts.account, config, info.time("created"), contents, origins, replicas, outage, is_readable)
+        super().__init__(
+            facts.account, config, info.get_timestamp("created"), contents, origins, replicas, outage, is_readable
+        )
 
     def list_consumers(self) -> list[ConsumerFacts]:
         facts, stream = self._facts, self.config.name
         if self.outage:  # Each request would only time out.
             raise UnseenError
         # In a cluster, an older server counts only the consumers that it holds itself.
-        if not self._state.number("consumer_count") and len(self.replicas.peers) <= 1:
+        if not self._state.get_integer("consumer_count") and len(self.replicas.peers) <= 1:
             return []
         try:
             infos = dict(facts.iter_paged_list_items("consumers", Read.CONSUMERS, stream))
         except UnseenError:
             if not facts.consumer:
                 raise
-            info = facts.read("a consumer", Read.CONSUMER, stream, facts.consumer)
+            info = facts.fetch_api_response("a consumer", Read.CONSUMER, stream, facts.consumer)
             infos = {facts.consumer: info} if info else {}
         found = []
         for name, info in infos.items():
@@ -258,12 +265,12 @@ class _LiveStream(StreamFacts):
 
     @cached_property
     def _subjects(self) -> dict[bytes, int]:
-        if self._state.number("num_subjects") > _SUBJECTS_MAX:
+        if self._state.get_integer("num_subjects") > _SUBJECTS_MAX:
             raise self._facts.record_unavailable_fact("the subjects of a stream", f"it has more than {_SUBJECTS_MAX:,}")
-        counts = self._facts.read("the subjects", Read.STREAM, self.config.name, subjects_filter=">")["state"][
-            "subjects"
-        ]
-        return {each.encode(errors="replace"): counts.number(each) for each in counts.raw}
+        counts = self._facts.fetch_api_response("the subjects", Read.STREAM, self.config.name, subjects_filter=">")[
+            "state"
+        ]["subjects"]
+        return {each.encode(errors="replace"): counts.get_integer(each) for each in counts.raw}
 
     def message_counts_by_subject(self) -> dict[bytes, int]:
         return self._subjects
@@ -282,24 +289,26 @@ class _LiveStream(StreamFacts):
         if self.outage:
             raise UnseenError
         if (key := repr(body)) not in self._messages and self.contents.messages:
-            each = self._facts.read("stored messages", Read.MESSAGE, self.config.name, **body)["message"]
+            each = self._facts.fetch_api_response("stored messages", Read.MESSAGE, self.config.name, **body)["message"]
             message = MessageFacts(
-                each.number("seq"),
-                each.text("subject").encode(),
-                each.time("time"),
-                each.data("hdrs"),
-                each.data("data"),
+                each.get_integer("seq"),
+                each.get_string("subject").encode(),
+                each.get_timestamp("time"),
+                each.get_base64_bytes("hdrs"),
+                each.get_base64_bytes("data"),
             )
             self._messages[key] = message if each else None
         return self._messages.get(key)
 
 
 def _read_replicas(cluster: Fields) -> Replicas:
-    if not cluster.text("name"):
+    if not cluster.get_string("name"):
         return Replicas()
-    followers, leader = cluster.get_object_array("replicas"), cluster.text("leader")
-    peers = sorted({leader, *(each.text("name") for each in followers)} - {""})
-    return Replicas(tuple(peers), tuple(each.text("name") for each in followers if each.number("offline")), leader)
+    followers, leader = cluster.get_object_array("replicas"), cluster.get_string("leader")
+    peers = sorted({leader, *(each.get_string("name") for each in followers)} - {""})
+    return Replicas(
+        tuple(peers), tuple(each.get_string("name") for each in followers if each.get_integer("offline")), leader
+    )
 
 
 def _explain_outage(config: StreamConfig, replicas: Replicas, *, is_readable: bool) -> list[Decision]:
@@ -326,23 +335,23 @@ def _explain_outage(config: StreamConfig, replicas: Replicas, *, is_readable: bo
 
 
 def _read_consumer(name: str, config: ConsumerConfig, info: Fields, now: Nanos) -> ConsumerFacts:
-    created, cluster = info.time("created"), info["cluster"]
-    has_leader = bool(info) and bool(cluster.text("leader") or not cluster.get_object_array("replicas"))
+    created, cluster = info.get_timestamp("created"), info["cluster"]
+    has_leader = bool(info) and bool(cluster.get_string("leader") or not cluster.get_object_array("replicas"))
     return ConsumerFacts(
         name,
         config,
         created,
-        info.time("ts") or now,
-        position=info["delivered"].number("stream_seq"),
-        deliveries=info["delivered"].number("consumer_seq"),
-        delivered_at=info["delivered"].time("last_active"),
-        acked_at=info["ack_floor"].time("last_active"),
-        ack_floor=info["ack_floor"].number("stream_seq"),
-        acked_deliveries=info["ack_floor"].number("consumer_seq"),
-        num_pending=info.number("num_pending"),
-        num_ack_pending=info.number("num_ack_pending"),
-        num_redelivered=info.number("num_redelivered"),
-        has_reader=bool(info.number("num_waiting") or info.number("push_bound")) if has_leader else None,
-        num_waiting=info.number("num_waiting"),
-        leader_changed_at=since if (since := cluster.time("leader_since")) > created + _FIRST_ELECTION else 0,
+        info.get_timestamp("ts") or now,
+        position=info["delivered"].get_integer("stream_seq"),
+        deliveries=info["delivered"].get_integer("consumer_seq"),
+        delivered_at=info["delivered"].get_timestamp("last_active"),
+        acked_at=info["ack_floor"].get_timestamp("last_active"),
+        ack_floor=info["ack_floor"].get_integer("stream_seq"),
+        acked_deliveries=info["ack_floor"].get_integer("consumer_seq"),
+        num_pending=info.get_integer("num_pending"),
+        num_ack_pending=info.get_integer("num_ack_pending"),
+        num_redelivered=info.get_integer("num_redelivered"),
+        has_reader=bool(info.get_integer("num_waiting") or info.get_integer("push_bound")) if has_leader else None,
+        num_waiting=info.get_integer("num_waiting"),
+        leader_changed_at=since if (since := cluster.get_timestamp("leader_since")) > created + _FIRST_ELECTION else 0,
     )

@@ -46,7 +46,7 @@ class Monitoring(NamedTuple):
     def read_account_name(self) -> str:
         """Return the account of the login, or an empty string if the server does not tell."""
         with suppress(RequestError):
-            return self.own.request(Read.USER)["data"].text("account")
+            return self.own.request(Read.USER)["data"].get_string("account")
         return ""
 
     def _fetch_page(self, url: str, page: str) -> Fields:
@@ -54,7 +54,7 @@ class Monitoring(NamedTuple):
             with urllib.request.urlopen(  # noqa: S310 - the command accepts only HTTP URLs
                 f"{url.rstrip('/')}/{page}", timeout=self.own.settings.timeout / SECOND
             ) as reply:
-                if found := Fields.parse(reply.read(_PAGE_MAX)):
+                if found := Fields.from_json(reply.read(_PAGE_MAX)):
                     return found
         except (OSError, ValueError, http.client.HTTPException):
             pass  # The error may quote a password from the URL.

@@ -59,7 +59,7 @@ class PageSource:
 
     def answer(self, name: str, request: Json) -> Json:
         """Return the reply to ``overview`` or ``explain``. Raise ``ControlError`` if there is none."""
-        fields = {each.name: value for each in OPERATIONS[name].fields if (value := each.read(request))}
+        fields = {each.name: value for each in OPERATIONS[name].fields if (value := each.parse_from_request(request))}
         began = self._clock()
         try:
             if began - self._started_at >= self._refresh_interval:
@@ -68,7 +68,7 @@ class PageSource:
                 self._sources.own.flush()  # On a dead connection, each request would time out separately.
                 self._latest = _Examination(LiveFacts(self._sources), shows_payloads=self._shows_payloads)
             if self._latest is not None:
-                reply = self._latest.answer(name, fields)
+                reply = self._latest.get_or_build_reply(name, fields)
                 self._cost += self._clock() - began
                 return reply | {"interval": round(self._refresh_interval)}
         except TargetError as error:
@@ -93,12 +93,14 @@ class _Examination:
         self._replies: dict[str, Json] = {}
         """The facts do not remember a failed request, so every poll would otherwise send it again."""
 
-    def answer(self, name: str, fields: Json) -> Json:
+    def get_or_build_reply(self, name: str, fields: Json) -> Json:
         if (key := repr((name, fields))) not in self._replies:
-            self._replies[key] = self._describe_server(fields) if name == "overview" else self._explain(fields)
+            self._replies[key] = (
+                self._describe_server(fields) if name == "overview" else self._answer_explain_request(fields)
+            )
         return self._replies[key] | {"unseen": list(self._facts.unseen), "partial": any(self._facts.unseen.values())}
 
-    def _explain(self, fields: Json) -> Json:
+    def _answer_explain_request(self, fields: Json) -> Json:
         try:
             return answer_or_list_problems(self._facts, Question(**fields)).to_json()
         except QuestionError as error:
@@ -110,7 +112,11 @@ class _Examination:
             "now": format_time(facts.now() - (facts.reader.link.now() - self._began)),
             "members": _list_known_servers(facts),
             "connections": [
-                {"name": label_client(each), "account": facts.account, "subscriptions": each.number("subscriptions")}
+                {
+                    "name": label_client(each),
+                    "account": facts.account,
+                    "subscriptions": each.get_integer("subscriptions"),
+                }
                 for each in facts.connections[:LISTED_MAX]
             ],
         }
@@ -119,12 +125,12 @@ class _Examination:
 def _list_known_servers(facts: LiveFacts) -> list[Json]:
     """Return the servers that the connection and the monitoring reports name, as the operation ``status`` does."""
     groups = [each["jetstream"]["meta"] for each in facts.servers]
-    leaders = {each.text("leader") for each in groups}
+    leaders = {each.get_string("leader") for each in groups}
     states = dict.fromkeys(leaders, "up")
     for group in groups:
         states |= {
-            each.text("name"): "offline" if each.number("offline") else "up"
+            each.get_string("name"): "offline" if each.get_integer("offline") else "up"
             for each in group.get_object_array("replicas")
         }
-    states |= {each.text("server_name"): "up" for each in (facts.reader.info, *facts.servers)}
+    states |= {each.get_string("server_name"): "up" for each in (facts.reader.info, *facts.servers)}
     return [{"name": name, "state": state, "leader": name in leaders} for name, state in states.items() if name]

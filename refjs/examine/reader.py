@@ -82,7 +82,7 @@ class Reader:
         self._error, self._reply = "", b""
         if not self.receive_until(settings.timeout, lambda: bool(self.info)):
             raise TargetError("The server sent no INFO. Check the port, or try --tlsfirst.")
-        if self.info.number("tls_required") and not link.encrypted:
+        if self.info.get_integer("tls_required") and not link.encrypted:
             raise TargetError("The server requires TLS. Use a tls:// URL, and --tlsca for a private authority.")
         options = {"verbose": False, "headers": True, "no_responders": True, "protocol": 1, "name": CLIENT_NAME}
         link.send(conn, wire.connect(json.dumps(options | dict(link.credentials(conn))).encode()))
@@ -111,14 +111,14 @@ class Reader:
             raise RequestError(f"the login may not publish to {shown}")
         if not self._responses[0].payload:
             raise NoRespondersError(f"{shown} has no responders")
-        return Fields.parse(self._responses[0].payload)
+        return Fields.from_json(self._responses[0].payload)
 
     def request_from_all_servers(self, kind: Read, **body: object) -> list[Fields]:
         """Send a request that every server answers, and return the responses."""
         self.request(kind, **body)
-        if self.info.text("cluster"):
+        if self.info.get_string("cluster"):
             self.receive_until(_STRAGGLERS)
-        return [Fields.parse(each.payload) for each in self._responses]
+        return [Fields.from_json(each.payload) for each in self._responses]
 
     def subscribe(self, subject: str, handle: Callable[[wire.MsgReceived], None]) -> bytes:
         """Subscribe outside any queue group, so that no other subscriber loses a message. Return the ID."""
@@ -164,7 +164,7 @@ class Reader:
             if (handle := self._handlers.get(event.sid)) is not None:
                 handle(event)
         elif isinstance(event, wire.InfoReceived):
-            self.info = Fields.parse(event.json)
+            self.info = Fields.from_json(event.json)
         elif isinstance(event, wire.PingReceived):
             self.link.send(self._conn, wire.PONG)
         elif isinstance(event, wire.PongReceived):

@@ -23,7 +23,9 @@ _CLOSE_REASONS: Final = {
 
 def label_client(client: Fields) -> str:
     """Return the name of a connection with its ID, because the instances of an application often share a name."""
-    return f"{printable(client.text('name'))} cid:{client.number('cid') or client.number('id')}".lstrip()
+    return (
+        f"{printable(client.get_string('name'))} cid:{client.get_integer('cid') or client.get_integer('id')}".lstrip()
+    )
 
 
 def explain_missing_jetstream(why: str) -> Decision:
@@ -34,7 +36,7 @@ def explain_missing_jetstream(why: str) -> Decision:
 
 def find_account_problems(info: Fields) -> list[Decision]:
     """Return the problems in the response to ``$JS.API.INFO``."""
-    if info["error"].number("err_code") == _NO_META_LEADER:
+    if info["error"].get_integer("err_code") == _NO_META_LEADER:
         return [_explain_missing_meta_leader()]
     tiers = {f"The account's tier {backtick(name)}": info["tiers"][name] for name in info["tiers"].raw}
     return [
@@ -48,13 +50,13 @@ def find_varz_problems(varz: Fields) -> list[Decision]:
     """Return the problems in a server's ``varz`` report."""
     jetstream = varz["jetstream"]
     found = _explain_usage_near_limit(
-        f"Server {backtick(varz.text('server_name'))}", jetstream["stats"], jetstream["config"]
+        f"Server {backtick(varz.get_string('server_name'))}", jetstream["stats"], jetstream["config"]
     )
-    if jetstream["meta"] and not jetstream["meta"].text("leader"):
+    if jetstream["meta"] and not jetstream["meta"].get_string("leader"):
         found.append(_explain_missing_meta_leader())
     for each in jetstream["meta"].get_object_array("replicas"):
-        if each.number("offline"):
-            said = f"Server {backtick(each.text('name'))} is offline."
+        if each.get_integer("offline"):
+            said = f"Server {backtick(each.get_string('name'))} is offline."
             found.append(
                 Decision("replica_offline", said, "CLU-INF-001", "Restore the server before another one fails.")
             )
@@ -69,7 +71,7 @@ def _explain_missing_meta_leader() -> Decision:
 def _explain_usage_near_limit(who: str, usage: Fields, limits: Fields) -> list[Decision]:
     found = []
     for kind in ("storage", "memory"):
-        used, limit = usage.number(kind), limits.number(f"max_{kind}")
+        used, limit = usage.get_integer(kind), limits.get_integer(f"max_{kind}")
         if 0 < limit * _NEARLY_FULL <= used:
             said = (
                 f"{who} uses {used:,} of {limit:,} bytes of JetStream {kind}. "
@@ -85,9 +87,14 @@ def _explain_usage_near_limit(who: str, usage: Fields, limits: Fields) -> list[D
 def explain_closed_connections(closed: list[Fields], now: Nanos) -> list[Decision]:
     """Return the latest connection that the server recently closed for each reason that loses messages."""
     found = {}
-    for each in sorted(closed, key=lambda each: each.time("stop")):
+    for each in sorted(closed, key=lambda each: each.get_timestamp("stop")):
         for start, (cause, error) in _CLOSE_REASONS.items():
-            if each.text("reason").startswith(start) and now - each.time("stop") < _RECENT:
-                said = f"The server closed the connection of `{label_client(each)}`: {printable(each.text('reason'))}."
-                found[cause] = Decision(cause, said, *advice.advice_for_protocol_error(error), each.time("stop"))
+            if each.get_string("reason").startswith(start) and now - each.get_timestamp("stop") < _RECENT:
+                said = (
+                    f"The server closed the connection of `{label_client(each)}`: "
+                    f"{printable(each.get_string('reason'))}."
+                )
+                found[cause] = Decision(
+                    cause, said, *advice.advice_for_protocol_error(error), each.get_timestamp("stop")
+                )
     return list(found.values())

@@ -90,12 +90,12 @@ def _read_selected_context_name() -> str:
 def _read_context(name: str) -> dict[str, str]:
     path = Path(name) if name.lower().endswith(".json") else _find_config_folder() / "context" / f"{name}.json"
     try:
-        context = Fields.parse(json_file.read_file_as_utf8(path))
+        context = Fields.from_json(json_file.read_file_as_utf8(path))
     except ValueError as error:
         raise TargetError(
             f"The context {printable(str(path))}: {error}. `nats context ls` lists the contexts."
         ) from None
-    values = {key: value for key in context.raw if (value := context.text(key))}
+    values = {key: value for key in context.raw if (value := context.get_string(key))}
     if "url" not in values:
         raise TargetError(
             f"The context {printable(str(path))} is not a JSON object with a `url`. Create it with `nats context add`."
@@ -105,7 +105,7 @@ def _read_context(name: str) -> dict[str, str]:
             f"The context uses `{unsupported[0]}`, which is not supported. Pass a URL and --creds instead."
         )
     values |= {each: os.path.expandvars(values[each]) for each in _FILES if each in values}
-    return values | ({"tls_first": "1"} if context.number("tls_first") else {})
+    return values | ({"tls_first": "1"} if context.get_integer("tls_first") else {})
 
 
 @contextmanager

@@ -87,11 +87,11 @@ class _ReadOnlyApi:
         if not hmac.compare_digest(header, f"Bearer {self.token}".encode()):
             raise ControlError("The token is missing or wrong. Open the address that refjs explain printed.", 401)
 
-    async def answer(self, _receiver: str, name: str, body: bytes) -> Json:
+    async def handle_control_request(self, _receiver: str, name: str, body: bytes) -> Json:
         if name == "status":
             return {"read_only": True}
         if name not in ("overview", "explain"):
             return ControlError("This page is read-only. It offers status, overview and explain.", 404).reply()
         reply = Future[Json]()
-        self.requests.put((name, Fields.parse(body).raw, reply))
+        self.requests.put((name, Fields.from_json(body).raw, reply))
         return await asyncio.wrap_future(reply)

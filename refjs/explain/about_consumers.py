@@ -36,7 +36,7 @@ class ConsumerState:
         self._latest = {each.cause: each for each in self._history}
         self._blockers = Blockers(facts, stream, consumer, self._history)
 
-    def explain(self, *, reads_messages: bool = True) -> list[Decision]:
+    def explain_conditions(self, *, reads_messages: bool = True) -> list[Decision]:
         """Return the consumer's conditions, with the one that most likely answers a user's question first.
 
         Without ``reads_messages``, skip the rules that would read messages of a healthy consumer.
@@ -98,7 +98,7 @@ class ConsumerState:
             found = [*notes, *self._blockers.find_all(is_new=False)]
         elif unacked is not None and seq in unacked.deadlines:
             found = [*notes, self._explain_unacked_message(unacked, seq)]
-        elif not consumer.wants(subject):
+        elif not consumer.filter_matches_subject(subject):
             said = (
                 "Not delivered: "
                 f"{backtick(subject)} does not match the filter of consumer {self._name} ({self._format_filters()})."
@@ -284,7 +284,9 @@ class ConsumerState:
         consumer = self._consumer
         if not consumer.filters or not consumer.deliveries:
             return []
-        others = [each for each in self._stream.message_counts_by_subject() if not consumer.wants(each)]
+        others = [
+            each for each in self._stream.message_counts_by_subject() if not consumer.filter_matches_subject(each)
+        ]
         said = (
             f"The filter of consumer {self._name} ({self._format_filters()}) excludes the stored messages on "
             f"{join_first_few(map(backtick, others))}."
@@ -308,7 +310,11 @@ class ConsumerState:
             if offer.cause not in ("stored", "no_interest") or offer.serial < start:
                 continue
             seq = offer.seqs[0].start
-            if seq in delivered or not consumer.wants(offer.subject.encode()) or stream.get_message(seq) is not None:
+            if (
+                seq in delivered
+                or not consumer.filter_matches_subject(offer.subject.encode())
+                or stream.get_message(seq) is not None
+            ):
                 continue
             ends = [each for each in past if each.is_removal and each.is_about_seq(seq)]
             said = f"Consumer {self._name} never delivered message {seq}. "
@@ -358,7 +364,7 @@ class ConsumerState:
         inboxes = {each.subject.encode() for each in self._history[-100:] if each.cause == "pulled"}
         inboxes |= {config.deliver_subject.encode()} if config.deliver_group else set()
         if inboxes and not self._facts.is_recorded:
-            readers = [each for each in self._facts.subscriptions() if each.subject != b">"]
+            readers = [each for each in self._facts.list_subscriptions() if each.subject != b">"]
             clients = list(
                 {each.client: 0 for each in readers if any(matches(each.subject, inbox) for inbox in inboxes)}
             )

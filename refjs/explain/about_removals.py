@@ -135,7 +135,7 @@ def explain_retaining_consumers(facts: Facts, stream: StreamFacts, seq: Seq = 0)
         return []
     age = facts.now() - message.at
     seen = f"The message was stored {describe_duration(age)} ago."
-    wanting = [each for each in stream.consumers.values() if each.wants(message.subject)]
+    wanting = [each for each in stream.consumers.values() if each.filter_matches_subject(message.subject)]
     if not wanting:
         said = (
             f"Stream {name} keeps message {message.seq}, "

@@ -248,7 +248,7 @@ def explain_duplicate_paths(facts: Facts, stream: StreamFacts) -> list[Decision]
     subjects = [each.encode() for each in config.subjects]
     plain = [
         each
-        for each in facts.subscriptions()
+        for each in facts.list_subscriptions()
         if each.account == stream.account and subjects and _has_filter_overlap([each.subject], subjects)
     ]
     if plain:

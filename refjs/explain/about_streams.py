@@ -147,7 +147,7 @@ def explain_message(facts: Facts, view: StreamFacts, seq: Seq, consumer: str) ->
     if message is not None:
         with suppress(UnseenError):
             consumers = [each for each in view.consumers.values() if consumer in ("", each.name)]
-            consumers.sort(key=lambda each: not each.wants(message.subject))
+            consumers.sort(key=lambda each: not each.filter_matches_subject(message.subject))
             for each in consumers[:_CONSUMERS_MAX]:
                 found += ConsumerState(facts, view, each).explain_message(seq, message.subject)
             is_store = view.config.name.startswith(("KV_", "OBJ_"))  # Reading a key needs no consumer.

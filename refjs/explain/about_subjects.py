@@ -32,7 +32,7 @@ def explain_subject(facts: Facts, account: str, subject: bytes, past: list[Decis
     # A fault rule is recorded just before the publish that it hits.
     since = [each for each in past if last is None or each.serial + (each.cause == "fault") > last.serial]
     streams = facts.streams_for_subject(account, subject)
-    subscribers = [each[1] for each in facts.subscriptions() if each[0] == account and matches(each[2], subject)]
+    subscribers = [each[1] for each in facts.list_subscriptions() if each[0] == account and matches(each[2], subject)]
     outages = [each for view in streams for each in view.outage]
     found = list(outages)
     found += {each.cause: each for each in past if each.cause == "reused_sid"}.values()
@@ -64,11 +64,11 @@ def explain_subject(facts: Facts, account: str, subject: bytes, past: list[Decis
 def _explain_next_publish(facts: Facts, account: str, subject: bytes, past: list[Decision]) -> list[Decision]:
     """Return where a publish would go, and what became of the last stored message. No record of publishes is needed."""
     name, streams = backtick(subject), facts.streams_for_subject(account, subject)
-    subscribers = [each.client for each in facts.subscriptions() if matches(each.subject, subject)]
+    subscribers = [each.client for each in facts.list_subscriptions() if matches(each.subject, subject)]
     found = [each for view in streams for each in view.outage]
     found += {each.cause: each for each in past if each.cause in _REFUSALS}.values()
     if not streams:
-        known = join_first_few(backtick(each) for view in facts.streams(account) for each in view.config.subjects)
+        known = join_first_few(backtick(each) for view in facts.list_streams(account) for each in view.config.subjects)
         said = f"No stream captures {name}, so a message on it is not stored, and a JetStream publish "
         said += f"times out, because `{subscribers[0]}` subscribes to it." if subscribers else "gets no responders."
         seen = f"The streams capture {known}." if known else "No stream of the account has a subject."
@@ -218,9 +218,9 @@ def _explain_transforms(subject: bytes, streams: list[StreamFacts]) -> list[Deci
 def _find_near_subject_matches(facts: Facts, account: str, subject: bytes) -> list[Decision]:
     """Return the streams and subscriptions that almost match ``subject``."""
     found = []
-    patterns = [(owner, f"`{client}`", pattern) for owner, client, pattern, _ in facts.subscriptions()]
+    patterns = [(owner, f"`{client}`", pattern) for owner, client, pattern, _ in facts.list_subscriptions()]
     for owner in facts.jetstream_accounts():
-        for view in facts.streams(owner):
+        for view in facts.list_streams(owner):
             patterns += [
                 (owner, f"Stream {backtick(view.config.name)}", each.encode()) for each in view.config.subjects
             ]

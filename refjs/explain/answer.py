@@ -77,10 +77,10 @@ class Explanation:
 
     def __str__(self) -> str:
         is_stated = self.is_unusual or any(each.cause == "nothing_unusual" for each in self.reasons)
-        return "\n".join([*([] if is_stated else ["Nothing is unusual."]), *map(describe, self.reasons)])
+        return "\n".join([*([] if is_stated else ["Nothing is unusual."]), *map(format_decision, self.reasons)])
 
 
-def describe(decision: Decision) -> str:
+def format_decision(decision: Decision) -> str:
     """Return a decision as lines of text, with its time, its rule and what would change it."""
     facts = [format_time(decision.at), f"rule {decision.rule}" if decision.rule else ""]
     facts.append(f"{decision.count:,} times" if decision.count > 1 else "")
@@ -174,7 +174,7 @@ def _explain_question_target(
     if question.connection:
         if not isinstance(facts, RecordedFacts):
             raise QuestionError("Only a test server can explain a connection.")
-        return *_connection(facts, question.connection), []
+        return *_explain_connection(facts, question.connection), []
     if question.subject:
         return _explain_subject(facts, question)
     if question.msg_id:
@@ -187,7 +187,7 @@ def _explain_question_target(
                 each
                 for account in facts.jetstream_accounts()
                 if question.account in ("", account)
-                for each in facts.streams(account)
+                for each in facts.list_streams(account)
             ],
         )
     account, name = _locate_stream(facts, question)
@@ -216,7 +216,7 @@ def _likely_account(facts: Facts, subject: bytes, past: list[Decision]) -> str:
     accounts = [account for account, each in reversed(facts.record.publications) if each == shown]
     accounts += [each.account for each in past[-1:]]
     accounts += [each for each in facts.jetstream_accounts() if facts.streams_for_subject(each, subject)]
-    accounts += [account for account, _, pattern, _ in facts.subscriptions() if matches(pattern, subject)]
+    accounts += [account for account, _, pattern, _ in facts.list_subscriptions() if matches(pattern, subject)]
     accounts += [each.account.name for each in facts.servers.connections().values()]
     return accounts[0] if accounts else GLOBAL
 
@@ -232,7 +232,7 @@ def _locate_stream(facts: Facts, question: Question) -> tuple[str, str]:
         return facts.jetstream_accounts()[0], question.stream
     places: dict[tuple[str, str], set[str]] = {}
     for account in facts.jetstream_accounts():
-        for view in facts.streams(account):
+        for view in facts.list_streams(account):
             places[account, view.config.name] = set()
             with suppress(UnseenError):
                 places[account, view.config.name].update(view.consumers if question.consumer else ())
@@ -283,7 +283,7 @@ def _explain_stream(
         if not question.seq:
             return [
                 *view.outage,
-                *ConsumerState(facts, view, consumer).explain(),
+                *ConsumerState(facts, view, consumer).explain_conditions(),
             ], history
     if question.seq:
         return about_streams.explain_message(facts, view, question.seq, question.consumer), history
@@ -332,7 +332,7 @@ def _explain_msg_id(facts: Facts, question: Question) -> tuple[list[Decision], l
     return [*[each for each in facts.record.warnings.values() if each.cause == "header_case"][-1:], unseen], []
 
 
-def _connection(facts: RecordedFacts, name: str) -> tuple[list[Decision], list[Decision]]:
+def _explain_connection(facts: RecordedFacts, name: str) -> tuple[list[Decision], list[Decision]]:
     shown = printable(name)
 
     def fits(client: str, number: int) -> bool:

@@ -170,7 +170,7 @@ class ClientLog:
 
     # -- to clients ---------------------------------------------------------------------------------------------
 
-    def delivered(self, connection: Connection, message: Message) -> None:
+    def record_delivery(self, connection: Connection, message: Message) -> None:
         """Record that a client receives a message."""
         publication = self._publication
         if publication is not None and message.origin is self._speaker and len(publication.receivers) < _RECEIVERS_MAX:

@@ -47,7 +47,7 @@ class Writer(NamedTuple):
         return decision
 
 
-def created(log: Writer, entry: CreateConsumer) -> None:
+def record_create_or_update(log: Writer, entry: CreateConsumer) -> None:
     """Record that a consumer was created or updated, and warn about a configuration that is probably a mistake."""
     consumer, stream = log.change.replica.consumers[entry.name], log.change.replica.stream
     name, config = backtick(entry.name), consumer.config
@@ -139,7 +139,7 @@ def record_deletion(log: Writer, name: str, idle: Decision | None) -> None:
         log.record_decision(decision)
 
 
-def applied(log: Writer, entry: ForConsumer) -> None:
+def record_applied_entry(log: Writer, entry: ForConsumer) -> None:
     """Record the deliveries, acks and other changes that result from a consumer's log entry."""
     consumer, outcome, inner = log.change.replica.consumers.get(entry.name), log.change.outcome, entry.entry
     if consumer is None or not isinstance(outcome, Applied):

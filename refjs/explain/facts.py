@@ -138,7 +138,7 @@ class ConsumerFacts:
         """The time since the last delivery, ack or change of leader, or since the creation."""
         return self.seen_at - max(self.created, self.delivered_at, self.acked_at, self.leader_changed_at)
 
-    def wants(self, subject: bytes) -> bool:
+    def filter_matches_subject(self, subject: bytes) -> bool:
         """Return whether ``subject`` matches the consumer's filter."""
         return not self.filters or any(matches(each, subject) for each in self.filters)
 
@@ -207,7 +207,7 @@ class Facts(ABC):
         """Return the visible accounts that have JetStream."""
 
     @abstractmethod
-    def streams(self, account: str) -> list[StreamFacts]:
+    def list_streams(self, account: str) -> list[StreamFacts]:
         """Return the streams of an account, sorted by name."""
 
     @abstractmethod
@@ -215,7 +215,7 @@ class Facts(ABC):
         """Return a stream, or None if it does not exist."""
 
     @abstractmethod
-    def subscriptions(self) -> list[Subscription]:
+    def list_subscriptions(self) -> list[Subscription]:
         """Return the subscriptions of clients, as far as they are visible."""
 
     @abstractmethod
@@ -232,7 +232,7 @@ class Facts(ABC):
 
     def streams_for_subject(self, account: str, subject: bytes) -> list[StreamFacts]:
         """Return the streams that capture ``subject``."""
-        streams = self.streams(account)
+        streams = self.list_streams(account)
         return [each for each in streams if any(matches(own.encode(), subject) for own in each.config.subjects)]
 
     def find_subscriptions(self, account: str, subject: bytes) -> list[Subscription]:
@@ -247,7 +247,7 @@ class Facts(ABC):
     def _subscriptions_by_prefix(self) -> dict[tuple[bytes, ...], list[Subscription]]:
         """The subscriptions, by the tokens before their first wildcard."""
         found = defaultdict(list)
-        for each in self.subscriptions():
+        for each in self.list_subscriptions():
             found[tuple(takewhile(lambda token: token not in (b"*", b">"), each.subject.split(b".")))].append(each)
         return found
 

@@ -24,7 +24,7 @@ def suspicious(recorder: Recorder) -> list[Decision]:
     questions = [
         Question(subject=subject, account=account) for account, subject in list_subjects_without_receiver(facts)
     ]
-    for view in [view for name in facts.jetstream_accounts() for view in facts.streams(name)][:_PROBLEMS_MAX]:
+    for view in [view for name in facts.jetstream_accounts() for view in facts.list_streams(name)][:_PROBLEMS_MAX]:
         name, account = view.config.name, view.account
         consumers = list(view.consumers)[:_PROBLEMS_MAX] if view.is_readable else []
         questions += [Question(stream=name, consumer=each, account=account) for each in ("", *consumers)]

@@ -95,9 +95,9 @@ class Overview:
     def _streams_and_problems(self) -> tuple[list[StreamFacts], list[Decision]]:
         facts = self.facts
         try:
-            return [each for account in facts.jetstream_accounts() for each in facts.streams(account)], find_problems(
-                facts
-            )
+            return [
+                each for account in facts.jetstream_accounts() for each in facts.list_streams(account)
+            ], find_problems(facts)
         except UnseenError:
             return [], dedupe_and_add_fix_commands(facts, facts.server_conditions())
 

@@ -23,7 +23,7 @@ def find_problems(facts: Facts) -> list[Decision]:
     """Return the warnings and the critical conditions of all visible accounts, worst first."""
     found = [*facts.server_conditions(), *facts.record.warnings.values()]
     for account in facts.jetstream_accounts():
-        for stream in facts.streams(account):
+        for stream in facts.list_streams(account):
             found += find_stream_problems(facts, stream)
     return sorted(
         dedupe_and_add_fix_commands(facts, [each for each in found if each.severity]), key=lambda each: -each.severity
@@ -35,7 +35,7 @@ def find_stream_problems(facts: Facts, stream: StreamFacts) -> list[Decision]:
     found = about_streams.explain_stream(facts, stream)
     with suppress(UnseenError):
         for each in stream.consumers.values():
-            found += ConsumerState(facts, stream, each).explain(reads_messages=False)
+            found += ConsumerState(facts, stream, each).explain_conditions(reads_messages=False)
         if facts.now() - stream.contents.first_at > PATIENCE:
             found += about_removals.explain_retaining_consumers(facts, stream)
     return tag_findings_with_stream(stream, [each for each in found if each.severity])
@@ -54,10 +54,10 @@ def find_candidate_causes(
         subject = message.subject if message else subject
     with suppress(UnseenError):
         chosen = [each for each in stream.consumers.values() if consumer in ("", each.name) and not each.config.direct]
-        chosen = [each for each in chosen if not subject or each.wants(subject)] or chosen
+        chosen = [each for each in chosen if not subject or each.filter_matches_subject(subject)] or chosen
         for each in sorted(chosen, key=lambda each: -each.num_pending - each.num_ack_pending)[:_CONSUMERS_MAX]:
             state = ConsumerState(facts, stream, each)
-            found += state.explain() + state.explain_events_and_settings()
+            found += state.explain_conditions() + state.explain_events_and_settings()
         found += [] if stream.consumers else [about_streams.explain_no_consumer(stream)]
         if not chosen:  # The consumer that had the symptom is gone, but its events remain.
             found += {each.cause: each for each in past if each.consumer and consumer in ("", each.consumer)}.values()

@@ -49,7 +49,7 @@ class RecordedFacts(Facts):
     def jetstream_accounts(self) -> list[str]:
         return self.servers.accounts()
 
-    def streams(self, account: str) -> list[StreamFacts]:
+    def list_streams(self, account: str) -> list[StreamFacts]:
         return [each for view in self.servers.streams(account) if (each := self.stream(account, view.config.name))]
 
     def stream(self, account: str, name: str) -> StreamFacts | None:
@@ -58,7 +58,7 @@ class RecordedFacts(Facts):
             self._streams[account, name] = None if view is None else _RecordedStream(self.servers, self.record, view)
         return self._streams[account, name]
 
-    def subscriptions(self) -> list[Subscription]:
+    def list_subscriptions(self) -> list[Subscription]:
         return [Subscription(*each) for each in self.servers.subscriptions()]
 
     def server_conditions(self) -> list[Decision]:

@@ -72,7 +72,7 @@ class _ServerObserver:
         self._clients.on_client_operation(connection, operation)
 
     def delivered(self, connection: Connection, message: Message) -> None:
-        self._clients.delivered(connection, message)
+        self._clients.record_delivery(connection, message)
 
     def on_message_without_receiver(self, connection: Connection, message: Message) -> None:
         self._clients.on_message_without_receiver(connection, message)

@@ -67,9 +67,9 @@ class StreamLog:
             put_and_evict_oldest(self._applied, group, change.position, RARE_MAX)
         log, entry = consumer_log.Writer(self._record, change, now), change.entry
         if isinstance(entry, ForConsumer):
-            consumer_log.applied(log, entry)
+            consumer_log.record_applied_entry(log, entry)
         elif isinstance(entry, CreateConsumer):
-            consumer_log.created(log, entry)
+            consumer_log.record_create_or_update(log, entry)
         elif isinstance(entry, DeleteConsumer):
             idle = self._inactive.pop((change.assignment.account, change.assignment.name, entry.name), None)
             consumer_log.record_deletion(log, entry.name, idle)

@@ -197,7 +197,7 @@ class AccountQuota:
 
     def reserved_bytes(self, storage: StorageKind) -> int:
         """Return the number of bytes that the account's streams reserve."""
-        return self.assigned.reserved.total(storage)
+        return self.assigned.reserved.total_for_storage_type(storage)
 
     def used_bytes(self, storage: StorageKind) -> int:
         """Return the number of bytes that the account stores on this server in the given storage type."""
@@ -216,7 +216,7 @@ class AccountQuota:
             return False
         if not self.limits_bytes:  # The account has no tier for this stream, so it may store nothing.
             return size > 0
-        stored = self._stored.measure(self._account.remote.stream_bytes).bytes_by_replica_count(config.storage)
+        stored = self._stored.refresh_totals(self._account.remote.stream_bytes).bytes_by_replica_count(config.storage)
         return self._bytes_toward_limit(stored, config) + size * self._replicas_toward_limit(config) > limit
 
     def count_bytes_and_precheck(self, size: int) -> bool:
@@ -260,8 +260,8 @@ class AccountQuota:
         if self.limits_bytes:
             reported = self._account.remote.stream_bytes
             kept, fresh = (
-                self._stored.measure(reported),
-                StoredBytes(self.assigned.configs, self._hosted).measure(reported),
+                self._stored.refresh_totals(reported),
+                StoredBytes(self.assigned.configs, self._hosted).refresh_totals(reported),
             )
             assert all(
                 kept.bytes_by_replica_count(storage) == fresh.bytes_by_replica_count(storage) for storage in StorageKind

@@ -44,7 +44,7 @@ class ByteTotals:
             sums[known[1]] -= known[2]
         return {replicas: size for replicas, size in sums.items() if size}
 
-    def total(self, storage: StorageKind) -> int:
+    def total_for_storage_type(self, storage: StorageKind) -> int:
         """Return the bytes of one storage type, counting each stream once."""
         return sum(self.bytes_by_replica_count(storage).values())
 
@@ -97,7 +97,7 @@ class StoredBytes:
         self._reported: dict[str, int] = {}
         self._totals = ByteTotals()
 
-    def measure(self, reported: dict[str, int]) -> ByteTotals:
+    def refresh_totals(self, reported: dict[str, int]) -> ByteTotals:
         """Return the current totals.
 
         ``reported`` holds the sizes that other servers have reported. A new report must be a new dictionary.

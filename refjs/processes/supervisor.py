@@ -48,7 +48,7 @@ def launch_process(
             start_new_session=has_process_groups(),
         )
     if has_process_groups():
-        _watchdog.watch(process.pid)
+        _watchdog.watch_process_group(process.pid)
     return process
 
 
@@ -114,7 +114,7 @@ class _Watchdog:
             if self._pipe is None:
                 self._start_process()
 
-    def watch(self, group: int) -> None:
+    def watch_process_group(self, group: int) -> None:
         with self._lock:
             self._write_to_pipe(group)
 
@@ -122,7 +122,7 @@ class _Watchdog:
         with self._lock:
             self._write_to_pipe(-group)
 
-    def stop(self) -> None:
+    def kill_servers_and_stop(self) -> None:
         """Let the watchdog kill the remaining servers, and wait for it."""
         with self._lock:
             if self._close_pipe():
@@ -159,6 +159,6 @@ class _Watchdog:
 
 
 _watchdog: Final = _Watchdog()
-atexit.register(_watchdog.stop)
+atexit.register(_watchdog.kill_servers_and_stop)
 if has_process_groups():
     os.register_at_fork(after_in_child=_watchdog.close_pipe_after_fork)

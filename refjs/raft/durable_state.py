@@ -351,7 +351,7 @@ class DiskStore(Store):
         if not self._state_elsewhere or past_max == NO_PAST:
             self._past.delete_old_logs()
         else:
-            self._past.keep(self.wal, snapshot.index, past_max)
+            self._past.retain_records(self.wal, snapshot.index, past_max)
         records = [encode_entry(entry) for entry in entries]
         checkpoint = encode_snapshot(snapshot)
         self.wal.replace_with_checkpoint(snapshot.index + 1, checkpoint, records)
@@ -365,7 +365,10 @@ class DiskStore(Store):
     def read(self, first: int, size: int) -> list[Entry]:
         for stretch in (*self._past.record_readers, self.wal.record_reader()):
             if first in stretch:
-                return [decode_entry(record) for record in self.wal.read(stretch, self.files, first, size)]
+                return [
+                    decode_entry(record)
+                    for record in self.wal.read_and_decrypt_records(stretch, self.files, first, size)
+                ]
         return []
 
     def forget_past(self) -> None:

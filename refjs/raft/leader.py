@@ -37,12 +37,12 @@ def lead(state: State) -> None:
     # Put the group's membership in the first log entry, so that a new or wiped server can learn the membership from the
     # log.
     if state.memory_log.last_index == 0:
-        state.lead_began = append(state, EntryKind.PEERS, encode_members(state.members.now))
+        state.lead_began = append_log_entry(state, EntryKind.PEERS, encode_members(state.members.now))
     else:
-        state.lead_began = append(state, EntryKind.NOOP, b"")
+        state.lead_began = append_log_entry(state, EntryKind.NOOP, b"")
 
 
-def append(state: State, kind: EntryKind, data: bytes) -> int:
+def append_log_entry(state: State, kind: EntryKind, data: bytes) -> int:
     """Append a new entry to the leader's log and return its index."""
     index = state.memory_log.last_index + 1
     state.write(Entry(index, state.term, kind, data))
@@ -62,7 +62,7 @@ def _sync_progress_with_members(state: State) -> None:
             state.progress[peer] = known.get(peer) or Progress(state.memory_log.last_index, state.now)
 
 
-def flush(state: State) -> None:
+def replicate_to_all_followers(state: State) -> None:
     """Send each follower its missing entries or snapshot chunks, as far as flow control allows."""
     for peer, progress in state.progress.items():
         if progress.asked:
@@ -78,7 +78,7 @@ def flush(state: State) -> None:
 
 
 def has_nothing_to_send(state: State) -> bool:
-    """Return whether ``flush`` has no entries, snapshot chunks or commit index updates to send."""
+    """Return whether ``replicate_to_all_followers`` has no entries, snapshot chunks or commit index updates to send."""
     last_index = state.memory_log.last_index
     for progress in state.progress.values():
         if progress.next <= last_index or progress.asked or progress.snapshot_transfer is not None:
@@ -166,7 +166,7 @@ def send_heartbeats(state: State) -> None:
         if progress.mode is Mode.REPLICATE and progress.next <= state.memory_log.base_index:
             progress.become_probe(progress.match + 1)  # the entries that the follower needs have been compacted
         if progress.mode is Mode.PROBE and progress.next <= state.memory_log.last_index:
-            progress.waiting = False  # ``flush`` will send a probe, which also serves as the heartbeat
+            progress.waiting = False  # ``replicate_to_all_followers`` sends a probe, which serves as the heartbeat
         else:
             _send_heartbeat(state, peer, progress)
 
@@ -186,7 +186,7 @@ def _look_after_snapshot(state: State, progress: Progress, snapshot_transfer: Sn
 
 
 def on_snapshot_progress(state: State, reply: SnapshotHeld) -> None:
-    """Record how many snapshot chunks a follower has received. The next ``flush`` sends more chunks."""
+    """Record how many snapshot chunks a follower has received. ``replicate_to_all_followers`` sends more."""
     progress = _follower_progress(state, reply.source, reply.term)
     if progress is not None:
         progress.heard_at = state.now

@@ -21,14 +21,14 @@ from refjs.raft.encoding import encode_members
 from refjs.raft.follower import on_append, on_snapshot, on_term_report, regain_vote
 from refjs.raft.leader import (
     advance_commit,
-    append,
+    append_log_entry,
     check_quorum,
-    flush,
     hand_over,
     has_nothing_to_send,
     on_append_accepted,
     on_rejected,
     on_snapshot_progress,
+    replicate_to_all_followers,
     send_heartbeats,
 )
 from refjs.raft.messages import (
@@ -72,7 +72,7 @@ class Raft:
         try:
             _open_store(raft.state, recovered)
         except DiskError as error:
-            raft._halt(error)
+            raft._halt_on_disk_error(error)
         return raft
 
     @property
@@ -138,7 +138,7 @@ class Raft:
         try:
             _dispatch_message(self.state, message)
         except DiskError as error:
-            self._halt(error)
+            self._halt_on_disk_error(error)
 
     def advance(self, now: Nanos) -> None:
         """Run the election, heartbeat and other timers that are due at ``now``."""
@@ -152,7 +152,7 @@ class Raft:
             elif now >= state.election_at and may_campaign(state):
                 campaign(state)
         except DiskError as error:
-            self._halt(error)
+            self._halt_on_disk_error(error)
 
     def next_deadline(self) -> Nanos | None:
         """Return the time at which ``advance`` must next be called, or None if no timer is running."""
@@ -177,9 +177,9 @@ class Raft:
         if self.halted or not self.leads():
             return 0
         try:
-            return append(self.state, EntryKind.NORMAL, data)
+            return append_log_entry(self.state, EntryKind.NORMAL, data)
         except DiskError as error:
-            self._halt(error)
+            self._halt_on_disk_error(error)
             return 0
 
     def change_peers(self, peers: Peers, learners: Peers = ()) -> int:
@@ -195,9 +195,9 @@ class Raft:
         if self.halted or not self.leads() or not (safe or state.config.rules.hasty_changes):
             return 0
         try:
-            return append(state, EntryKind.PEERS, encode_members(members))
+            return append_log_entry(state, EntryKind.PEERS, encode_members(members))
         except DiskError as error:
-            self._halt(error)
+            self._halt_on_disk_error(error)
             return 0
 
     def transfer(self, target: ServerId, now: Nanos) -> bool:
@@ -304,7 +304,7 @@ class Raft:
             if data:
                 state.write(Entry(state.memory_log.last_index + 1, state.term, EntryKind.NORMAL, data))
         except DiskError as error:
-            self._halt(error)
+            self._halt_on_disk_error(error)
         state.election_at = now
         self.resume_voting(state.memory_log.end, now)
 
@@ -324,7 +324,7 @@ class Raft:
             for entry in entries:
                 state.write(entry)
         except DiskError as error:
-            self._halt(error)
+            self._halt_on_disk_error(error)
 
     def resume_voting(self, end: tuple[int, int], now: Nanos) -> None:
         """Let this fenced server vote for candidates whose logs reach the term and index ``end``.
@@ -339,7 +339,7 @@ class Raft:
         try:
             regain_vote(state)
         except DiskError as error:
-            self._halt(error)
+            self._halt_on_disk_error(error)
 
     def await_leader(self, term: int) -> None:
         """Withhold this server's vote until a leader of ``term`` or a later term has sent its commit index.
@@ -354,7 +354,7 @@ class Raft:
         try:
             state.set_hard_state(HardState(max(state.term, term), vote, UNTIL_CAUGHT_UP))
         except DiskError as error:
-            self._halt(error)
+            self._halt_on_disk_error(error)
 
     def campaign_now(self, now: Nanos) -> None:
         """Schedule an election at ``now``, because this server was chosen as the first leader of a new group."""
@@ -371,7 +371,7 @@ class Raft:
         their own leader, lowering the quorum causes a split brain.
         """
         state = self.state
-        state.members.lower(quorum)
+        state.members.set_lowered_quorum(quorum)
         state.now = now
         if state.members.lowered and not state.leader:
             state.election_at = now
@@ -407,7 +407,7 @@ class Raft:
                 count_own_vote(state)
             advance_commit(state)
         except DiskError as error:
-            self._halt(error)
+            self._halt_on_disk_error(error)
 
     def offer(self, data: bytes) -> None:
         """Provide ``data``, a full snapshot at the last applied index, for followers that need a snapshot."""
@@ -452,7 +452,7 @@ class Raft:
                 snapshot, state.memory_log.slice(index + 1, state.memory_log.last_index), past_max
             )
         except DiskError as error:
-            self._halt(error)
+            self._halt_on_disk_error(error)
             return
         state.snapshot, state.snapshot_wanted = state.store.kept(snapshot), False
         state.memory_log.compact(max(state.memory_log.base_index, _last_index_to_drop(state, index)))
@@ -480,9 +480,9 @@ class Raft:
         if not self.halted:
             try:
                 state.store.flush()
-                flush(state)
+                replicate_to_all_followers(state)
             except DiskError as error:
-                self._halt(error)
+                self._halt_on_disk_error(error)
         if self.halted:
             return Ready(state.outbox.pop_ready()[0], 0, [], None)
         messages, ticket = state.outbox.pop_ready()
@@ -514,9 +514,9 @@ class Raft:
     def halt(self, error: DiskError) -> None:
         """Halt this server because the disk has failed, even if this group has not seen a write error itself."""
         if not self.halted:
-            self._halt(error)
+            self._halt_on_disk_error(error)
 
-    def _halt(self, error: DiskError) -> None:
+    def _halt_on_disk_error(self, error: DiskError) -> None:
         """Stop permanently, because the in-memory state may no longer match the disk.
 
         A leader first sends TimeoutNow to the voter with the most up-to-date log.

@@ -47,7 +47,7 @@ class Membership:
         """Return the number of voters that form a majority."""
         return len(self.peers) // 2 + 1
 
-    def lower(self, quorum: int) -> None:
+    def set_lowered_quorum(self, quorum: int) -> None:
         """Set the quorum size to ``quorum`` if that is less than a majority. A value of 0 restores the majority."""
         self.lowered = quorum if quorum < self.majority() else 0
         self.quorum = self.lowered or self.majority()
@@ -60,7 +60,7 @@ class Membership:
         if voters != self.given_up:
             self.given_up, self.lowered = voters, self.lowered if voters else 0
             self._recompute_membership()
-            self.lower(self.lowered)
+            self.set_lowered_quorum(self.lowered)
 
     def members_at_index(self, index: int) -> Members:
         """Return the membership as of the entry at ``index``, which must not precede the log's base index."""
@@ -75,7 +75,7 @@ class Membership:
         assert index > self.last_change
         self._changes.append((index, members))
         self._recompute_membership()
-        self.lower(self.lowered)
+        self.set_lowered_quorum(self.lowered)
 
     def truncate_from(self, index: int) -> None:
         """Revert the membership changes at ``index`` and later."""
@@ -87,7 +87,7 @@ class Membership:
         """Reset the membership to ``members`` and discard all recorded changes."""
         self._base, self._changes = members, []
         self._recompute_membership()
-        self.lower(self.lowered)
+        self.set_lowered_quorum(self.lowered)
 
     def fork(self) -> Membership:
         """Return an independent copy of the membership."""

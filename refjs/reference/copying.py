@@ -29,7 +29,7 @@ class Copier:
         """The origin's sequence of the last copied message, after which copying resumes (STR-SRC-007)."""
         self.copied_from: JetStream | None = None
 
-    def follow(self, origin: JetStream | None) -> None:
+    def switch_origin_stream(self, origin: JetStream | None) -> None:
         """Start to read ``origin``, or stop reading if there is no origin (STR-CRT-010)."""
         if origin is self.origin:
             return
@@ -50,7 +50,7 @@ class Copier:
         if self.is_mirror:  # STR-MIR-014
             self.destination.stream.skip_to(self.consumer.delivered.stream_seq)
 
-    def recover(self) -> None:
+    def recover_after_restart(self) -> None:
         """Continue after a restart, in which a consumer that is not durable is lost.
 
         If the destination is lost instead, its durable consumer stays on the origin, and still retains messages.

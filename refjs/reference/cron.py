@@ -7,7 +7,7 @@ from datetime import datetime, timedelta, tzinfo  # noqa: TID251 (only for the c
 from itertools import product
 from typing import Final
 
-from refjs.reference.time_text import from_datetime, to_datetime
+from refjs.reference.time_text import datetime_to_unix_nanos, to_datetime
 
 _SHORTHANDS: Final = {
     **dict.fromkeys(("@yearly", "@annually"), "0 0 0 1 1 *"),
@@ -40,7 +40,9 @@ def find_next(expression: str, after: int, zone: tzinfo) -> int | None:
     for date in (to_datetime(after, zone).date() + timedelta(days=ahead) for ahead in range(_DAYS_AHEAD)):
         if date.month in months and combine((date.day in days, date.isoweekday() % 7 in weekdays)):
             for hour, minute, second in product(hours, minutes, seconds):
-                time = from_datetime(datetime(date.year, date.month, date.day, hour, minute, second, tzinfo=zone))
+                time = datetime_to_unix_nanos(
+                    datetime(date.year, date.month, date.day, hour, minute, second, tzinfo=zone)
+                )
                 if time > after:
                     return time
     return None

@@ -67,7 +67,7 @@ class FastBatch:
     stored_seq: int = 0
     """The stream sequence of the batch's last stored message."""
 
-    def advance(self, seq: int) -> bool:
+    def advance_if_ack_due(self, seq: int) -> bool:
         """Return whether an ack is due at batch sequence ``seq``. Each ack doubles the interval (STR-FST-004)."""
         if seq < self.acked + self.interval:
             return False
@@ -111,7 +111,7 @@ class FastBatches:
         if step.operation == "ping":
             if actual > expected:
                 batch.seq = step.seq
-                batch.advance(step.seq)
+                batch.advance_if_ack_due(step.seq)
             return [*replies, FlowAck(batch.acked, batch.interval)]
         batch.seq = step.seq - 1
         return replies + (
@@ -145,7 +145,7 @@ class FastBatches:
             batch.seq = step.seq
             return [Rejection(step.seq, outcome)]
         batch.seq, batch.stored_seq = step.seq, batch.stored_seq if outcome.duplicate else outcome.seq
-        is_ack_due = (not is_last or outcome.duplicate) and batch.advance(step.seq)
+        is_ack_due = (not is_last or outcome.duplicate) and batch.advance_if_ack_due(step.seq)
         replies: list[FastReply] = [FlowAck(batch.acked, batch.interval)] if is_ack_due else []
         if is_last and outcome.duplicate and must_succeed and step.seq == 1:
             return [*replies, replace(self._finish_batch(batch), seq=outcome.seq, duplicate=True)]

@@ -149,7 +149,7 @@ class JetStream:
         if error := self.check_update(config):
             return error
         old, config = self.stream.config, stream_validation.enable_implied(config)
-        self.stream.update(stream_validation.seal(config) if config.sealed else config, self.now)
+        self.stream.update(stream_validation.with_sealed_settings(config) if config.sealed else config, self.now)
         self._notify_consumers_of_removals()
         if (old.retention, config.retention) == ("limits", "interest"):
             retention.after_switch_to_interest(self.stream, self.consumers())

@@ -129,11 +129,11 @@ class Server:
         wanted |= {(js, ""): js.stream.config.mirror for js in self.streams.values() if js.stream.config.mirror}
         for key, copier in self.copiers.items():
             if wanted.get(key) != copier.source:
-                copier.follow(None)
+                copier.switch_origin_stream(None)
         for (js, name), source in wanted.items():
             copier = self.copiers.setdefault((js, name), Copier(source, js))
             copier.source = source
-            copier.follow(self.streams.get(source.name))
+            copier.switch_origin_stream(self.streams.get(source.name))
         while any(copier.copy_backlog() for copier in self.copiers.values()):
             pass
         self._is_copying_deferred = False
@@ -169,7 +169,7 @@ class Server:
         self.streams = {name: js for name, js in self.streams.items() if js.stream.config.storage == "file"}
         self._set_clock(self.now + downtime)
         for copier in self.copiers.values():
-            copier.recover()
+            copier.recover_after_restart()
         for js in self.streams.values():
             js.recover()
         self.pubsub.subscriptions = subscriptions

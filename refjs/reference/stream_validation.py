@@ -279,7 +279,7 @@ def enable_implied(config: StreamConfig) -> StreamConfig:
     return config
 
 
-def seal(config: StreamConfig) -> StreamConfig:
+def with_sealed_settings(config: StreamConfig) -> StreamConfig:
     """Return ``config`` with the settings that the server forces on a sealed stream (STR-UPD-004)."""
     frozen = replace(config, duplicate_window=config.window(), max_age=0, discard="new")
     return replace(frozen, deny_delete=True, deny_purge=True, allow_rollup_hdrs=False)

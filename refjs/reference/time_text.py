@@ -37,7 +37,9 @@ def parse_time(text: str) -> int | None:
     if not (found := re.fullmatch(_TIME, text)):
         return None
     try:
-        return from_datetime(datetime.fromisoformat(found[1] + found[3])) + int((found[2] or "").ljust(9, "0")[:9])
+        return datetime_to_unix_nanos(datetime.fromisoformat(found[1] + found[3])) + int(
+            (found[2] or "").ljust(9, "0")[:9]
+        )
     except ValueError:
         return None
 
@@ -53,7 +55,7 @@ def to_datetime(time: int, zone: tzinfo) -> datetime:
     return (_EPOCH + timedelta(seconds=time // SECOND)).astimezone(zone)
 
 
-def from_datetime(moment: datetime) -> int:
+def datetime_to_unix_nanos(moment: datetime) -> int:
     """Return the nanoseconds since 1970."""
     return (moment - _EPOCH) // timedelta(seconds=1) * SECOND
 

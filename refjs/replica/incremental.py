@@ -37,7 +37,7 @@ class LateCounts:
         """
         self.tallies: dict[Consumer, Tally] = {}
 
-    def begin(self, store: MessageStore, consumer: Consumer) -> None:
+    def start_pending_count(self, store: MessageStore, consumer: Consumer) -> None:
         """Start counting the messages that match the filters of ``consumer``, from its next sequence onwards."""
         self.tallies[consumer] = start_incremental_count(store, consumer.filters, consumer.next_seq)
 

@@ -124,7 +124,7 @@ class MetadataRepair:
         self._superseded: list[str] = []
         """The groups of streams whose name or subjects belong to a newer stream."""
 
-    def run(self) -> list[LogLine]:
+    def repair_log_if_damaged(self) -> list[LogLine]:
         """Replace the log if it has lost anything, and return the lines for the server log."""
         log = self._log
         streams = self._drop_conflicting_streams(self._recover_known_streams() + self._find_orphaned_streams())

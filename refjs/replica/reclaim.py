@@ -130,7 +130,7 @@ class Reclaimer:
         )
         self._segments.flush()
         self._disk.reserve_for_checkpoint(self._checkpoint_size)
-        self._disk.measure()
+        self._disk.refresh_free_space()
         if not self._has_room_for_checkpoint():
             return False
         checkpoint()
@@ -154,7 +154,7 @@ class Reclaimer:
 
     def _compact_segments(self, replica: Replica) -> None:
         """Move the live data out of as many segments as there is room for."""
-        self._disk.measure()
+        self._disk.refresh_free_space()
         # Half of the room is left for the changed index pages and for the other streams.
         room, used = (
             (self._disk.free_bytes_including_reserve - 2 * self._checkpoint_size) // 2,

@@ -410,7 +410,7 @@ class Replica:
             start = Start(seq, 0, []) if seq else find_start(self.stream, config, entry.timestamp)
             consumer = Consumer(entry.name, config, entry.timestamp, start)
             if seq:
-                self.late_counts.begin(self.stream.store, consumer)
+                self.late_counts.start_pending_count(self.stream.store, consumer)
             self.consumers[entry.name] = consumer
             self._index_consumer(consumer)
         else:
@@ -458,7 +458,7 @@ class Replica:
         late.cancel_count(consumer)
         consumer.num_pending = len(consumer.first)
         if late.are_allowed and is_count_expensive(store, consumer.filters, consumer.next_seq):
-            late.begin(store, consumer)
+            late.start_pending_count(store, consumer)
         else:
             consumer.num_pending += count_matching_from(store, consumer.filters, consumer.next_seq)
 
@@ -641,7 +641,7 @@ class Replica:
         for name in sorted(self.consumers):
             consumer = self.consumers[name]
             write_consumer(writer, consumer, self.late_counts.num_pending(self.stream.store, consumer))
-        self.positions.write(writer)
+        self.positions.encode_into(writer)
 
     @classmethod
     def _of(cls, revision: int, stream: Stream, reader: Reader, *, restoring: bool) -> Replica:
@@ -655,7 +655,7 @@ class Replica:
             replica.consumers[consumer.name] = consumer
             replica._index_consumer(consumer)
             replica._note_strayed(consumer)
-        replica.positions = Positions.read(reader)
+        replica.positions = Positions.decode_from(reader)
         reader.end()
         return replica
 

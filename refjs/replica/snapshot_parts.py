@@ -111,9 +111,9 @@ class SnapshotBuilder:
         self.position = Position(0, 1, 0)
         self._rest: list[bytes] = []
         self.is_complete = False
-        self.restart()
+        self.resume_with_newer_snapshot()
 
-    def restart(self) -> None:
+    def resume_with_newer_snapshot(self) -> None:
         """Continue with a later snapshot. The messages that have been fetched so far are kept."""
         store = self.store
         self.position = Position(store.last_seq, max(store.first_seq, 1), 0)
@@ -128,7 +128,7 @@ class SnapshotBuilder:
         if seq <= held < first_seq:
             self._bodies.segments.usage.mark_checkpoints_stray(1, held)
             self.store.clear()
-            self.store.discarded.clear()
+            self.store.discarded.free_all()
             seq = held + 1
         elif seq <= held:
             seq = self._remove_messages_leader_lacks(reader, seq, min(reader.u64(), held + 1))

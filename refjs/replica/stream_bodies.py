@@ -74,7 +74,7 @@ class StreamBodies(BodyStore):
     def read_body_and_origin_location(self, location: int) -> tuple[bytes, int]:
         """Return the body at ``location``, and the location of the record from which it was derived, or 0."""
         if location & IN_ENTRY:
-            return self.segments.logs.body(location, self.segments.usage), 0
+            return self.segments.logs.read_message_body(location, self.segments.usage), 0
         if not location:
             raise LostBodyError("this replica has no copy of the message's data")
         try:
@@ -147,7 +147,7 @@ class StreamBodies(BodyStore):
         self.segments.usage.add_used_bytes(location, size + _OVERHEAD)
 
     def release(self, location: int, size: int) -> None:
-        self.segments.usage.release(location, size + _OVERHEAD)
+        self.segments.usage.release_used_bytes(location, size + _OVERHEAD)
 
     def mark_all_unused(self) -> None:
         self.segments.usage.mark_all_unused()

@@ -8,7 +8,7 @@ from pathlib import Path
 from refjs.engine.process_info import ServerFacts
 from refjs.server.layers import certificates
 from refjs.server.machine.capacity import Capacity
-from refjs.server.machine.gauges import build, runtime_version
+from refjs.server.machine.gauges import format_build_version, runtime_version
 from refjs.server.options import ClusterConfig, LeafConfig, ServerOptions, TlsConfig, WebSocketConfig
 from refjs.types.json_members import Members, json_array
 from refjs.types.json_text import encode_string_array
@@ -42,7 +42,7 @@ def config_for_monitoring(
         started=started,
         loaded=loaded,
         digest=options.config_digest,
-        build=build(),
+        build=format_build_version(),
         runtime=runtime_version(),
         cores=os.cpu_count() or 1,
         tags=options.tags,

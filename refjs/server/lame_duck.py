@@ -23,11 +23,11 @@ async def run_lame_duck_mode(node: EventLoop, announcement: Announcement) -> Non
     """
     if node.cluster is not None:
         node.handle_cluster_event(Retiring())
-        await _sleep(_HANDING_OVER)
+        await _sleep_nanos(_HANDING_OVER)
     node.turn(Announced(announcement))
     if not node.connection_ids():
         return
-    await _sleep(node.limits.lame_duck_grace_period)
+    await _sleep_nanos(node.limits.lame_duck_grace_period)
     node.log.write_info("Closing existing clients")
     await _close_gradually(node)
 
@@ -40,8 +40,8 @@ async def _close_gradually(node: EventLoop) -> None:
     apart = min(SECOND, (limits.lame_duck_duration - limits.lame_duck_grace_period) // max(1, len(left)))
     for index, conn in enumerate(left):
         if node.close_connection_at_shutdown(conn) and index + 1 < len(left):
-            await _sleep(random.randint(apart // 2, apart))  # noqa: S311 - jitter, not cryptography
+            await _sleep_nanos(random.randint(apart // 2, apart))  # noqa: S311 - jitter, not cryptography
 
 
-async def _sleep(duration: Nanos) -> None:
+async def _sleep_nanos(duration: Nanos) -> None:
     await asyncio.sleep(duration / SECOND)

@@ -148,7 +148,7 @@ class Listeners:
         """Apply ``options`` to new connections. Raise ``StartError`` if the options are invalid."""
         self.client.reload_tls_settings(options)
         if self.websocket is not None and options.websocket is not None:
-            self.websocket.reload(options.websocket)
+            self.websocket.reload_config(options.websocket)
 
     def names(self) -> tuple[str, ...]:
         """Return the names that ``/healthz`` uses for the listeners."""

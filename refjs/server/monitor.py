@@ -63,7 +63,7 @@ class Monitor:
         self._gauges = gauges
         self._base = "/" + base_path.strip("/") if base_path.strip("/") else ""
 
-    def answer(self, target: str) -> Reply:
+    def handle_monitoring_request(self, target: str) -> Reply:
         """Return the response for ``target``, which is a path with an optional query string."""
         path, mark, query = target.partition("?")
         if not path.startswith("/"):
@@ -76,7 +76,7 @@ class Monitor:
         name = path[len(self._base) + 1 :]
         name = _ALIASES.get(name, name)
         if name == "":
-            self._gauges.count("/")
+            self._gauges.count_monitoring_request("/")
             return Reply(
                 HTTPStatus.OK, "text/html; charset=utf-8", _render_index_page(self._base).encode(), shared=False
             )
@@ -90,12 +90,14 @@ class Monitor:
 
     def _serve_page(self, name: str, query: Mapping[str, str]) -> Reply:
         if name in COUNTED:
-            self._gauges.count(f"/{name}")  # Count first, so that the page's statistics include this request.
+            self._gauges.count_monitoring_request(
+                f"/{name}"
+            )  # Count first, so that the page's statistics include this request.
         page = self._look(name, query)
         if page is None:
             return _not_found_reply()
         if name in COUNTED_IF_READABLE and not page.unreadable:
-            self._gauges.count(f"/{name}")
+            self._gauges.count_monitoring_request(f"/{name}")
         if not page.is_json:
             return Reply(page.status, _PLAIN, page.text.encode(), shared=False)
         return Reply(page.status, _JSON, page.text.encode())

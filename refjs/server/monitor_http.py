@@ -15,7 +15,7 @@ from typing import Final, Protocol, TypeAlias, final
 
 import h11
 
-from refjs.server.layers.http_requests import TOO_LARGE, RequestReader, values
+from refjs.server.layers.http_requests import TOO_LARGE, RequestReader, split_header_values
 from refjs.server.monitor import Reply
 
 Answer: TypeAlias = Callable[[str], Reply]
@@ -49,7 +49,9 @@ class Mount(Protocol):
     def body_read_limit(self, headers: Mapping[str, str]) -> int:
         """Return the size of the largest body to read for a request with these headers."""
 
-    async def answer(self, method: str, path: str, headers: Mapping[str, str], body: bytes | None) -> Reply:
+    async def handle_http_request(
+        self, method: str, path: str, headers: Mapping[str, str], body: bytes | None
+    ) -> Reply:
         """Return the response to a request. ``body`` is None if it was not read completely."""
 
 
@@ -112,7 +114,7 @@ class _HttpConnection:
                 reply = self._build_reply(head)
             else:
                 path, body = head.target.decode("ascii").partition("?")[0], b"".join(request.body or ())
-                reply = await mount.answer(
+                reply = await mount.handle_http_request(
                     head.method.decode("ascii"), path, _decode_headers(head), body if is_whole else None
                 )
         except Malformed as fault:
@@ -132,7 +134,7 @@ class _HttpConnection:
         Return False if the body is incomplete or too large, or if the client is waiting for ``100 Continue``.
         """
         try:
-            request.receive(self._early)
+            request.parse_received_bytes(self._early)
             while not request.is_whole:
                 if request.head is not None and not self._should_read_body(request, request.head):
                     return False
@@ -140,7 +142,7 @@ class _HttpConnection:
                 if not data:
                     self._ended = True
                     return False
-                request.receive(data)
+                request.parse_received_bytes(data)
         except h11.RemoteProtocolError as error:
             if request.head is None:
                 raise _convert_parse_error(error) from error
@@ -166,7 +168,7 @@ class _HttpConnection:
             raise Malformed(HTTPStatus.HTTP_VERSION_NOT_SUPPORTED, ": unsupported protocol version")
         if any(_HOST.fullmatch(value) is None for name, value in head.headers if name == b"host"):
             raise Malformed(HTTPStatus.BAD_REQUEST, ": malformed Host header")
-        if any(value != b"100-continue" for value in values(head, b"expect")):
+        if any(value != b"100-continue" for value in split_header_values(head, b"expect")):
             return _NOTHING._replace(status=HTTPStatus.EXPECTATION_FAILED)
         if head.target == b"*":
             return _NOTHING if head.method == b"OPTIONS" else _NOTHING._replace(status=HTTPStatus.BAD_REQUEST)
@@ -206,7 +208,7 @@ def _is_body_too_large(request: RequestReader, limit: int) -> bool:
 
 def _is_keep_alive(head: h11.Request) -> bool:
     """Return whether the connection stays open after this request (RFC 9112, section 9.3)."""
-    wishes = values(head, b"connection")
+    wishes = split_header_values(head, b"connection")
     return b"close" not in wishes and (head.http_version != b"1.0" or b"keep-alive" in wishes)
 
 

@@ -17,7 +17,7 @@ from refjs.server.options import ServerOptions
 
 @final
 class MonitorListener:
-    """An HTTP or HTTPS monitoring listener. On failure, ``open`` raises ``StartError`` with nats-server's message."""
+    """An HTTP or HTTPS monitoring listener. A failure to listen raises ``StartError`` with nats-server's message."""
 
     def __init__(self, options: ServerOptions) -> None:
         monitor = options.monitor
@@ -28,7 +28,9 @@ class MonitorListener:
         self._writers: set[asyncio.StreamWriter] = set()
         self.port = 0
 
-    async def open(self, monitor: Monitor, log: Log, sockets: Sockets, mount: monitor_http.Mount | None) -> None:
+    async def start_listening(
+        self, monitor: Monitor, log: Log, sockets: Sockets, mount: monitor_http.Mount | None
+    ) -> None:
         """Start accepting monitoring connections."""
         ports = self._options.monitor
         if ports.port and ports.tls_port:
@@ -43,7 +45,7 @@ class MonitorListener:
 
         async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             self._writers.add(writer)
-            await monitor_http.serve_connection(monitor.answer, reader, writer, mount)
+            await monitor_http.serve_connection(monitor.handle_monitoring_request, reader, writer, mount)
             self._writers.discard(writer)
 
         self._server = await asyncio.start_server(serve, sock=listener, ssl=context, backlog=BACKLOG)

@@ -183,7 +183,7 @@ class Server:
         if self.options.monitor.port or self.options.monitor.tls_port:
             await self._start_monitor(self._node, sockets)
         if self._leafnodes is not None:
-            await self._leafnodes.open(self._node, self.log)
+            await self._leafnodes.start_accepting_and_dialing(self._node, self.log)
         if self._routes is not None:
             await self._routes.open(self._node)
             await self._routes.wait_for_first_attempts()
@@ -234,7 +234,7 @@ class Server:
             raise ConfigError(str(error)) from error
         before, self.options = self.options, options
         if self._leafnodes is not None:
-            self._leafnodes.reload(options.leafnodes or LeafConfig(), self._node)
+            self._leafnodes.reload_tls_and_remotes(options.leafnodes or LeafConfig(), self._node)
             running = self.broker.options
             running.leaf = replace(running.leaf, tls_verify=self._leafnodes.options_for_broker().tls_verify)
         limits, node = options.limits, self._node
@@ -279,7 +279,7 @@ class Server:
         self.listeners.close()
         self._gauges.closed_listeners = self.listeners.names()
         if self._leafnodes is not None:
-            self._leafnodes.close()
+            self._leafnodes.stop_accepting_and_dialing()
             self._gauges.closed_listeners += ("leafnode",) if self._leafnodes.port else ()
         if self._routes is not None:
             others = self._routes.stop_advertising()
@@ -298,7 +298,7 @@ class Server:
         if self._listeners is not None:
             self._listeners.close()
         if self._leafnodes is not None:
-            self._leafnodes.close()
+            self._leafnodes.stop_accepting_and_dialing()
         if self._monitor is not None:
             self._monitor.close()
         if self._node is not None:
@@ -586,7 +586,9 @@ class Server:
 
         self._monitor = MonitorListener(self.options)
         monitor = Monitor(node.monitoring_page, self._gauges, self.options.monitor.base_path)
-        await self._monitor.open(monitor, self.log, sockets, None if self._harness is None else self._harness.mount)
+        await self._monitor.start_listening(
+            monitor, self.log, sockets, None if self._harness is None else self._harness.mount
+        )
 
     def _on_uncaught_exception(self, _loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
         """Handle an uncaught exception from the event loop.

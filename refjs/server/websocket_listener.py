@@ -98,7 +98,7 @@ class WebSocketListener:
         if self._tls is None:
             log.write(Level.WARN, _UNSAFE)
 
-    def reload(self, config: WebSocketConfig) -> None:
+    def reload_config(self, config: WebSocketConfig) -> None:
         """Apply ``config`` to new WebSocket connections, without changing the listen address.
 
         Raise ``StartError`` if the new configuration is invalid.

@@ -40,7 +40,7 @@ class CompactedLog:
         """The readers of the old log files, oldest first."""
         return list(self._kept.values())
 
-    def keep(self, log: Wal, index: int, size: int) -> None:
+    def retain_records(self, log: Wal, index: int, size: int) -> None:
         """Keep the records of ``log`` up to ``index`` before compaction replaces the log file.
 
         The oldest retained log files are deleted until the retained records total at most ``size`` bytes.
@@ -60,14 +60,14 @@ class CompactedLog:
             if freed and total <= size and own <= max(size // _OWN_SHARE, self._kept[name].bytes_after_index(0)):
                 break
             total, own = total - freed, own - (freed if oldest.name == file else 0)
-            self._remove(file)
+            self._delete_retained_file(file)
 
     def delete_old_logs(self, keep: int = 0) -> None:
         """Delete all old log files except for the newest ``keep``."""
         for name in list(self._kept)[: max(len(self._kept) - keep, 0)]:
-            self._remove(name)
+            self._delete_retained_file(name)
 
-    def _remove(self, name: str) -> None:
+    def _delete_retained_file(self, name: str) -> None:
         self._disk.remove(name)
         del self._kept[name]
 

@@ -66,12 +66,12 @@ class HeadroomDisk:
         self._reserve_max = 0
         self._is_over_quota = False
         """Whether a write has failed despite free space, and the reserve has not been complete since."""
-        self.measure()
+        self.refresh_free_space()
         self.started_low = self.is_low
 
     # -- measuring ----------------------------------------------------------------------------------------------
 
-    def measure(self) -> None:
+    def refresh_free_space(self) -> None:
         """Update the free space and everything that depends on it. No file is changed."""
         space = None if self._space is None else self._space()
         if space is None:
@@ -114,7 +114,7 @@ class HeadroomDisk:
             return False
         if 4 * (left - size) < 3 * self.margin:  # The last message may reach a little into the margin.
             self._refused_size = size
-            self.measure()
+            self.refresh_free_space()
             return False
         return True
 
@@ -126,10 +126,10 @@ class HeadroomDisk:
 
     def refill_reserve(self) -> None:
         """Measure the free space, and refill the reserve as far as possible."""
-        self.measure()
+        self.refresh_free_space()
         if self._reserve_max and (self._reserve < self._reserve_max or self._is_over_quota):
             self._grow_reserve_file()
-            self.measure()
+            self.refresh_free_space()
 
     def _grow_reserve_file(self) -> None:
         try:
@@ -154,9 +154,9 @@ class HeadroomDisk:
 
     def _release_reserve_for_write(self, size: int, error: DiskFull) -> None:
         """Give up enough of the reserve to retry a write of ``size`` bytes. Raise ``error`` if there is no reserve."""
-        self.measure()
+        self.refresh_free_space()
         self._is_over_quota = self._is_over_quota or self.free > size + _BLOCKS
-        self.measure()
+        self.refresh_free_space()
         if not self.is_measured or not self._reserve_file_size():
             raise error
         # Only a part is given up, because the program that filled the disk would take the rest.
@@ -175,7 +175,7 @@ class HeadroomDisk:
                 self._release_reserve_for_write(len(data), error)
         self.credit -= len(data)
         if self.credit < 0:
-            self.measure()
+            self.refresh_free_space()
 
     def replace(self, name: str, data: bytes) -> None:
         """Atomically replace the contents of the file ``name`` with ``data``."""
@@ -185,7 +185,7 @@ class HeadroomDisk:
                 break
             except DiskFull as error:
                 self._release_reserve_for_write(len(data), error)
-        self.measure()
+        self.refresh_free_space()
 
     def overwrite(self, name: str, at: int, data: bytes) -> None:
         """Overwrite the bytes at offset ``at`` in the file ``name``, which needs space on a copy-on-write disk."""
@@ -225,7 +225,7 @@ class HeadroomDisk:
         """Remove the file ``name`` if it exists."""
         self._disk.remove(name)
         if self.is_low:
-            self.measure()
+            self.refresh_free_space()
 
     def list(self, prefix: str) -> list[str]:
         """Return the sorted names of the files that start with ``prefix``."""

@@ -146,7 +146,7 @@ class LogSegments:
         """Return the plain content of a log record. Raise ``WrongKey`` if it cannot be decrypted."""
         return data if self._cipher is None else self._cipher.open(data, RECORD)
 
-    def body(self, location: int, usage: SegmentUsage) -> bytes:
+    def read_message_body(self, location: int, usage: SegmentUsage) -> bytes:
         """Return the message body at ``location``. Raise ``LostBodyError`` if the Raft entry is damaged."""
         try:
             return Reader(self.read_entry_at(location, usage), location & (ENTRY_MAX - 1)).blob()

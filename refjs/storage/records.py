@@ -237,7 +237,7 @@ class RecordReader:
         """Return the lowest index for which all later records total at most ``size`` bytes."""
         return self.first_index + bisect_left(self._offsets, self._end - size) - 1
 
-    def read(self, disk: Disk, first: int, size: int) -> list[bytes]:
+    def read_records(self, disk: Disk, first: int, size: int) -> list[bytes]:
         """Return the data of the records from index ``first``, up to ``size`` bytes but at least one record.
 
         The record with index ``first`` must be in this reader's file. Reading stops at the first damaged record, so the

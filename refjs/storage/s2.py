@@ -28,7 +28,7 @@ _CORRUPT: Final = "s2: corrupt input"
 _MASK: Final = 0xA282EAD8
 
 
-def block(data: bytes) -> bytes:
+def encode_uncompressed_frame(data: bytes) -> bytes:
     """Return a frame that holds ``data`` uncompressed."""
     return b"\x01%b%b%b" % ((len(data) + _CHECKSUM).to_bytes(3, "little"), _checksum(data), data)
 
@@ -93,7 +93,7 @@ def decompress_block(data: bytes) -> bytes:
     """Decompress one block. Raise ``CorruptData`` if the block is invalid."""
     reader = _Block(data)
     try:
-        return reader.read()
+        return reader.decompress_contents()
     except IndexError as error:
         raise CorruptData(_CORRUPT) from error
 
@@ -108,7 +108,7 @@ class _Block:
         self._out = bytearray()
         self._distance = 0
 
-    def read(self) -> bytes:
+    def decompress_contents(self) -> bytes:
         """Return the decompressed block. Raise ``IndexError`` if the block is truncated."""
         size = self._read_decoded_size()
         data, out = self._data, self._out

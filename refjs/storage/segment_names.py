@@ -31,7 +31,7 @@ class SegmentNames:
         """Return the serial of the segment ``number``. A newer segment has a higher serial."""
         return self._serials.get(number, number)
 
-    def name(self, number: int) -> str:
+    def file_name_for_number(self, number: int) -> str:
         """Return the file name of the segment ``number``."""
         return f"{self._directory}/{self.serial_for_number(number):08d}{_SUFFIX}"
 
@@ -60,7 +60,7 @@ class SegmentNames:
                 return number
         raise DiskError(f"{self._directory} has {NUMBER_MAX} segment files, which is the maximum")
 
-    def release(self, number: int) -> None:
+    def release_number(self, number: int) -> None:
         """Make ``number`` available again, because its file was deleted or was never created."""
         self._serials.pop(number, None)
 

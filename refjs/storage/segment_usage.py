@@ -89,7 +89,7 @@ class SegmentUsage:
             use = self._uses[number] = _Use()
         use.used += size
 
-    def release(self, location: int, size: int) -> None:
+    def release_used_bytes(self, location: int, size: int) -> None:
         """Record that ``size`` bytes are no longer in use in the segment of ``location``."""
         use = self._uses.get(location >> SEGMENT_SHIFT)
         if use is not None:
@@ -106,7 +106,7 @@ class SegmentUsage:
                 use.strays = EVERYTHING
         self.released = _UNKNOWN
 
-    def keep(self, number: int) -> None:
+    def mark_damaged(self, number: int) -> None:
         """Mark a segment as damaged, so that it is never deleted."""
         self.add_used_bytes(number << SEGMENT_SHIFT, 0)
         self._uses[number].is_kept = True
@@ -174,7 +174,7 @@ class SegmentUsage:
         self._uses[number].size = size
         self.released += max(size - self._uses[number].used, 0)
 
-    def close(self, number: int, size: int) -> None:
+    def complete_segment_and_find_dead(self, number: int, size: int) -> None:
         """Complete a segment, and find the segments that can now be deleted. Call this once for each checkpoint."""
         self.set_final_size(number, size)
         for known, use in list(self._uses.items()):
@@ -203,7 +203,7 @@ class SegmentUsage:
         """Return whether ``mark_unused_for_deletion`` may mark the segment ``number`` for deletion."""
         return self._uses[number].is_dead() and not self._is_pinned
 
-    def pin(self) -> None:
+    def prevent_deletion(self) -> None:
         """Keep all segments until ``allow_deletion``."""
         self._is_pinned = True
 
@@ -286,7 +286,7 @@ class SegmentUsage:
         """Return the number of bytes in use in each segment that is not marked for deletion."""
         return {number: use.used for number, use in self._uses.items()}
 
-    def write(self, writer: Writer) -> None:
+    def encode_into(self, writer: Writer) -> None:
         """Encode the size and the bytes in use of every segment into ``writer``."""
         writer.u64(len(self._uses) + self.is_erasing)
         for number, use in self._uses.items():
@@ -295,8 +295,8 @@ class SegmentUsage:
         if self.is_erasing:
             writer.u64s([_ERASING])
 
-    def read(self, reader: Reader) -> None:
-        """Load the usage counts that ``write`` encoded."""
+    def decode_from(self, reader: Reader) -> None:
+        """Load the usage counts that ``encode_into`` encoded."""
         self._uses, self.released, self.is_erasing = {}, _UNKNOWN, False
         for _ in range(reader.count()):
             fields = reader.u64s()

@@ -145,7 +145,7 @@ class Segments:
 
     def name(self, number: int) -> str:
         """Return the file name of the segment ``number``."""
-        return self.names.name(number)
+        return self.names.file_name_for_number(number)
 
     def _salt_for_segment(self, number: int) -> int:
         salt = self._salts.get(number)
@@ -258,7 +258,7 @@ class Segments:
         """
         self.usage, self._gathered, self._locations = SegmentUsage(), [], []
         if usage is not None:
-            self.usage.read(usage)
+            self.usage.decode_from(usage)
         numbers = self.names.list_segment_numbers(self.disk)
         self.names.skip_past_serial(max(self.usage.used(), default=0))
         self._remove_leftover_segments(numbers)
@@ -359,7 +359,7 @@ class Segments:
             return begin, "the checkpoint fails its checksum"
         reader = Reader(self._decrypt_record(checkpoint, number, 0))
         try:
-            self.usage.read(reader)
+            self.usage.decode_from(reader)
         except CorruptData as error:
             return begin, f"the checkpoint cannot be read: {error}"
         found.checkpoint = reader.read_remaining()
@@ -409,7 +409,7 @@ class Segments:
         # A damaged file is not truncated, so new records follow its real end. A checkpoint can end in zeros.
         self.size = self._written = at if whole else len(data)
         if not whole:
-            self.usage.keep(number)
+            self.usage.mark_damaged(number)
             self.usage.add_stray_record_range(number, *EVERYTHING)
 
     def _first_entry_index_from_offset(self, data: bytes, at: int, written: int) -> int:
@@ -431,7 +431,7 @@ class Segments:
 
     def _remove_segment(self, number: int) -> None:
         self.disk.remove(self.name(number))
-        self.names.release(number)
+        self.names.release_number(number)
         self._uncompressed.pop(number, None)
         self._clear_caches()
 
@@ -482,7 +482,7 @@ class Segments:
         """Complete the current segment. Further records go into the next one, which ``roll_segment`` must write."""
         self.flush()
         if self.number:
-            self.usage.close(self.number, self.size)
+            self.usage.complete_segment_and_find_dead(self.number, self.size)
             self._uncompressed[self.number] = None
         self.former, self._is_advanced = self.number, True
         self._allocate_segment()
@@ -501,7 +501,7 @@ class Segments:
             if self.logs.is_current_log_referenced:
                 self._uncompressed[self.logs.number] = None
             else:
-                self.names.release(self.logs.number)
+                self.names.release_number(self.logs.number)
             self.logs.reserve_segment(self.names.allocate_number(self.usage))
         if not self._is_advanced:
             self.advance()
@@ -526,11 +526,11 @@ class Segments:
     def encode_usage_counts(self, writer: Writer) -> None:
         """Encode the usage counts for ``start_segment``, which will treat the current segment as complete."""
         if self.usage.is_unused(self.number):
-            self.usage.write(writer)
+            self.usage.encode_into(writer)
             return
         self.flush()
         self.usage.set_final_size(self.number, self.size)
-        self.usage.write(writer)
+        self.usage.encode_into(writer)
         self.usage.mark_segment_appendable(self.number)
 
     def _encode_header(self, size: int, checkpoint: bytes) -> bytes:
@@ -540,7 +540,7 @@ class Segments:
 
     def _encode_checkpoint(self, state: bytes) -> bytes:
         writer = Writer()
-        self.usage.write(writer)
+        self.usage.encode_into(writer)
         content, context = writer.to_bytes() + state, CONTEXT.pack(self.names.serial_for_number(self.number), 0)
         return content if self._cipher is None else self._cipher.seal(content, context)
 

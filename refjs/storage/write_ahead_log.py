@@ -397,9 +397,9 @@ class Wal:
         """Return a reader for the records in the file. The reader is valid until a record is removed."""
         return RecordReader(self.name, self.first_index, self._offsets, self._size, self.salt)
 
-    def read(self, stretch: RecordReader, disk: Disk, first: int, size: int) -> list[bytes]:
-        """Read and decrypt records from this log or an earlier version of its file. See ``RecordReader.read``."""
-        return [self._decrypt_record(data, RECORD) for data in stretch.read(disk, first, size)]
+    def read_and_decrypt_records(self, stretch: RecordReader, disk: Disk, first: int, size: int) -> list[bytes]:
+        """Read and decrypt records from this log or an earlier version of its file. See ``RecordReader``."""
+        return [self._decrypt_record(data, RECORD) for data in stretch.read_records(disk, first, size)]
 
     def salt_from_content(self, data: bytes) -> int:
         """Return the salt of the records in ``data``, which is the content of a file of this log.

@@ -119,7 +119,7 @@ class Positions:
         """Record that a mirror has copied its origin up to ``last_seq``."""
         self._known[MIRROR] = Position(last_seq, b"")
 
-    def write(self, writer: Writer) -> None:
+    def encode_into(self, writer: Writer) -> None:
         """Append the canonical encoding of the last copied sequence of every origin stream."""
         writer.u64(len(self._known))
         for key in sorted(self._known):
@@ -128,8 +128,8 @@ class Positions:
             writer.blob(self._known[key].identity)
 
     @classmethod
-    def read(cls, reader: Reader) -> Positions:
-        """Decode the last copied sequence of every origin stream, as encoded by ``write``."""
+    def decode_from(cls, reader: Reader) -> Positions:
+        """Decode the last copied sequence of every origin stream, as encoded by ``encode_into``."""
         positions = cls()
         for _ in range(reader.count()):
             key = reader.text()

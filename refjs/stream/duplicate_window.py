@@ -58,7 +58,7 @@ class DuplicateWindow:
         self._known[hashed] = self._known.pop(msg_id)
         self.ages[self.ages.index(msg_id)] = hashed
         self._concealed_at = max(self._concealed_at, self._known[hashed][0])
-        self._encoded.invalidate()
+        self._encoded.invalidate_cache()
         return msg_id
 
     def lowest_seq(self) -> Seq:
@@ -69,7 +69,7 @@ class DuplicateWindow:
         """Record that ``msg_id`` was stored at ``seq``, replacing any earlier record of that ID."""
         if msg_id in self._known:
             self.ages.remove(msg_id)
-            self._encoded.invalidate()
+            self._encoded.invalidate_cache()
         if now < self._newest:
             self._is_ordered = self._is_monotonic = False
         else:
@@ -91,7 +91,7 @@ class DuplicateWindow:
         """
         if not self._is_ordered:
             self.ages = deque(sorted(self.ages, key=self._msg_id_timestamp))
-            self._encoded.invalidate()
+            self._encoded.invalidate_cache()
             self._is_ordered = True
 
     def _msg_id_timestamp(self, msg_id: bytes) -> Nanos:
@@ -101,7 +101,7 @@ class DuplicateWindow:
         """Append the window's canonical encoding."""
         writer.i64(self.window)
         writer.u64(len(self.ages))
-        self._encoded.write(writer, self.ages, self._known)
+        self._encoded.encode_into(writer, self.ages, self._known)
 
     @classmethod
     def read(cls, reader: Reader) -> DuplicateWindow:

@@ -60,15 +60,15 @@ class EncodedIds:
     def __init__(self) -> None:
         self._blocks: deque[_Block] = deque()
 
-    def invalidate(self) -> None:
+    def invalidate_cache(self) -> None:
         """Drop the cached encoding of the message IDs.
 
-        The duplicate window must call ``invalidate`` whenever it reorders message IDs or removes an ID that has not
-        expired.
+        The duplicate window must call ``invalidate_cache`` whenever it reorders message IDs or removes an ID that has
+        not expired.
         """
         self._blocks.clear()
 
-    def write(self, writer: Writer, queue: deque[bytes], known: KnownIds) -> None:
+    def encode_into(self, writer: Writer, queue: deque[bytes], known: KnownIds) -> None:
         """Append the timestamp, ID and sequence for each ID in ``queue``."""
         blocks = self._blocks
         while blocks and blocks[0].has_expired(known):

@@ -82,7 +82,7 @@ class Discarded(Generic[T]):
         self._messages: list[dict[Seq, StoredMessage]] = []
         self._subjects: list[SubjectTree[T]] = []
 
-    def clear(self) -> None:
+    def free_all(self) -> None:
         """Free all discarded messages and subjects at once."""
         self._messages, self._subjects = [], []
 

@@ -18,12 +18,12 @@ from refjs.subject.parts import (
     Random,
     Split,
     Wildcard,
-    left,
-    right,
     slice_from_left,
     slice_from_right,
     split_from_left,
     split_from_right,
+    take_left_bytes,
+    take_right_bytes,
 )
 
 _INT32_MAX: Final = (1 << 31) - 1
@@ -150,7 +150,7 @@ class _CutReader:
     def __init__(self, cutter: Cutter) -> None:
         self._cutter = cutter
 
-    def read(self, arguments: list[bytes], positions: WildcardPositions) -> Part | Fault:
+    def parse_arguments(self, arguments: list[bytes], positions: WildcardPositions) -> Part | Fault:
         if len(arguments) != _INDEX_AND_HOW:
             return TOO_FEW if len(arguments) < _INDEX_AND_HOW else TOO_MANY
         position = _parse_wildcard_position(arguments[0], positions)
@@ -178,12 +178,12 @@ class _Function:
 _FUNCTIONS: Final = (
     _Function(b"[wW]ildcard", _parse_wildcard_call),
     _Function(b"[pP]artition", _parse_partition_call),
-    _Function(b"[sS]plit[fF]rom[lL]eft", _CutReader(split_from_left).read),
-    _Function(b"[sS]plit[fF]rom[rR]ight", _CutReader(split_from_right).read),
-    _Function(b"[sS]lice[fF]rom[lL]eft", _CutReader(slice_from_left).read),
-    _Function(b"[sS]lice[fF]rom[rR]ight", _CutReader(slice_from_right).read),
-    _Function(b"[rR]ight", _CutReader(right).read),
-    _Function(b"[lL]eft", _CutReader(left).read),
+    _Function(b"[sS]plit[fF]rom[lL]eft", _CutReader(split_from_left).parse_arguments),
+    _Function(b"[sS]plit[fF]rom[rR]ight", _CutReader(split_from_right).parse_arguments),
+    _Function(b"[sS]lice[fF]rom[lL]eft", _CutReader(slice_from_left).parse_arguments),
+    _Function(b"[sS]lice[fF]rom[rR]ight", _CutReader(slice_from_right).parse_arguments),
+    _Function(b"[rR]ight", _CutReader(take_right_bytes).parse_arguments),
+    _Function(b"[lL]eft", _CutReader(take_left_bytes).parse_arguments),
     _Function(b"[sS]plit", _parse_split_call),
     _Function(b"[rR]andom", _parse_random_call),
 )
@@ -199,7 +199,7 @@ class Call:
         self._function = function
         self._arguments = arguments
 
-    def resolve(self, positions: WildcardPositions) -> Part | Fault:
+    def resolve_to_part(self, positions: WildcardPositions) -> Part | Fault:
         """Resolve this mapping function call against the wildcards of the source subject.
 
         Return a ``Part`` that evaluates the call, or an error if the call's arguments are invalid.

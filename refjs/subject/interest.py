@@ -37,7 +37,7 @@ class _Node(Generic[T]):
         self.items: dict[T, None] = {}
         self.pattern: Subject = b""
 
-    def child(self, token: bytes) -> _Node[T] | None:
+    def find_child(self, token: bytes) -> _Node[T] | None:
         """Return the child node for the pattern token ``token``, or None if there is no such child."""
         found = self.literals.get(token)
         if found is not None:
@@ -157,7 +157,7 @@ class Interest(Generic[T]):
         for token in parts:
             if node.is_needed_without_child():
                 last_fork, branch = node, token
-            found = node.child(token)
+            found = node.find_child(token)
             assert found is not None, "every stored pattern must have a path in the trie"
             node = found
         last_fork.remove_child(branch)

@@ -1,6 +1,6 @@
 """The parts of a subject transform's destination, with one part for each destination token (STR-TRF-002).
 
-Each part precomputes the positions of the source tokens that it needs, so only ``render`` runs for each message.
+Each part precomputes the positions of the source tokens that it needs, so only ``render_tokens`` runs for each message.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class Part(ABC):
     __slots__ = ()
 
     @abstractmethod
-    def render(self, tokens: Sequence[bytes], rng: Rng) -> bytes:
+    def render_tokens(self, tokens: Sequence[bytes], rng: Rng) -> bytes:
         """Return this part of the transformed subject, given the ``tokens`` of the original subject."""
 
 
@@ -43,7 +43,7 @@ class Literal(Part):
     def __init__(self, text: bytes) -> None:
         self.text = text
 
-    def render(self, tokens: Sequence[bytes], rng: Rng) -> bytes:
+    def render_tokens(self, tokens: Sequence[bytes], rng: Rng) -> bytes:
         return self.text
 
 
@@ -56,7 +56,7 @@ class Wildcard(Part):
     def __init__(self, position: int) -> None:
         self.position = position
 
-    def render(self, tokens: Sequence[bytes], rng: Rng) -> bytes:
+    def render_tokens(self, tokens: Sequence[bytes], rng: Rng) -> bytes:
         return tokens[self.position]
 
 
@@ -69,7 +69,7 @@ class Rest(Part):
     def __init__(self, start: int) -> None:
         self.start = start
 
-    def render(self, tokens: Sequence[bytes], rng: Rng) -> bytes:
+    def render_tokens(self, tokens: Sequence[bytes], rng: Rng) -> bytes:
         return b".".join(tokens[self.start :])
 
 
@@ -83,7 +83,7 @@ class Partition(Part):
         self.count = count & _UINT32
         self.positions = list(positions)
 
-    def render(self, tokens: Sequence[bytes], rng: Rng) -> bytes:
+    def render_tokens(self, tokens: Sequence[bytes], rng: Rng) -> bytes:
         if self.count == 0:
             return b"0"
         key = b"".join([tokens[position] for position in self.positions]) if self.positions else b".".join(tokens)
@@ -99,7 +99,7 @@ class Random(Part):
     def __init__(self, bound: int) -> None:
         self.bound = bound
 
-    def render(self, tokens: Sequence[bytes], rng: Rng) -> bytes:
+    def render_tokens(self, tokens: Sequence[bytes], rng: Rng) -> bytes:
         return b"%d" % (rng.below(self.bound) if self.bound else 0)
 
 
@@ -113,7 +113,7 @@ class Split(Part):
         self.position = position
         self.delimiter = delimiter
 
-    def render(self, tokens: Sequence[bytes], rng: Rng) -> bytes:
+    def render_tokens(self, tokens: Sequence[bytes], rng: Rng) -> bytes:
         token = tokens[self.position]
         pieces = token.split(self.delimiter) if self.delimiter else _split_characters(token)
         return b".".join([piece for piece in pieces if piece])
@@ -137,7 +137,7 @@ class Cut(Part):
         self.position = position
         self.size = size
 
-    def render(self, tokens: Sequence[bytes], rng: Rng) -> bytes:
+    def render_tokens(self, tokens: Sequence[bytes], rng: Rng) -> bytes:
         token = tokens[self.position]
         return self.cutter(token, self.size) if 0 < self.size < len(token) else token
 
@@ -146,12 +146,12 @@ def _split_characters(token: bytes) -> list[bytes]:
     return [character.encode("utf-8", "surrogateescape") for character in token.decode("utf-8", "surrogateescape")]
 
 
-def left(token: bytes, size: int) -> bytes:
+def take_left_bytes(token: bytes, size: int) -> bytes:
     """Return the first ``size`` bytes of ``token``."""
     return token[:size]
 
 
-def right(token: bytes, size: int) -> bytes:
+def take_right_bytes(token: bytes, size: int) -> bytes:
     """Return the last ``size`` bytes of ``token``."""
     return token[len(token) - size :]
 

@@ -40,12 +40,12 @@ class Transform:
 
     def apply(self, subject: Subject, rng: Rng) -> Subject | None:
         """Return the transformed subject, or None if ``subject`` does not match the source pattern."""
-        return self.rewrite(subject, rng) if matches(self.source, subject) else None
+        return self.rewrite_subject(subject, rng) if matches(self.source, subject) else None
 
-    def rewrite(self, subject: Subject, rng: Rng) -> Subject:
+    def rewrite_subject(self, subject: Subject, rng: Rng) -> Subject:
         """Transform a subject that matches the source pattern. The result may contain empty tokens (STR-TRF-006)."""
         tokens = subject.split(b".")
-        return b".".join([part.render(tokens, rng) for part in self.parts])
+        return b".".join([part.render_tokens(tokens, rng) for part in self.parts])
 
 
 def parse_transform(source: Subject, destination: Subject) -> Transform | str:
@@ -87,7 +87,7 @@ def _parse_destination_token(token: bytes, positions: WildcardPositions) -> Part
     if is_function_call(token):
         call = parse_function_call(token)
         assert call is not None, "a well-formed call must name a known function"
-        return call.resolve(positions)
+        return call.resolve_to_part(positions)
     index = parse_integer(token[1:]) if token.startswith(b"$") else None
     if index is None:
         return Literal(token)

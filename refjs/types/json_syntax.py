@@ -69,7 +69,7 @@ def parse_json_values(body: bytes) -> tuple[list[Json], str]:
     values: list[Json] = []
     try:
         while not reader.at_end():
-            values.append(reader.value())
+            values.append(reader.parse_value())
     except JsonSyntaxError as error:
         return values, f"{error} at offset {error.offset}" if error.offset else str(error)
     return values, ""
@@ -79,7 +79,7 @@ def parse_single_json_value(body: bytes) -> Json:
     """Parse ``body`` as exactly one JSON value, as for pull requests, or raise ``JsonSyntaxError`` (CON-PUL-014)."""
     reader = _Reader(body)
     try:
-        value = reader.value()
+        value = reader.parse_value()
     except JsonSyntaxError as error:
         if error.offset:
             raise
@@ -114,7 +114,7 @@ class _Reader:
         self.position = blanks.end()
         return self.position == len(self.body)
 
-    def value(self) -> Json:
+    def parse_value(self) -> Json:
         """Parse one value. The parser uses an explicit stack because nesting can exceed the recursion limit."""
         around: list[Json] = []
         starts: list[int] = []

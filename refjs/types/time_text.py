@@ -82,20 +82,20 @@ def _format_date_time(seconds: int) -> str:
 def parse_time(text: str) -> Nanos:
     """Parse an RFC 3339 timestamp with any UTC offset. Raise ``TimeTextError`` if ``text`` is invalid."""
     reader = _TimeReader(text)
-    year = reader.number(4, "2006")
+    year = reader.parse_number(4, "2006")
     reader.expect_literal("-")
-    month = reader.number(2, "01", within=(1, 12), name="month")
+    month = reader.parse_number(2, "01", within=(1, 12), name="month")
     reader.expect_literal("-")
-    day = reader.number(2, "02")
+    day = reader.parse_number(2, "02")
     reader.expect_literal("T")
-    hour = reader.number(2, "15", within=(0, 23), name="hour", shorter=True)
+    hour = reader.parse_number(2, "15", within=(0, 23), name="hour", shorter=True)
     reader.expect_literal(":")
-    minute = reader.number(2, "04", within=(0, 59), name="minute")
+    minute = reader.parse_number(2, "04", within=(0, 59), name="minute")
     reader.expect_literal(":")
-    second = reader.number(2, "05", within=(0, 59), name="second")
+    second = reader.parse_number(2, "05", within=(0, 59), name="second")
     nanos = reader.read_fraction()
     offset = reader.read_utc_offset()
-    reader.end()
+    reader.reject_trailing_text()
     if not 1 <= day <= _days_in_month(year, month):
         raise reader.range_error("day")
     days = days_from_civil(year, month, day)
@@ -166,7 +166,7 @@ class _TimeReader:
         self.text = text
         self.position = 0
 
-    def number(
+    def parse_number(
         self, width: int, element: str, *, within: tuple[int, int] | None = None, name: str = "", shorter: bool = False
     ) -> int:
         """Parse a number of ``width`` digits, or fewer if ``shorter`` is set, and check it is in range ``within``."""
@@ -211,7 +211,7 @@ class _TimeReader:
         offset = int(hours) * 3_600 + int(minutes) * 60
         return -offset if sign == "-" else offset
 
-    def end(self) -> None:
+    def reject_trailing_text(self) -> None:
         """Raise ``TimeTextError`` if any text follows the time zone."""
         if self.position < len(self.text):
             raise TimeTextError(f'parsing time "{self.text}": extra text: "{self.text[self.position :]}"')

@@ -121,7 +121,7 @@ class ClientParser:
             line = data[position:line_end]
             if line[:4] == b"MSG " or line[:5] == b"HMSG ":  # Under mypyc, ``startswith`` is several times slower.
                 fields = line.split(b" ")
-                size = _size(fields[-1], line)
+                size = _parse_message_size(fields[-1], line)
                 stop = start + size
                 if len(data) < stop + _CRLF_SIZE:
                     self._wanted = stop + _CRLF_SIZE - position
@@ -175,7 +175,7 @@ def _parse_message(fields: list[bytes], body: bytes, line: bytes) -> MsgReceived
     """Build a message from the control line ``MSG subject sid [reply] n`` or ``HMSG subject sid [reply] h n``."""
     header_size = 0
     if fields[0] == b"HMSG":
-        header_size = _size(fields[-2], line)
+        header_size = _parse_message_size(fields[-2], line)
         del fields[-2]
     if len(fields) not in (4, 5) or header_size > len(body):
         raise ProtocolError(f"the server sent a malformed MSG or HMSG line: {line!r}")
@@ -197,7 +197,7 @@ def _parse_payloadless_line(line: bytes) -> ServerEvent:
     raise ProtocolError(f"the server sent an unknown protocol operation: {line!r}")
 
 
-def _size(digits: bytes, line: bytes) -> int:
+def _parse_message_size(digits: bytes, line: bytes) -> int:
     size = parse_u64(digits)
     if size is None:
         raise ProtocolError(f"the server sent an invalid message size: {line!r}")

@@ -224,8 +224,8 @@ class Parser:
             return False
         if words[0] != (b"HPUB" if is_hpub else b"PUB") or not words[1] or not words[2]:
             return False
-        size = _size(words[-1])
-        header_size = _size(words[-2]) if is_hpub else 0
+        size = _parse_size(words[-1])
+        header_size = _parse_size(words[-2]) if is_hpub else 0
         if not 0 <= header_size <= size or (is_hpub and not self._options.headers):
             return False
         self._line = data[position : line_end + 2]
@@ -312,8 +312,8 @@ class Parser:
         sizes = 1 + kind
         if (kind == _HPUB and not self._options.headers) or not 1 + sizes <= len(fields) <= 2 + sizes:
             return self._emit_protocol_violation(SILENT)
-        size = _size(fields[-1])
-        header_size = _size(fields[-2]) if kind == _HPUB else 0
+        size = _parse_size(fields[-1])
+        header_size = _parse_size(fields[-2]) if kind == _HPUB else 0
         if size < 0 or not 0 <= header_size <= size:
             return self._emit_protocol_violation(SILENT)
         if size > self.max_payload:
@@ -387,7 +387,7 @@ def _parse_unsubscribe(arguments: bytes) -> Operation:
     if len(fields) == 1:
         return Unsubscribe(fields[0], 0)
     if len(fields) == 2:  # noqa: PLR2004
-        return Unsubscribe(fields[0], max(_size(fields[1]), 0))
+        return Unsubscribe(fields[0], max(_parse_size(fields[1]), 0))
     return Violation(SILENT)
 
 
@@ -395,7 +395,7 @@ def _split_fields(arguments: bytes) -> list[bytes]:
     return [field for field in arguments.translate(_SUB_SEPARATORS).split(b" ") if field]
 
 
-def _size(digits: bytes) -> int:
+def _parse_size(digits: bytes) -> int:
     """Parse a decimal size of at most nine digits. Return -1 if the size is invalid."""
     known = _SIZES.get(digits)
     if known is not None:

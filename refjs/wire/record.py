@@ -26,7 +26,7 @@ class Record:
         """Return whether ``key`` has a non-null value."""
         return self._given.get(key) is not None
 
-    def text(self, key: str, default: str = "") -> str:
+    def get_string(self, key: str, default: str = "") -> str:
         """Return the string at ``key``, or ``default`` if the key is absent."""
         value = self._given.get(key)
         if isinstance(value, str):
@@ -42,7 +42,7 @@ class Record:
         self.failed = self.failed or value is not None
         return default
 
-    def number(self, key: str, default: int = 0) -> int:
+    def get_int(self, key: str, default: int = 0) -> int:
         """Return the integer at ``key``, or ``default`` if the key is absent."""
         value = self._given.get(key)
         if isinstance(value, int) and not isinstance(value, bool):
@@ -62,7 +62,7 @@ class Record:
         self.failed = self.failed or len(texts) != len(value)
         return texts
 
-    def record(self, key: str) -> Record | None:
+    def get_nested_record(self, key: str) -> Record | None:
         """Return the nested object at ``key``, or None if the key is absent."""
         value = self._given.get(key)
         if isinstance(value, dict):

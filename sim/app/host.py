@@ -261,7 +261,7 @@ class AppHost:
         place = _format_first_app_frame(walk_stack(sys._current_frames()[thread_id]), " ({})")  # noqa: SLF001 - documented
         self._end_run("stalled", f"the application computed for {COMPUTING_SECONDS:g} s without waiting{place}")
 
-    def refuse(self, what: str) -> NoReturn:
+    def abort_as_unsupported(self, what: str) -> NoReturn:
         """End the run as bad input, even if the application catches the exception."""
         if self._ending is None:
             place = _format_first_app_frame(walk_stack(inspect.currentframe()), " ({})")
@@ -271,14 +271,14 @@ class AppHost:
 
     def _record_log_line(self, line: str) -> None:
         if self._ending is None:
-            self._journal.add(_current_process_name(), f"logs: {clean_line(line)}")
+            self._journal.add_event(_current_process_name(), f"logs: {clean_line(line)}")
 
     # -- services -----------------------------------------------------------------------------------------------
 
-    def supervise(self, name: str, start: Start) -> asyncio.Future[object]:
+    def start_supervised_service(self, name: str, start: Start) -> asyncio.Future[object]:
         """Start a service, and return the future of the result of its last life."""
         if name in self._services or name == "app":
-            self.refuse(f"started two services named {printable(name)}; give each service its own name")
+            self.abort_as_unsupported(f"started two services named {printable(name)}; give each service its own name")
         loop, origin = asyncio.get_running_loop(), copy_context()
         result: asyncio.Future[object] = loop.create_future()
 
@@ -333,11 +333,11 @@ class AppHost:
     async def connect(self, factory: Callable[[], Any], host: object, port: object, options: dict[str, Any]) -> Any:  # noqa: ANN401
         """Open a connection. Any host but a server's name stands for a load balancer, which picks a running server."""
         if str(port) != str(PORT):
-            self.refuse(
+            self.abort_as_unsupported(
                 f"connected to {printable(f'{host}:{port}')}; only NATS on port {PORT} is simulated, so use --exec"
             )
         if options.get("ssl"):
-            self.refuse("asked for TLS, which the simulated servers do not offer")
+            self.abort_as_unsupported("asked for TLS, which the simulated servers do not offer")
         running = [each.name for each in self._cluster.hosts if each.life is not ProcessState.DOWN] or self._servers
         server = str(host) if host in self._servers else running[self._rng.below(len(running))]
         protocol, traffic = factory(), Traffic(self._journal, _current_process_name(), server)

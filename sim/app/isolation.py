@@ -71,8 +71,8 @@ def isolate_application(host: Host, stack: ExitStack) -> None:
         (random.Random, "seed", reseed),
         (threading.Thread, "start", partial(start_thread, scheduler, host.check_error)),
         (threading.Thread, "join", partial(join_thread, scheduler)),
-        (socket.socket, "__init__", lambda *_args, **_options: host.refuse(_NO_SOCKET)),
-        (subprocess.Popen, "__init__", lambda *_args, **_options: host.refuse(_NO_PROCESS)),
+        (socket.socket, "__init__", lambda *_args, **_options: host.abort_as_unsupported(_NO_SOCKET)),
+        (subprocess.Popen, "__init__", lambda *_args, **_options: host.abort_as_unsupported(_NO_PROCESS)),
     ]
     for owner, name, virtual in methods:
         _VIRTUAL[getattr(owner, name)] = virtual
@@ -117,7 +117,7 @@ def _replacement_functions(host: Host) -> dict[Callable[..., Any], Callable[...,
         os._exit: sys.exit,
     }
     if hasattr(os, "fork"):
-        functions[os.fork] = partial(host.refuse, _NO_PROCESS)
+        functions[os.fork] = partial(host.abort_as_unsupported, _NO_PROCESS)
     with suppress(ImportError):
         uvloop = import_module("uvloop")
         functions[uvloop.Loop] = host.create_loop
@@ -140,7 +140,7 @@ def _signal_replacements(host: Host) -> dict[Callable[..., Any], Callable[..., A
 
     def send_signal(process: int, number: int) -> None:
         if process != os.getpid():
-            host.refuse("sent a signal to another process; use --exec")
+            host.abort_as_unsupported("sent a signal to another process; use --exec")
         if number:
             host.signal_handlers.get(number, partial(sys.exit, 128 + number))()
 

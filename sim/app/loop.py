@@ -37,7 +37,7 @@ class Surroundings(Protocol):
     async def connect(self, factory: Callable[[], Any], host: object, port: object, options: dict[str, Any]) -> Any:
         """Open a connection to a simulated server, and return its transport and protocol."""
 
-    def supervise(self, name: str, start: Start) -> asyncio.Future[object]:
+    def start_supervised_service(self, name: str, start: Start) -> asyncio.Future[object]:
         """Run a service."""
 
     def check_error(self, error: BaseException) -> None:
@@ -46,7 +46,7 @@ class Surroundings(Protocol):
     def check_task_error(self, error: BaseException, task: asyncio.Task[Any]) -> None:
         """Handle an exception that ended a task, which the application may still await."""
 
-    def refuse(self, what: str) -> NoReturn:
+    def abort_as_unsupported(self, what: str) -> NoReturn:
         """End the run, because the application did something that is not simulated."""
 
 
@@ -110,7 +110,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
             setattr(self, name, partial(self._reject_unsimulated_call, name))
 
     def _reject_unsimulated_call(self, name: str, /, *_args: object, **_options: object) -> NoReturn:
-        self._surroundings.refuse(f"called {name}, which is not simulated")
+        self._surroundings.abort_as_unsupported(f"called {name}, which is not simulated")
 
     def select(self, timeout: float | None) -> None:
         """Let the servers and the other threads run until a callback is ready or a timer is due."""
@@ -192,9 +192,9 @@ class VirtualLoop(asyncio.BaseEventLoop):
         if not self._scheduler.is_over:
             super().close()
 
-    def supervise(self, name: str, start: Start) -> asyncio.Future[object]:
+    def start_supervised_service(self, name: str, start: Start) -> asyncio.Future[object]:
         """Run a service that the simulator may crash."""
-        return self._surroundings.supervise(name, start)
+        return self._surroundings.start_supervised_service(name, start)
 
     def requeue_frozen_callbacks(self) -> None:
         """Schedule the callbacks of crashed services again, so that their tasks can be cancelled."""

@@ -27,7 +27,7 @@ PROCESS: Final[ContextVar[Process | None]] = ContextVar("process", default=None)
 class Supervisor(Protocol):
     """An event loop that can crash services."""
 
-    def supervise(self, name: str, start: Start) -> asyncio.Future[object]:
+    def start_supervised_service(self, name: str, start: Start) -> asyncio.Future[object]:
         """Run ``start()`` as the service ``name``, and return the future of its result."""
 
 
@@ -39,4 +39,8 @@ def service(name: str, start: Start) -> asyncio.Future[object]:
     the crash, as a database would. Outside the simulator, ``service`` simply creates a task.
     """
     loop = asyncio.get_running_loop()
-    return loop.supervise(name, start) if isinstance(loop, Supervisor) else loop.create_task(start(), name=name)
+    return (
+        loop.start_supervised_service(name, start)
+        if isinstance(loop, Supervisor)
+        else loop.create_task(start(), name=name)
+    )

@@ -54,27 +54,27 @@ class SimulatedTransport(asyncio.Transport):
 
     # -- from the network ---------------------------------------------------------------------------------------
 
-    def connected(self, _connection: Line) -> None:
+    def on_connected(self, _connection: Line) -> None:
         """Complete the connection attempt."""
         self._is_connected = True
-        self._traffic.opened()
+        self._traffic.record_connection_opened()
         self._schedule_protocol_call("connection_made", self)
         self._schedule_call(self._resolve_open_future)
 
-    def received(self, _connection: Line, data: bytes) -> None:
+    def on_data_received(self, _connection: Line, data: bytes) -> None:
         """Pass data from the server to the client library."""
         if self._is_closing:
             return
-        self._traffic.received(data)
+        self._traffic.record_received_data(data)
         if self._held is None:
             self._schedule_protocol_call("data_received", data)
         else:
             self._held.append(data)
 
-    def disconnected(self, _connection: Line) -> None:
+    def on_disconnected(self, _connection: Line) -> None:
         """Report a refused or closed connection."""
         if self._is_connected:
-            self._traffic.lost()
+            self._traffic.record_connection_lost()
             self.resume_reading()
             self.close()
         else:

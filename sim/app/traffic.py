@@ -57,7 +57,7 @@ class Journal:
         """The payload of each delivered message, by stream and sequence."""
         self.clock = clock
 
-    def add(self, who: str, what: str, *, is_unusual: bool = False) -> Event:
+    def add_event(self, who: str, what: str, *, is_unusual: bool = False) -> Event:
         """Append an event at the current time, and return it."""
         event = Event(self.clock(), who, what, is_unusual)
         if len(self.events) < EVENTS_MAX:
@@ -84,13 +84,13 @@ class Traffic:
     def _update_digest(self, data: bytes) -> None:
         self._journal.digest.update(b"%d %b" % (self._journal.clock(), data))
 
-    def opened(self) -> None:
+    def record_connection_opened(self) -> None:
         """Record which server the connection has reached."""
-        self._journal.add(self.who, f"connects to {self.server}")
+        self._journal.add_event(self.who, f"connects to {self.server}")
 
-    def lost(self) -> None:
+    def record_connection_lost(self) -> None:
         """Record that the server's side of the connection has closed."""
-        self._journal.add(self.who, f"loses its connection to {self.server}", is_unusual=True)
+        self._journal.add_event(self.who, f"loses its connection to {self.server}", is_unusual=True)
 
     def sent(self, data: bytes) -> None:
         """Record the publishes, requests and acks in ``data``. CONNECT is left out, because it can hold secrets."""
@@ -106,7 +106,7 @@ class Traffic:
             self._journal.on_stream(seen.stream)
         if seen.kind != "pull":
             what = self._describe_message(message)
-            event = self._journal.add(self.who, what)
+            event = self._journal.add_event(self.who, what)
             if message.reply:
                 event.text, event.is_unusual = f"{what}: no response", True
                 self._requests[message.reply] = event, what
@@ -123,7 +123,7 @@ class Traffic:
             f" with the ID {printable(msg_id)}" if msg_id else ""
         )
 
-    def received(self, data: bytes) -> None:
+    def record_received_data(self, data: bytes) -> None:
         """Record the deliveries and responses in ``data``."""
         self._update_digest(data)
         for message in self._down.feed(data):
@@ -135,16 +135,16 @@ class Traffic:
                 self._journal.on_stream(ack.stream)
                 shown = self._journal.delivered[ack.stream, ack.seq] = _format_payload(payload)
                 again = f" again (delivery {ack.delivery})" if ack.delivery > 1 else ""
-                self._journal.add(self.who, f"receives message {ack.seq}{shown}{again}", is_unusual=bool(again))
+                self._journal.add_event(self.who, f"receives message {ack.seq}{shown}{again}", is_unusual=bool(again))
             elif (request := self._requests.pop(message.subject, None)) is not None:
                 event, what = request
                 outcome, event.is_unusual = self._describe_response(message.body[: message.header_size], payload)
                 waited = (self._journal.clock() - event.at) / SECOND
                 event.text = f"{what}: {outcome}" + f" (after {waited:.1f} s)" * (waited >= 1)
             elif payload:
-                self._journal.add(self.who, f"receives{_format_payload(payload)} on {printable(message.subject)}")
+                self._journal.add_event(self.who, f"receives{_format_payload(payload)} on {printable(message.subject)}")
             elif status := _PULL_ERROR.match(message.body):
-                self._journal.add(self.who, f"receives the status {printable(status[1])}", is_unusual=True)
+                self._journal.add_event(self.who, f"receives the status {printable(status[1])}", is_unusual=True)
 
     def _describe_response(self, block: bytes, payload: bytes) -> tuple[str, bool]:
         """Describe a response, and say whether it is unusual."""

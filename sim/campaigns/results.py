@@ -123,7 +123,7 @@ class Results:
         whole, lines = _read_complete_rows(self._journal) if self._journal.exists() else (0, [])
         return whole, {row.key: row for row in [*rows, *lines]}
 
-    def done(
+    def find_completed_runs(
         self, scenario: str, seeds: range, profile: Release | None = None, plan: Plan | None = None
     ) -> dict[int, Row]:
         """Return the stored runs that used the current code, the same release and the same plan, keyed by seed."""

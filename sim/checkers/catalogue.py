@@ -11,7 +11,7 @@ from sim.checkers.client_guarantees import check_configs_converge, check_no_earl
 from sim.checkers.consumer_acks import check_ack_floors, check_at_least_once, check_no_redelivery_after_ack
 from sim.checkers.consumer_limits import check_consumer_limits, check_no_paused_delivery
 from sim.checkers.consumer_state import check_consumer_state
-from sim.checkers.copies import copied
+from sim.checkers.copies import check_mirrors_and_sources
 from sim.checkers.delivery_order import (
     check_deliver_policy,
     check_delivery_counts,
@@ -79,7 +79,7 @@ PROPERTY_IDS: Final[Mapping[str, Checker]] = {
     "P9": check_replica_seqs_and_counts,
     "P10": check_batch_atomicity,
     "P11": check_removals_persist,
-    "P12": copied,
+    "P12": check_mirrors_and_sources,
     "P13": check_timestamp_order,
     "P14": check_stream_counts,
     "P15": check_no_stale_reads,

@@ -19,7 +19,7 @@ from sim.world.world import NEVER
 P12: Final = "a mirror or sourcing stream has each message of its origin exactly once, in order"
 
 
-def copied(evidence: Evidence) -> Verdict:
+def check_mirrors_and_sources(evidence: Evidence) -> Verdict:
     """P12: check every replica of a mirror or sourcing stream against its origins at the end of the run.
 
     A copy may hold messages that its origin has since removed. A copy may lack a message only if the origin may have

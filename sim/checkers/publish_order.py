@@ -49,7 +49,7 @@ def check_expected_last_seq(evidence: Evidence) -> Verdict:
         if all(publish.expects is None for publish in publishes):
             continue
         previous: dict[str, Publish] = {}
-        there = stored(publishes, evidence.observed.get(stream, []))
+        there = find_stored_publishes(publishes, evidence.observed.get(stream, []))
         subjects = {publish.seq: publish.subject for publish in there}
         removals = Removals(evidence, stream)
         for publish in there:
@@ -97,7 +97,7 @@ def check_batch_atomicity(evidence: Evidence) -> Verdict:
     return verdict_from_findings("P10", P10, findings, examined=examined)
 
 
-def stored(publishes: list[Publish], observed: list[Observed]) -> list[Publish]:
+def find_stored_publishes(publishes: list[Publish], observed: list[Observed]) -> list[Publish]:
     """Return the publishes that were certainly stored, once each and sorted by sequence.
 
     An unacknowledged publish is included if a server holds its message.

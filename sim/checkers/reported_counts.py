@@ -115,7 +115,7 @@ def check_stream_counts(evidence: Evidence) -> Verdict:
         )
         if _describes_deleted_stream(evidence, reports):
             continue
-        least, most = content.count(0, 0, since, reports.at)
+        least, most = content.message_count_bounds(0, 0, since, reports.at)
         if not least <= reports.messages <= most:
             findings.append(
                 _wrong_info_violation(reports, f"a message count of {_format_range(least, most)}", reports.messages)
@@ -130,7 +130,7 @@ def check_stream_counts(evidence: Evidence) -> Verdict:
         if stream not in contents:
             contents[stream] = _Content(evidence, stream)
         fewest = min([each.max_msgs for each in evidence.all_terms(stream) if each.max_msgs > 0], default=0)
-        most = contents[stream].count(0, 0, publish.invoked, publish.ended)[1]
+        most = contents[stream].message_count_bounds(0, 0, publish.invoked, publish.ended)[1]
         if most < fewest:
             expected = f"success because {stream} had at most {format_count(most, 'message')}"
             actual = f"it was rejected for exceeding max_msgs of {fewest}"
@@ -158,7 +158,9 @@ def check_pending_counts(evidence: Evidence) -> Verdict:
             continue
         content = _Content(evidence, consumer.partition("/")[0], Interest(evidence, consumer))
         for delivered, low, high in _bound_stream_positions(numbered):
-            least, most = content.count(low, high, pulled.get((delivered.client, delivered.pull), 0), delivered.at)
+            least, most = content.message_count_bounds(
+                low, high, pulled.get((delivered.client, delivered.pull), 0), delivered.at
+            )
             if delivered.pending is not None and not least <= delivered.pending <= most:
                 expected, actual = (
                     f"num_pending {_format_range(least, most)}",
@@ -176,7 +178,7 @@ def _check_consumer_info(evidence: Evidence, content: _Content, reports: Consume
     """Return a violation for each incorrect value in a consumer info response."""
     stream = reports.consumer.partition("/")[0]
     since = _required_freshness_time(evidence, stream, reports.server, reports.since, reports.at)
-    least, most = content.count(reports.delivered, reports.delivered, since, reports.at)
+    least, most = content.message_count_bounds(reports.delivered, reports.delivered, since, reports.at)
     findings: list[Finding] = []
     if not least <= reports.pending <= most:
         findings.append(_wrong_info_violation(reports, f"num_pending {_format_range(least, most)}", reports.pending))
@@ -264,7 +266,7 @@ class _Content:
             for _ in range(1, publish.attempts)
         ]
 
-    def count(self, low: Seq, high: Seq, since: Nanos, until: Nanos) -> Range:
+    def message_count_bounds(self, low: Seq, high: Seq, since: Nanos, until: Nanos) -> Range:
         """Return bounds on the number of messages after a sequence, at some time from ``since`` to ``until``.
 
         The sequence after which messages are counted is only known to lie between ``low`` and ``high``.

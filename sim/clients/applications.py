@@ -166,7 +166,7 @@ class Worker:
         self._free_at = 0
 
     def _start_work(self) -> None:
-        self._puller.pull()
+        self._puller.send_pull_request()
 
     def _handle_delivery(self, message: MsgReceived) -> None:
         now, client = self._app.world.now, self._action.client
@@ -184,7 +184,7 @@ class Worker:
             return
         self._acknowledge(message.reply, seq)
         if full:
-            self._puller.pull()
+            self._puller.send_pull_request()
 
     def _ack_and_pull_if_batch_done(self, reply: Subject, seq: Seq, *, full: bool) -> None:
         """Acknowledge a message after its simulated processing time, and pull again once the batch is processed."""

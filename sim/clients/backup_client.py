@@ -24,7 +24,7 @@ from sim.clients.requester import (
 )
 from sim.histories.records import VectorPlayed
 from sim.plans.actions import Backup
-from sim.world.s2_blocks import compressed
+from sim.world.s2_blocks import compress_blocks
 
 _TIMEOUT_NS: Final[Nanos] = 10 * SECOND
 _CHUNK: Final = 1_024
@@ -86,7 +86,7 @@ class BackupClient:
         inbox = self._session.replace_subscription(self._store_and_ack_chunk).decode()
         size = {"chunk_size": _CHUNK, "window_size": 2 * _CHUNK}  # forces the server to wait for acks
         asked: Object = {"deliver_subject": inbox, "no_consumers": not self._action.consumers, **size}
-        reported = self._requester.granted(f"STREAM.SNAPSHOT.{self._action.stream}", _Response, asked)
+        reported = self._requester.request_api_or_raise(f"STREAM.SNAPSHOT.{self._action.stream}", _Response, asked)
         if not self._app.world.wait(self._app.world.now + _TIMEOUT_NS, lambda: self._ended):
             raise RunOverError
         if not self._ended:
@@ -115,11 +115,11 @@ class BackupClient:
             if lasts and restored.state != wanted:
                 raise UnexpectedResponseError(str(wanted), str(restored.state))
         finally:
-            self._requester.granted(f"STREAM.DELETE.{name}", _Response)
+            self._requester.request_api_or_raise(f"STREAM.DELETE.{name}", _Response)
 
     def _compress_backup(self, backup: bytes) -> bytes:
         try:
-            return compressed(backup, self._rng)
+            return compress_blocks(backup, self._rng)
         except ValueError as error:
             raise UnexpectedResponseError("a backup in valid S2 format", str(error)) from error
 
@@ -131,7 +131,7 @@ class BackupClient:
         answer = self._upload_backup(taken, backup[:at] + (b"" if is_cut else flipped))
         if error_code(answer) != table.STREAM_RESTORE.code:
             raise UnexpectedResponseError(f"an error for a backup that is corrupt at byte {at}", answer.decode())
-        self._requester.pause(_CLEARED_NS)
+        self._requester.sleep_for(_CLEARED_NS)
         self._requester.request_expecting_error(f"STREAM.INFO.{self._action.copy}", table.STREAM_NOT_FOUND.code)
 
     def _upload_backup(self, taken: _Response, backup: bytes) -> bytes:
@@ -139,7 +139,7 @@ class BackupClient:
         name = self._action.copy
         config = taken.config | {"name": name, "subjects": [f"{name.lower()}.>"]}
         asked: Object = {"config": config, "state": msgspec.to_builtins(taken.state)}
-        target = self._requester.granted(f"STREAM.RESTORE.{name}", _Response, asked).deliver_subject
+        target = self._requester.request_api_or_raise(f"STREAM.RESTORE.{name}", _Response, asked).deliver_subject
         for at in range(0, len(backup), _CHUNK):
             if answer := self._requester.request(target, backup[at : at + _CHUNK]):
                 return answer

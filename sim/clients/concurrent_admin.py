@@ -49,9 +49,9 @@ class _RequestGenerator:
         self._rng = rng
         self._servers = servers
         self._now = now
-        self._storage = {name: self.one(("file", "file", "memory")) for name in _STREAMS}
+        self._storage = {name: self.pick_random(("file", "file", "memory")) for name in _STREAMS}
 
-    def one(self, choices: Sequence[T]) -> T:
+    def pick_random(self, choices: Sequence[T]) -> T:
         return choices[self._rng.below(len(choices))]
 
     def generate_random_request(self, stream: str) -> Request:
@@ -62,30 +62,30 @@ class _RequestGenerator:
             self._random_consumer_request,
             self._random_publish_request,
         )
-        return self.one(kinds)(stream)
+        return self.pick_random(kinds)(stream)
 
-    def create(self, stream: str) -> Request:
+    def make_stream_create_request(self, stream: str) -> Request:
         return f"{_API}STREAM.CREATE.{stream}", self._generate_stream_config(stream)
 
     def _random_publish_request(self, stream: str) -> Request:
-        return f"{stream.lower()}.{self.one(_CONSUMERS)}", {"at": self._now()}
+        return f"{stream.lower()}.{self.pick_random(_CONSUMERS)}", {"at": self._now()}
 
     def _generate_stream_config(self, stream: str) -> Object:
         """Generate a random stream configuration, whose subjects sometimes overlap with another stream's."""
-        subjects = [f"{stream.lower()}.*", *self.one(([], [], ["both.*"]))]
-        replicas = self.one([number for number in (1, 2, 3, 3) if number <= len(self._servers)])
+        subjects = [f"{stream.lower()}.*", *self.pick_random(([], [], ["both.*"]))]
+        replicas = self.pick_random([number for number in (1, 2, 3, 3) if number <= len(self._servers)])
         more: Sequence[Object] = (
             {},
             {},
             {"max_msgs": 3},
-            {"max_bytes": self.one((2_000, 200_000))},
+            {"max_bytes": self.pick_random((2_000, 200_000))},
             {"first_seq": 10},
             {"retention": "interest"},
             {"allow_direct": True},
-            {"placement": {"tags": [self.one((*TAGS, f"!{TAGS[0]}", "nowhere"))]}},
+            {"placement": {"tags": [self.pick_random((*TAGS, f"!{TAGS[0]}", "nowhere"))]}},
         )
         usual = {"name": stream, "subjects": subjects, "storage": self._storage[stream], "num_replicas": replicas}
-        return usual | self.one(more)
+        return usual | self.pick_random(more)
 
     def _random_stream_request(self, stream: str) -> Request:
         update: Request = f"STREAM.UPDATE.{stream}", self._generate_stream_config(stream)
@@ -94,41 +94,41 @@ class _RequestGenerator:
             *[update] * 4,
             (f"STREAM.DELETE.{stream}", {}),
             (f"STREAM.INFO.{stream}", {}),
-            (f"STREAM.PURGE.{stream}", self.one(({}, {"keep": 1}))),
+            (f"STREAM.PURGE.{stream}", self.pick_random(({}, {"keep": 1}))),
             (f"STREAM.MSG.DELETE.{stream}", {"seq": self._rng.between(1, 5)}),
             (f"DIRECT.GET.{stream}", {"last_by_subj": ">"}),
-            (self.one(("STREAM.LIST", "STREAM.NAMES", "INFO")), {}),
+            (self.pick_random(("STREAM.LIST", "STREAM.NAMES", "INFO")), {}),
         )
-        subject, body = self.one(requests)
+        subject, body = self.pick_random(requests)
         return _API + subject, body
 
     def _random_placement_request(self, stream: str) -> Request:
-        server = self.one((*self._servers, "nobody"))
+        server = self.pick_random((*self._servers, "nobody"))
         requests: Sequence[Request] = (
-            (f"STREAM.LEADER.STEPDOWN.{stream}", self.one(({}, {"placement": {"preferred": server}}))),
-            (f"CONSUMER.LEADER.STEPDOWN.{stream}.{self.one(_CONSUMERS)}", {}),
-            (f"STREAM.PEER.{self.one(('REMOVE', 'EVACUATE'))}.{stream}", {"peer": server}),
-            (f"ACCOUNT.STREAM.MOVE.{GLOBAL}.{stream}", self.one(({}, {"server": server}, {"tags": [TAGS[1]]}))),
-            (self.one((f"ACCOUNT.STREAM.CANCEL_MOVE.{GLOBAL}.{stream}", f"STREAM.CANCEL_MOVE.{stream}")), {}),
+            (f"STREAM.LEADER.STEPDOWN.{stream}", self.pick_random(({}, {"placement": {"preferred": server}}))),
+            (f"CONSUMER.LEADER.STEPDOWN.{stream}.{self.pick_random(_CONSUMERS)}", {}),
+            (f"STREAM.PEER.{self.pick_random(('REMOVE', 'EVACUATE'))}.{stream}", {"peer": server}),
+            (f"ACCOUNT.STREAM.MOVE.{GLOBAL}.{stream}", self.pick_random(({}, {"server": server}, {"tags": [TAGS[1]]}))),
+            (self.pick_random((f"ACCOUNT.STREAM.CANCEL_MOVE.{GLOBAL}.{stream}", f"STREAM.CANCEL_MOVE.{stream}")), {}),
         )
-        subject, body = self.one(requests)
+        subject, body = self.pick_random(requests)
         return _API + subject, body
 
     def _random_consumer_request(self, stream: str) -> Request:
-        name = self.one(_CONSUMERS)
+        name = self.pick_random(_CONSUMERS)
         more: Sequence[Object] = ({}, {"description": "other"}, {"filter_subject": f"{stream.lower()}.{name}"})
-        config: Object = {"durable_name": name, "ack_policy": "explicit", "ack_wait": SECOND} | self.one(more)
+        config: Object = {"durable_name": name, "ack_policy": "explicit", "ack_wait": SECOND} | self.pick_random(more)
         create: Request = f"DURABLE.CREATE.{stream}.{name}", {"stream_name": stream, "config": config}
         until = format_time(self._now() + EPOCH_NS + SECOND)
         requests: Sequence[Request] = (
             *[create] * 3,
             (f"DELETE.{stream}.{name}", {}),
-            (f"PAUSE.{stream}.{name}", self.one(({}, {"pause_until": until}))),
-            (f"RESET.{stream}.{name}", self.one(({}, {"seq": 2}))),
+            (f"PAUSE.{stream}.{name}", self.pick_random(({}, {"pause_until": until}))),
+            (f"RESET.{stream}.{name}", self.pick_random(({}, {"seq": 2}))),
             (f"MSG.NEXT.{stream}.{name}", {"batch": 1, "no_wait": True}),
-            (self.one((f"INFO.{stream}.{name}", f"LIST.{stream}")), {}),
+            (self.pick_random((f"INFO.{stream}.{name}", f"LIST.{stream}")), {}),
         )
-        subject, body = self.one(requests)
+        subject, body = self.pick_random(requests)
         return f"{_API}CONSUMER.{subject}", body
 
 
@@ -188,13 +188,18 @@ class ConcurrentAdmin:
     def _send_concurrent_requests(self) -> None:
         """Send several requests for one stream at the same time, over one or more connections."""
         requests = self._requests
-        stream, session = requests.one(_STREAMS), requests.one(self._sessions)
-        creating = requests.one(([], [], [requests.create(stream)]))
-        if requests.one((True, False)):
+        stream, session = requests.pick_random(_STREAMS), requests.pick_random(self._sessions)
+        creating = requests.pick_random(([], [], [requests.make_stream_create_request(stream)]))
+        if requests.pick_random((True, False)):
             session.buffer_until_flush()
-        for request in (*creating, *(requests.generate_random_request(stream) for _ in range(requests.one((1, 2, 4))))):
+        for request in (
+            *creating,
+            *(requests.generate_random_request(stream) for _ in range(requests.pick_random((1, 2, 4)))),
+        ):
             self._send_request(
-                requests.one((session, requests.one(self._sessions))), request, self._add_response_to_digest
+                requests.pick_random((session, requests.pick_random(self._sessions))),
+                request,
+                self._add_response_to_digest,
             )
         session.flush()
 
@@ -220,7 +225,7 @@ class ConcurrentAdmin:
                     wrong = ("the final check", *error.args)
                 else:
                     return self._test_step_down_remove_delete()
-                self._requester.pause(RETRY_NS)
+                self._requester.sleep_for(RETRY_NS)
                 session.switch_to_next_server()
                 world.wait(world.now + SECOND, lambda: session.is_connected_and_subscribed)
         return wrong

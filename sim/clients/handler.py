@@ -66,7 +66,7 @@ class Handler:
             self._session.replace_subscription(self._on_message, *self._pushed)
             self._send_liveness_probe()
         else:
-            self._puller.pull()
+            self._puller.send_pull_request()
 
     def _send_liveness_probe(self) -> None:
         """Send a periodic probe request, because a client that only subscribes cannot detect a dead server."""

@@ -27,7 +27,7 @@ class Placement(msgspec.Struct, frozen=True):
     leader: str = ""
     replicas: tuple[Peer, ...] | None = None
 
-    def servers(self, known: Iterable[str]) -> set[str]:
+    def member_names(self, known: Iterable[str]) -> set[str]:
         """Return the members' names. A peer that is down may be listed only by the ID of a name in ``known``."""
         names = {peer_id(name): name for name in known}
         return {self.leader, *(names.get(peer.peer, peer.name) for peer in self.replicas or ())} - {""}

@@ -45,7 +45,7 @@ class KeyReader:
         self._client = client
         self._stream = stream
 
-    def read(self, key: str, found: Callable[[str, Seq], None], missed: Callable[[], None]) -> None:
+    def read_latest_seq(self, key: str, found: Callable[[str, Seq], None], missed: Callable[[], None]) -> None:
         """Read a key, and call ``found`` with the key and its latest sequence, or with 0 if the key does not exist.
 
         If the read fails or gets no response, call ``missed`` instead.

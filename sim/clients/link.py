@@ -27,14 +27,14 @@ class _Call:
         self._conn = conn
         self._arrived = arrived
 
-    def connected(self, connection: Line) -> None:
+    def on_connected(self, connection: Line) -> None:
         """Do nothing, because the server starts the protocol by sending INFO."""
 
-    def received(self, connection: Line, data: bytes) -> None:
+    def on_data_received(self, connection: Line, data: bytes) -> None:
         """Queue the received data."""
         self._arrived.append(Arrival(self._conn, data))
 
-    def disconnected(self, connection: Line) -> None:
+    def on_disconnected(self, connection: Line) -> None:
         """Queue a marker for the end of the connection."""
         self._arrived.append(Arrival(self._conn, None))
 

@@ -73,7 +73,7 @@ class OrderedConsumer:
             return
         heard = isinstance(answer, MsgReceived) and not no_responders(answer)
         if heard and isinstance(answer, MsgReceived) and read_response(answer.payload).error is None:
-            self._pull(life)
+            self._send_pull_request(life)
         elif self._session.is_connected_and_subscribed:
             self._session.call_later(RETRY_NS, partial(self._recreate_consumer, life))
 
@@ -81,7 +81,7 @@ class OrderedConsumer:
         if life == self._life and self._session.is_connected_and_subscribed:
             self._create_consumer()
 
-    def _pull(self, life: int) -> None:
+    def _send_pull_request(self, life: int) -> None:
         if life != self._life or not self._session.is_connected_and_subscribed:
             return
         self._heard_at = self._app.world.now
@@ -96,7 +96,7 @@ class OrderedConsumer:
         if life != self._life:
             return
         if not message.reply.startswith(ACK_PREFIX):
-            self._session.call_later(0, partial(self._pull, life))
+            self._session.call_later(0, partial(self._send_pull_request, life))
             return
         _, seq, consumer_seq = parse_ack_count_and_seqs(message.reply)
         if consumer_seq != self._expected:

@@ -72,7 +72,7 @@ class Puller:
         """The serial number of the latest pull request, to which received messages are attributed."""
         self._heard = True
 
-    def pull(self) -> None:
+    def send_pull_request(self) -> None:
         """Request the next batch."""
         if not self._session.is_connected_and_subscribed:
             return
@@ -113,7 +113,7 @@ class Puller:
 
     def _resume_pulling(self, pulls: int) -> None:
         if pulls == self._pulls:
-            self.pull()
+            self.send_pull_request()
 
     def _on_pull_timeout(self, pulls: int) -> None:
         """Handle a pull request that has neither completed nor expired in time.
@@ -124,6 +124,6 @@ class Puller:
         if pulls != self._pulls:
             return
         if self._heard:
-            self.pull()
+            self.send_pull_request()
         else:
             self._session.switch_to_next_server()

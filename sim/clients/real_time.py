@@ -116,10 +116,10 @@ class LiveLine:
         if self._is_over:
             return
         if data:
-            self._caller.received(self, data)
+            self._caller.on_data_received(self, data)
         else:
             self._is_over = True
-            self._caller.disconnected(self)
+            self._caller.on_disconnected(self)
 
 
 @final

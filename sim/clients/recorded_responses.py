@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final
 from zipfile import ZIP_LZMA, ZipFile, ZipInfo
 
-from refjs.conform.families.recorded import recorded, response_digest, trace_digest_key
+from refjs.conform.families.recorded import load_recorded_digests, response_digest, trace_digest_key
 from refjs.conform.traces.compare import Observations
 from sim.clients.scripts import Script
 
@@ -28,7 +28,9 @@ def load_script_responses(script: Script) -> Observations | None:
     key = trace_digest_key(script.trace)
     line = _read_responses(_archive_file_for_script(script.name)).get(key)
     responses: Observations | None = None if line is None else json.loads(line)
-    return responses if responses is not None and response_digest(responses) == recorded().get(key) else None
+    return (
+        responses if responses is not None and response_digest(responses) == load_recorded_digests().get(key) else None
+    )
 
 
 def write_archive(scripts: Iterable[tuple[Script, Observations]]) -> None:

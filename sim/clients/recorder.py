@@ -64,10 +64,10 @@ def record(servers: Servers, *, kills: int = 1) -> History:
         for number in range(kills):
             nemesis.inject_at(KILL_AT_NS + number * (DOWN_NS + KILL_AT_NS))
         live.run_until(KILL_AT_NS + kills * (DOWN_NS + KILL_AT_NS))
-        nemesis.heal()
+        nemesis.restart_killed_server()
         history.add(Quieted(live.now))
         live.run_until(live.now + QUIET_NS)
-        force.finish()
+        force.stop_publishers()
         live.run_until(live.now + 3 * SECOND)
         wanted = range(1, sum(1 for _ in history.of(Invoked)) + 1)  # No publish is stored twice.
         readers = [ReplicaReader(replace(app, servers=(name,)), STREAM, wanted) for name in names]
@@ -98,7 +98,7 @@ class _Nemesis:
         """Kill whichever server is the stream leader at time ``when``, and restart that server later."""
         self._live.at(when, self._request_stream_info)
 
-    def heal(self) -> None:
+    def restart_killed_server(self) -> None:
         """Restart the killed server, if any."""
         if self._down:
             self._history.mark(Mark.STARTED, self._down)
@@ -117,4 +117,4 @@ class _Nemesis:
         self._down = info.cluster.leader
         self._history.mark(Mark.KILLED, self._down)
         self._servers.kill(self._down)
-        self._live.after(DOWN_NS, self.heal)
+        self._live.after(DOWN_NS, self.restart_killed_server)

@@ -55,12 +55,12 @@ class Requester:
             raise UnexpectedResponseError(f"a response to {subject}", what)
         return answer.payload
 
-    def pause(self, time: Nanos) -> None:
+    def sleep_for(self, time: Nanos) -> None:
         """Block for ``time`` nanoseconds."""
         if not self._world.wait(self._world.now + time, lambda: False):
             raise RunOverError
 
-    def granted(self, endpoint: str, kind: type[T], body: Object | None = None) -> T:
+    def request_api_or_raise(self, endpoint: str, kind: type[T], body: Object | None = None) -> T:
         """Send an API request that must succeed, and return the decoded response."""
         return decode_response_or_raise(self._request_api(endpoint, body), kind, endpoint)
 

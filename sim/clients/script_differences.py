@@ -15,7 +15,7 @@ from refjs.conform.traces.compare import (
     Mismatch,
     Observations,
     arrival_time_ms,
-    compare,
+    compare_observations,
     serialize_without_times,
 )
 from refjs.conform.traces.differences import find_unmatched_messages, first_mismatch_per_lane
@@ -65,7 +65,9 @@ def _mismatch_time(
         odd = find_unmatched_messages(ours, theirs)
     else:
         lengths = range(max(len(ours), len(theirs)))
-        index = next(n for n in lengths if compare({"": ours[n : n + 1]}, {"": theirs[n : n + 1]}, tolerance))
+        index = next(
+            n for n in lengths if compare_observations({"": ours[n : n + 1]}, {"": theirs[n : n + 1]}, tolerance)
+        )
         # A heartbeat has no time, so the message before it stands in.
         odd = [each for heard in (ours, theirs) for each in heard[index : index + 1]]
         odd += ours[:index][-1:] if None in map(arrival_time_ms, odd) else []

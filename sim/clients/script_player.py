@@ -16,10 +16,15 @@ from typing import Final, NamedTuple, final
 import msgspec
 from msgspec.structs import replace
 
-from refjs.conform.families.recorded import recorded, response_digest, strip_cluster_details, trace_digest_key
+from refjs.conform.families.recorded import (
+    load_recorded_digests,
+    response_digest,
+    strip_cluster_details,
+    trace_digest_key,
+)
 from refjs.conform.hunting.scripts import Need, restart_or_timing_requirement
 from refjs.conform.link import TargetError
-from refjs.conform.traces.compare import ANY_TIME, Observations, compare, normalize_recording
+from refjs.conform.traces.compare import ANY_TIME, Observations, compare_observations, normalize_recording
 from refjs.conform.traces.play import play
 from refjs.conform.traces.run import PREFIX, TOLERANCE, raw_refjs_recording, refjs_replies_or_error
 from refjs.conform.traces.setup import jetstream_server_limits, security_config_of
@@ -173,7 +178,7 @@ class ScriptPlayer:
         baseline, faulted, positions = pair
         restarts = bool(positions) or has_restarts(faulted)
         actual = strip_cluster_details(self._play_and_collect_responses(pair), restarts=restarts)
-        known = None if positions else recorded().get(trace_digest_key(baseline))
+        known = None if positions else load_recorded_digests().get(trace_digest_key(baseline))
         wrong, count = None, len(numbers)
         if not self._is_standalone or known != response_digest(actual):  # skip the reference server on a match
             expected = strip_cluster_details(refjs_replies_or_error(baseline), restarts=restarts)
@@ -337,7 +342,7 @@ class ScriptPlayer:
 def _describe_recording_diff(script: Script, actual: Observations) -> WrongResponse:
     """Describe the first difference between a script's responses and the recorded ones, whose digests differ."""
     responses = load_script_responses(script)
-    mismatch = None if responses is None else compare(responses, actual, ANY_TIME)
+    mismatch = None if responses is None else compare_observations(responses, actual, ANY_TIME)
     if mismatch is None:
         return WrongResponse("the responses", "the recorded digest", f"the digest {response_digest(actual)}", "")
     return describe_wrong_response(script.trace, mismatch, actual, _RECORDED)
@@ -352,5 +357,5 @@ def _compare_with_full_script(script: Script, numbers: Sequence[int]) -> WrongRe
         refjs_replies_or_error(select_steps(script.trace, numbers)), restarts=has_restarts(script.trace)
     )
     expected, actual = comparable_responses(script.trace, numbers, responses, heard)
-    mismatch = compare(expected, actual, ANY_TIME)
+    mismatch = compare_observations(expected, actual, ANY_TIME)
     return None if mismatch is None else describe_wrong_response(script.trace, mismatch, actual, _RECORDED)

@@ -134,7 +134,7 @@ def describe_wrong_response(trace: Trace, mismatch: Mismatch, heard: Observation
     place = f"the response to step {number}" if is_only else f"message {index + 1} for step {number}"
     messages = heard.get(mismatch.lane, [])
     return WrongResponse(
-        f"{_FIELDS.get(field, plain(field))} in {place}" if field else place,
+        f"{_FIELDS.get(field, normalize_unique_prefix(field))} in {place}" if field else place,
         f"{expected} {source}",
         actual,
         describe_step(step),
@@ -159,13 +159,13 @@ def _format_difference(expected: Json, actual: Json, *, is_message: bool) -> tup
     return _format_value(expected), _format_value(actual)
 
 
-def plain(text: str) -> str:
+def normalize_unique_prefix(text: str) -> str:
     """Replace a script's unique prefix with ``x`` in subjects, and remove it from names."""
     return text.replace(f"{MARK}.", "x.").replace(MARK, "")
 
 
 def _format_value(value: Json) -> str:
-    return truncate_for_quote(_TIME.sub(r"<\1 ms>", plain(json.dumps(value))))
+    return truncate_for_quote(_TIME.sub(r"<\1 ms>", normalize_unique_prefix(json.dumps(value))))
 
 
 def describe_step(step: Step) -> str:
@@ -191,7 +191,7 @@ def describe_step(step: Step) -> str:
             words = "restart the server"
         case _:
             words = describe_connection_step(step)
-    return truncate_for_quote(plain(words).strip())
+    return truncate_for_quote(normalize_unique_prefix(words).strip())
 
 
 def describe_steps(action: Play) -> list[str]:

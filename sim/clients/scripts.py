@@ -84,7 +84,7 @@ class Script(NamedTuple):
 
 
 @cache
-def generated() -> Mapping[str, Case]:
+def generated_cases_by_name() -> Mapping[str, Case]:
     """Return all generated cases, keyed by name."""
     return {case.name: case for case in cases()}
 
@@ -93,7 +93,7 @@ def generated() -> Mapping[str, Case]:
 def case_names_by_title() -> Sequence[Sequence[str]]:
     """Return the names of the generated cases, grouped by title."""
     by_title: dict[str, list[str]] = {}
-    for case in generated().values():
+    for case in generated_cases_by_name().values():
         by_title.setdefault(case.title, []).append(case.name)
     return list(by_title.values())
 
@@ -127,10 +127,10 @@ def scripts_matching(pattern: str) -> list[Script]:
         return [Script(pattern, generate_trace(0, int(drawn[2]), _PRESETS[drawn[1]]).trace, is_recorded=False)]
     if (stored := _RECORDED.fullmatch(pattern)) and int(stored[2]) < RECORDED_TRACES:
         return [Script(pattern, decode(_read_archived_traces(stored[1])[int(stored[2])]))]
-    if pattern in generated():
-        return [Script(pattern, generated()[pattern].trace)]
+    if pattern in generated_cases_by_name():
+        return [Script(pattern, generated_cases_by_name()[pattern].trace)]
     matches = re.compile(translate(pattern)).match
-    found = [Script(name, case.trace) for name, case in generated().items() if matches(name)]
+    found = [Script(name, case.trace) for name, case in generated_cases_by_name().items() if matches(name)]
     if not found:
         raise BadPlanError(f"no script matches {pattern!r}: try 'streams/limits/*', 'random/1' or a .json file")
     return found

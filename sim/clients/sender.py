@@ -111,9 +111,9 @@ class Sender:
         if len(self._secrets) > (0 if is_over else _SECRETS_KEPT):
             self._erase_message(*self._secrets.popleft())
         elif not is_over:
-            self._publish()
+            self._publish_next_message()
 
-    def _publish(self) -> None:
+    def _publish_next_message(self) -> None:
         self._count += 1
         subject = f"{self._action.stream.lower()}.{self._count % self._action.keys}".encode()
         block = headers.build(b"", self._fields) if self._fields else b""

@@ -50,13 +50,13 @@ class Caller(Protocol):
     def name(self) -> str:
         """The client's name."""
 
-    def connected(self, connection: Line, /) -> None:
+    def on_connected(self, connection: Line, /) -> None:
         """Handle the server's acceptance of the connection."""
 
-    def received(self, connection: Line, data: bytes, /) -> None:
+    def on_data_received(self, connection: Line, data: bytes, /) -> None:
         """Handle data received from the server."""
 
-    def disconnected(self, connection: Line, /) -> None:
+    def on_disconnected(self, connection: Line, /) -> None:
         """Handle a refused, closed or reset connection."""
 
 
@@ -180,12 +180,12 @@ class Session:
         subject with other clients.
         """
         if self._listening:
-            self._send(wire.unsub(b"%d" % self._listening))
+            self._send_or_buffer(wire.unsub(b"%d" % self._listening))
         self._last_inbox += 1
         self._listening = self._last_inbox
         self._on_message = on_message
         inbox = subject or self._prefix + b"pull.%d" % self._listening
-        self._send(wire.sub(inbox, b"%d" % self._listening, queue))
+        self._send_or_buffer(wire.sub(inbox, b"%d" % self._listening, queue))
         return inbox
 
     def buffer_until_flush(self) -> None:
@@ -196,11 +196,13 @@ class Session:
         """Send the buffered data in a single write."""
         held, self._held = self._held, None
         if held:
-            self._send(b"".join(held))
+            self._send_or_buffer(b"".join(held))
 
     def publish(self, subject: Subject, payload: bytes, reply: Subject = b"", headers: bytes = b"") -> None:
         """Publish a message. The message is dropped if the session is not connected."""
-        self._send(wire.hpub(subject, headers, payload, reply) if headers else wire.pub(subject, payload, reply))
+        self._send_or_buffer(
+            wire.hpub(subject, headers, payload, reply) if headers else wire.pub(subject, payload, reply)
+        )
 
     def request(
         self,
@@ -224,10 +226,10 @@ class Session:
 
     # -- connection callbacks
 
-    def connected(self, connection: Line) -> None:
+    def on_connected(self, connection: Line) -> None:
         """Do nothing, because the server starts the protocol by sending INFO."""
 
-    def received(self, connection: Line, data: bytes) -> None:
+    def on_data_received(self, connection: Line, data: bytes) -> None:
         """Parse and handle the protocol operations received from the server."""
         if connection is not self._connection:
             return
@@ -250,7 +252,7 @@ class Session:
                 case _:
                     assert_never(event)
 
-    def disconnected(self, connection: Line) -> None:
+    def on_disconnected(self, connection: Line) -> None:
         """Fail all pending requests, and connect to the next server after a short delay."""
         if connection is self._connection:
             self._on_connection_lost()
@@ -296,7 +298,7 @@ class Session:
         if done is not None:
             done(answer)
 
-    def _send(self, data: bytes) -> None:
+    def _send_or_buffer(self, data: bytes) -> None:
         if self._held is not None:
             self._held.append(data)
         elif self._connection is not None and self.is_connected_and_subscribed:

@@ -151,7 +151,7 @@ class StreamProbe:
     def check_and_publish_to_streams(self) -> None:
         """Check each stream's replicas and consumers, publish to its subjects, and verify the account's totals."""
         _expect_equal("well-formed advisories that match their subjects", self._malformed, "")
-        names = self._requester.granted("STREAM.NAMES", _Names).streams or ()
+        names = self._requester.request_api_or_raise("STREAM.NAMES", _Names).streams or ()
         for name in names:
             reported = self._request_stream_info(name)
             _expect_equal(
@@ -164,13 +164,13 @@ class StreamProbe:
                 ).stream
                 if stored != name:
                     raise UnexpectedResponseError(f"{name} alone to store {pattern}", f"an ack from {stored}")
-            for consumer in self._requester.granted(f"CONSUMER.NAMES.{name}", _Names).consumers or ():
-                self._requester.granted(f"CONSUMER.INFO.{name}.{consumer}", _Stored)
+            for consumer in self._requester.request_api_or_raise(f"CONSUMER.NAMES.{name}", _Names).consumers or ():
+                self._requester.request_api_or_raise(f"CONSUMER.INFO.{name}.{consumer}", _Stored)
         self._check_account_totals([self._request_stream_info(name) for name in names])
 
     def _check_account_totals(self, streams: list[_Stream]) -> None:
         """Check that the account's usage figures equal the totals over its streams."""
-        account = self._requester.granted("INFO", _Account)
+        account = self._requester.request_api_or_raise("INFO", _Account)
         _expect_equal("the stream count of the account", account.streams, len(streams))
         _expect_equal(
             "the consumer count of the account", account.consumers, sum(each.state.consumer_count for each in streams)
@@ -191,13 +191,17 @@ class StreamProbe:
                 sum(max(each.config.max_bytes, 0) * each.config.num_replicas for each in such),
             )
         self._requester.request_expecting_error("STREAM.INFO.NONE", table.STREAM_NOT_FOUND.code)
-        later = self._requester.granted("INFO", _Account).api
+        later = self._requester.request_api_or_raise("INFO", _Account).api
         counted = later.total - account.api.total, later.errors - account.api.errors
         _expect_equal("the increase in the API request and error counts of the account", counted, (2, 1))
 
     def test_step_down_remove_delete(self) -> None:
         """Force a leader change on a test stream, remove one of the stream's peers, and delete the stream."""
-        names = [name for name in self._requester.granted("STREAM.NAMES", _Names).streams or () if name in self._own]
+        names = [
+            name
+            for name in self._requester.request_api_or_raise("STREAM.NAMES", _Names).streams or ()
+            if name in self._own
+        ]
         if not names:
             return
         name = names[0]
@@ -205,14 +209,14 @@ class StreamProbe:
             self._test_step_down(name)
             self._test_peer_removal(name)
         self._advised.clear()
-        self._requester.granted(f"STREAM.DELETE.{name}", _Stored)
+        self._requester.request_api_or_raise(f"STREAM.DELETE.{name}", _Stored)
         self._requester.request_expecting_error(f"STREAM.DELETE.{name}", table.STREAM_NOT_FOUND.code)
         self._wait_until(f"an advisory that {name} is deleted", lambda: self._recorded_advisory("DELETED", name).action)
 
     def _test_step_down(self, name: str) -> None:
         former = self._request_stream_info(name).cluster.leader
         self._advised.clear()
-        self._requester.granted(f"STREAM.LEADER.STEPDOWN.{name}", _Stored)
+        self._requester.request_api_or_raise(f"STREAM.LEADER.STEPDOWN.{name}", _Stored)
         self._wait_until(
             f"a leader election advisory for {name}", lambda: self._recorded_advisory("LEADER_ELECTED", name).leader
         )
@@ -230,7 +234,7 @@ class StreamProbe:
         if not others or before.config.placement:
             return
         leaving = min(before.cluster.servers - {before.cluster.leader})
-        self._requester.granted(endpoint, _Stored, {"peer": leaving})
+        self._requester.request_api_or_raise(endpoint, _Stored, {"peer": leaving})
 
         def is_replaced() -> bool:
             group = self._request_stream_info(name).cluster
@@ -244,7 +248,7 @@ class StreamProbe:
         _expect_equal(f"the state of {name} to be unchanged", self._request_stream_info(name).state, before.state)
 
     def _request_stream_info(self, name: str) -> _Stream:
-        return self._requester.granted(f"STREAM.INFO.{name}", _Stream)
+        return self._requester.request_api_or_raise(f"STREAM.INFO.{name}", _Stream)
 
     def _recorded_advisory(self, event: str, name: str) -> _Advisory:
         return self._advised.get(f"STREAM.{event}.{name}", _Advisory("", "", ""))
@@ -254,7 +258,7 @@ class StreamProbe:
         while not has_come():
             if self._world.now > until:
                 raise UnexpectedResponseError(what, "none")
-            self._requester.pause(_LOOK_NS)
+            self._requester.sleep_for(_LOOK_NS)
 
 
 def _expect_equal(what: str, actual: object, wanted: object) -> None:

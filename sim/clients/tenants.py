@@ -56,7 +56,7 @@ class Tenants:
         for server in self._app.servers:
             for account in _ACCOUNTS:
                 probe = _Probe(self._app, self, server, account)
-                self._app.world.after(self._rng.below(_PROBE_EVERY_NS), probe.run)
+                self._app.world.after(self._rng.below(_PROBE_EVERY_NS), probe.probe_and_reschedule)
 
     def _make_random_account_change(self) -> None:
         now = self._app.history.now
@@ -107,10 +107,10 @@ class _Probe:
         self._since: Nanos | None = None
         """The time at which the unanswered attempt began, if there is one."""
 
-    def run(self) -> None:
+    def probe_and_reschedule(self) -> None:
         """Try the server once, and schedule the next attempt."""
         now = self._app.history.now
-        self._app.world.after(_PROBE_EVERY_NS, self.run)
+        self._app.world.after(_PROBE_EVERY_NS, self.probe_and_reschedule)
         if self._since is not None and now - self._since < _PROBE_TIMEOUT_NS:
             return
         if self._since is not None:
@@ -122,10 +122,10 @@ class _Probe:
         else:
             self._line.send(wire.PING)
 
-    def connected(self, connection: Line) -> None:
+    def on_connected(self, connection: Line) -> None:
         """Do nothing, because the server starts the protocol by sending INFO."""
 
-    def received(self, connection: Line, data: bytes) -> None:
+    def on_data_received(self, connection: Line, data: bytes) -> None:
         """Log in after INFO, and record the server's answer."""
         for event in self._parser.feed(data) if connection is self._line else []:
             if isinstance(event, InfoReceived) and b'"connect_info"' not in event.json and self._since is not None:
@@ -133,7 +133,7 @@ class _Probe:
             elif isinstance(event, PongReceived | ErrReceived):
                 self._record_login(connection, event.text if isinstance(event, ErrReceived) else "")
 
-    def disconnected(self, connection: Line) -> None:
+    def on_disconnected(self, connection: Line) -> None:
         """Forget a connection that the server has closed."""
         if connection is self._line:
             self._line = self._since = None

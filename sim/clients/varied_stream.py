@@ -79,7 +79,7 @@ class VariedStream:
         if self._stopped or self._count == action.count:
             return
         if self._session.is_connected_and_subscribed:
-            self._publish()
+            self._publish_next_message()
             self._count += 1
             # The requests are spread evenly between the messages.
             while self._requests < self._count * (len(action.requests) + 1) // (action.count + 1):
@@ -91,7 +91,7 @@ class VariedStream:
             self._send_next_msg_and_requests,
         )
 
-    def _publish(self) -> None:
+    def _publish_next_message(self) -> None:
         action = self._action
         turn, index = divmod(self._count, len(action.headers) or 1)
         own = action.headers[index] if action.headers else {}
@@ -137,16 +137,16 @@ class _Reader:
         if not self._is_created:
             self._is_created = True
             body = msgspec.json.encode({"stream_name": self._stream, "config": self._config})
-            _request_until_success(self.session, f"CONSUMER.CREATE.{self._name}", body, self._pull)
+            _request_until_success(self.session, f"CONSUMER.CREATE.{self._name}", body, self._send_pull_request)
         self._pull_every_second(self._connections)
 
     def _pull_every_second(self, connection: int) -> None:
         """Pull once a second, so that a lost pull request does not stop the client."""
         if connection == self._connections and "deliver_subject" not in self._config:
-            self._pull()
+            self._send_pull_request()
             self.session.call_later(_TIMEOUT_NS, partial(self._pull_every_second, connection))
 
-    def _pull(self, batch: int = _BATCH) -> None:
+    def _send_pull_request(self, batch: int = _BATCH) -> None:
         if "deliver_subject" in self._config:
             return
         request: dict[str, object] = {"batch": batch, "expires": _TIMEOUT_NS}
@@ -169,7 +169,7 @@ class _Reader:
         if reply:
             self.session.publish(message.reply, reply)
         if delivery == 1:
-            self._pull(1)
+            self._send_pull_request(1)
 
 
 def _request_until_success(session: Session, request: str, body: bytes, done: Callable[[], None]) -> None:

@@ -107,7 +107,7 @@ class Workload:
         for action in self._actions:
             self._app.world.at(action.at_ms * MILLISECOND, partial(self._run_action, action))
 
-    def finish(self) -> None:
+    def stop_publishers(self) -> None:
         """Stop publishers from sending new messages. Consumer clients keep running."""
         for clients in self._clients.values():
             for client in clients:

@@ -89,7 +89,7 @@ class KeyWriter(_Writer[Contend | KeyValue]):
         if self._is_bucket and self._count % len(_MARKERS) == 0:  # an unconditional put needs no read
             self._write_key(key, None)
         else:
-            self._reader.read(key, self._write_key, self._schedule_next_round)
+            self._reader.read_latest_seq(key, self._write_key, self._schedule_next_round)
 
     def _write_key(self, key: str, revision: Seq | None) -> None:
         client, marker = self._action.client, _MARKERS[self._count % len(_MARKERS)] if self._is_bucket else b""

@@ -33,7 +33,7 @@ class Configuration:
     def apply_settings(self, settings: Settings) -> SecurityChanged | None:
         """Apply new settings, and return the reload event to deliver to a running server, if any."""
         if isinstance(settings, NewKey):
-            self.keys.renew()
+            self.keys.rotate_key()
             return None
         if isinstance(settings, ServerSettings):
             self.server = settings

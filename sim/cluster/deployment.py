@@ -88,14 +88,14 @@ class Port:
         """Write data to a connection. The data is discarded if the connection is closed."""
         connection = self._connections.get(number)
         if connection is not None:
-            connection.answer(data)
+            connection.send_to_client(data)
 
-    def close(self, number: ConnId) -> None:
+    def close_connection(self, number: ConnId) -> None:
         """Close a connection at the server's request, and deliver ``ConnectionClosed`` to the server."""
         connection = self._connections.get(number)
         if connection is not None:
             self._remove_connection(connection)
-            connection.close()
+            connection.close_from_server()
             self._server.receive(ConnectionClosed(number))
 
     def drop_all_connections(self, *, power: bool) -> None:
@@ -105,7 +105,7 @@ class Port:
             if power:
                 connection.drop_silently()
             else:
-                connection.close()
+                connection.close_from_server()
         self.without_power = power
 
     def _remove_connection(self, connection: TcpConnection) -> ConnId:
@@ -155,7 +155,7 @@ class Served(ABC):
 
     def finish(self) -> None:
         """Stop publishers from sending new messages. Workers keep running."""
-        self._workload.finish()
+        self._workload.stop_publishers()
 
     def undone(self) -> list[str]:
         """Describe the create and update requests that never succeeded."""

@@ -236,7 +236,7 @@ class _Machine(Machine[NodeEvent]):
             case CheckPassword():
                 raise AssertionError("simulated servers must check passwords synchronously")
             case CloseConnection():
-                self.port.close(effect.conn)
+                self.port.close_connection(effect.conn)
             case LogLine():
                 pass
             case _:
@@ -257,7 +257,7 @@ class _Machine(Machine[NodeEvent]):
         self._followed = 0
         self._leads = {}
 
-    def audit(self) -> None:
+    def check_state_and_leaks(self) -> None:
         """Compare a running node's state with that of the other replicas, and check the node for leaks."""
         self.compare_state()
         if self.node is not None and self._cluster.as_served:
@@ -287,7 +287,7 @@ class _Machine(Machine[NodeEvent]):
                 store, group.name, group.raft, state if isinstance(state, Replica) else None
             )
 
-    def unseed(self) -> int:
+    def draw_determinism_check_value(self) -> int:
         """Return the server's next random number, which is used to detect nondeterminism."""
         return self._rng.below(MILLION)
 
@@ -340,7 +340,7 @@ class _Machine(Machine[NodeEvent]):
         """Notify the Raft observer of any Raft groups that the server has left."""
         for name in sorted(self._seen.keys() - {group.name for group in groups}):
             if not self._server.disk.list(f"{name}/"):  # a group that still has files reopens after a restart
-                self._cluster.observer.left(self._seen.pop(name))
+                self._cluster.observer.record_member_left(self._seen.pop(name))
                 del self._since[name]
 
     def _report_to_observers(self, node: Node, groups: list[Group]) -> None:
@@ -365,7 +365,7 @@ class _Machine(Machine[NodeEvent]):
             elif seen.applied >= auditor.due.get(group.name, 0) and jetstream is not None:
                 host = jetstream.local_replica_for_group(group.name)
                 if host is not None and group.health <= ReplicaHealth.FENCED:
-                    auditor.follow(self._server.name, group.name, seen.applied, host.replica)
+                    auditor.compare_replica_with_log(self._server.name, group.name, seen.applied, host.replica)
 
     def _check_stream_invariants(self, node: Node, group: Group) -> None:
         """Check the invariants of a stream that has changed, unless its replica or disk is corrupt."""
@@ -378,7 +378,7 @@ class _Machine(Machine[NodeEvent]):
         """Start observing a newly opened Raft group, and detect whether the server has left and rejoined it."""
         since = self._server.disk.read(f"{name}/since")
         if seen is not None and self._since[name] != since:
-            self._cluster.observer.left(seen)
+            self._cluster.observer.record_member_left(seen)
             seen = None
         if seen is None:
             seen = self._seen[name] = self._cluster.observer.observe_new_member(self._server.name, name)
@@ -505,7 +505,7 @@ class JetStreamCluster(Served):
         self.capture = history.capture
         self.observer = RaftObserver(history, world.cues, asserts=as_served)
         self.auditor = Auditor(history)
-        self.observer.on_commit.append(self.auditor.commit)
+        self.observer.on_commit.append(self.auditor.record_committed_entries)
         self._routes_end = setup.routes_end
         profile = profile if rules is None else replace(profile, rules=rules)
         self.profiles = ServerProfiles(setup, profile)
@@ -673,7 +673,7 @@ class JetStreamCluster(Served):
         self._record_mirrors_and_sources()
         final_state.record_final_state(self.history, self._running_brokers(), self._applied_index)
         for machine in self._machines.values():
-            machine.audit()
+            machine.check_state_and_leaks()
         self.auditor.check_confirmed_acks_in_log()
 
     def _client_port(self, server: str) -> Port:
@@ -689,7 +689,7 @@ class JetStreamCluster(Served):
 
     def unseed(self) -> int:
         """Combine every server's next random number into one value, which is used to detect nondeterminism."""
-        return sum(machine.unseed() for machine in self._machines.values()) % MILLION
+        return sum(machine.draw_determinism_check_value() for machine in self._machines.values()) % MILLION
 
     def send(self, link: _PeerLink, messages: list[PeerMessage]) -> None:
         """Send the messages that a server produced for one peer while processing one event."""

@@ -21,7 +21,7 @@ class Keys:
         self.current = ""
         self.former: tuple[str, ...] = ()
 
-    def renew(self) -> None:
+    def rotate_key(self) -> None:
         """Rotate to a new key, which is used for all further writes."""
         self.former = (self.current, *self.former)
         self.current = f"{len(self.former):08x}"

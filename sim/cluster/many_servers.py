@@ -104,7 +104,7 @@ class Member(Machine[NodeEvent]):
             case _:
                 assert_never(effect)
 
-    def connect(self) -> None:
+    def connect_client(self) -> None:
         """Connect the attached client."""
         self._server.receive(ConnectionOpened(_CONN, "10.0.0.1", 4222))
         self.send(wire.connect(b'{"verbose":false}') + wire.sub(self._inbox, b"1"))
@@ -147,7 +147,7 @@ class LargeCluster:
         self.run_until_leaders_elected({META})
         self.run(3)
         for machine in self.machines.values():
-            machine.connect()
+            machine.connect_client()
         self.run(1)
 
     def send(self, source: str, effect: SendPeer) -> None:
@@ -207,13 +207,13 @@ class LargeCluster:
             self.run(0.01)
             assert self.world.now < until, f"stream {number} was not created in time"
 
-    def publish(self, streams: int) -> None:
+    def publish_at_constant_rate(self, streams: int) -> None:
         """Start publishing at a constant rate, rotating through the streams and the servers."""
         if self.loaded:
             machine = self.machines[self.names[self.published % len(self.names)]]
             machine.send_request(f"s.{self.published * 13 % streams}", b"x" * 100)
             self.published += 1
-            self.world.after(SECOND // RATE, partial(self.publish, streams))
+            self.world.after(SECOND // RATE, partial(self.publish_at_constant_rate, streams))
 
     def kill_server(self, name: str, *, noticed: bool = True) -> None:
         """Kill a server. If ``noticed`` is true, the other servers see its connections close."""

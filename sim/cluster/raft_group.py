@@ -90,7 +90,7 @@ class _Machine(Machine[Event]):
         config = _config_with_plan_setup(config, group.setup)
         profile = replace(profile, compact_every=group.setup.snapshot_entries or profile.compact_every)
         inject_recovery_bugs(disk, GROUP, group.peers, profile)
-        self.audit()
+        self.check_log_recovery()
         rng = self._rng.split()
         if profile.known_bugs:
             self.replica = BuggyReplica(config, disk, rng, now, profile=profile)
@@ -101,7 +101,7 @@ class _Machine(Machine[Event]):
         self.replica.wanted = self._group.wanted
         self._perform_effects(self.replica.apply_and_take_effects())
 
-    def audit(self) -> None:
+    def check_log_recovery(self) -> None:
         """Record a violation if log recovery would report corruption on a disk that has not been corrupted."""
         disk, history = self._server.disk, self._group.history
         if self._group.tuning is None or not disk.is_healthy or disk.is_lax:
@@ -148,7 +148,7 @@ class _Machine(Machine[Event]):
         self.replica = None
         self._led = 0
 
-    def unseed(self) -> int:
+    def draw_determinism_check_value(self) -> int:
         """Return the server's next random number, which is used to detect nondeterminism."""
         return self._rng.below(MILLION)
 
@@ -285,7 +285,7 @@ class RaftGroup:
         """Record the values held by every running replica."""
         for name, machine in self.machines.items():
             if machine.replica is not None:
-                machine.audit()
+                machine.check_log_recovery()
                 values = tuple((index, value.decode()) for index, value in machine.replica.values)
                 digest = sha256(encode_snapshot(machine.replica.values)).hexdigest()
                 last = values[-1][0] if values else 0
@@ -293,7 +293,7 @@ class RaftGroup:
 
     def unseed(self) -> int:
         """Combine every server's next random number into one value, which is used to detect nondeterminism."""
-        return sum(machine.unseed() for machine in self.machines.values()) % MILLION
+        return sum(machine.draw_determinism_check_value() for machine in self.machines.values()) % MILLION
 
     def pipe(self, source: str, target: str) -> Pipe:
         """Open one direction of a connection between a proposer and a server."""

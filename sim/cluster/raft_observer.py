@@ -266,7 +266,7 @@ class RaftObserver:
                 self._history.add(Unequal(*where, "members", str(known), str(in_snapshot)))
         return state.applied in snapshots
 
-    def left(self, seen: Seen) -> None:
+    def record_member_left(self, seen: Seen) -> None:
         """Record that a server has left a group. If the server rejoins, it is treated as a new, empty member."""
         del seen.group.seen[seen.server]
         self._of_server[seen.server].remove(seen)

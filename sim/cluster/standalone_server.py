@@ -159,7 +159,7 @@ class _Machine(Machine[Event]):
             case SyncDisk():
                 self._server.disk.sync(self._server.receiver(DiskSynced(effect.ticket)))
             case CloseConnection():
-                self.port.close(effect.conn)
+                self.port.close_connection(effect.conn)
             case Reload() | CheckPassword():
                 raise AssertionError("a simulated server must not request a reload or an asynchronous password check")
             case LogLine():
@@ -203,11 +203,11 @@ class StandaloneServer(Served):
             sync_always = setup.sync_interval_ns == 0
         self._machine = _Machine(self._server, rng, self._auditor, sync_always=sync_always, incremental=incremental)
         self._machine.sync_interval = setup.sync_interval_ns or 0
-        self._machine.give_up = self._restart
+        self._machine.give_up = self._kill_and_schedule_restart
         self._server.install(self._machine)
         self._server.disk.adopt(self._profiles[name].disk_behaviour)
 
-    def _restart(self) -> None:
+    def _kill_and_schedule_restart(self) -> None:
         """Kill the server and restart it after a short delay, as a process supervisor would."""
         self.operate(self._server.name, up=False)
         self._world.after(_RESTART_NS, partial(self.operate, self._server.name, up=True))

@@ -127,7 +127,7 @@ def _run_seeds(args: Namespace, plan: Plan | None, seeds: range, results: Result
     """
     if results:
         results.check_seeds_storable(seeds)
-    known = results.done(args.scenario, seeds, args.profile, plan) if results else {}
+    known = results.find_completed_runs(args.scenario, seeds, args.profile, plan) if results else {}
     if known:
         print(
             escape_control_chars(f"Resuming: {len(known):,} of {len(seeds):,} runs are already in {args.out}"),

@@ -55,10 +55,10 @@ def add_parser(subparsers: SubParsers) -> None:
     """Add the ``sim`` command and its subcommands. The caller passes the parsed arguments to ``run``."""
     sim = subparsers.add_parser("sim", help="simulate clusters under faults and check the results", epilog=_EXIT_CODES)
     commands = sim.add_subparsers(dest="sim_command", required=True, metavar="COMMAND")
-    there = _command(commands, "list", "list the scenarios", "list")
+    there = _add_subcommand(commands, "list", "list the scenarios", "list")
     there.add_argument("--json", action="store_true", help="print one line of JSON per scenario")
     there.set_defaults(sim_run=_list_scenarios)
-    one = _command(commands, "run", "run a scenario or a plan", "run leader_crash --seed 7 --story")
+    one = _add_subcommand(commands, "run", "run a scenario or a plan", "run leader_crash --seed 7 --story")
     one.add_argument("scenario", nargs="?", help=f"{_WHICH} (default: the plan's scenario)")
     one.add_argument("--seed", type=int, help="seed for the plan and all random delays (default: the plan's, or 1)")
     one.add_argument("--plan", type=Path, metavar="FILE", help="run this YAML plan instead of generating one")
@@ -73,14 +73,14 @@ def add_parser(subparsers: SubParsers) -> None:
     _add_app_command(commands)
     _add_whatif_command(commands)
     _add_plan_commands(commands)
-    again = _command(commands, "check", "check a saved history", "check run.jsonl --json", "judge")
+    again = _add_subcommand(commands, "check", "check a saved history", "check run.jsonl --json", "judge")
     again.add_argument("history_file", type=Path, metavar="FILE", help="a history, as JSON lines")
     again.add_argument("--scenario", default="", help="check this scenario's properties, for example mine.py:NAME")
     again.add_argument("--partial", action="store_true", help="accept a history that has no `ended` record")
     _add_output_options(again)
     again.set_defaults(sim_run=_lazy_command("run_command", "check_file"))
     does = "reproduce published bugs of nats-server releases"
-    found = _command(commands, "gallery", does, "gallery power_failure")
+    found = _add_subcommand(commands, "gallery", does, "gallery power_failure")
     names = ", ".join(finding.name for finding in FINDINGS)
     found.add_argument("finding", nargs="*", metavar="FINDING", help=f"the findings to run (default: all): {names}")
     found.add_argument("--json", action="store_true", help="print one line of JSON per finding")
@@ -100,7 +100,7 @@ def _lazy_command(module: str, name: str) -> Command:
     return carry_out
 
 
-def _command(commands: SubParsers, name: str, does: str, example: str, *aliases: str) -> ArgumentParser:
+def _add_subcommand(commands: SubParsers, name: str, does: str, example: str, *aliases: str) -> ArgumentParser:
     """Add a subcommand whose help text ends with an example."""
     about = does[0].upper() + does[1:]
     return commands.add_parser(
@@ -109,7 +109,7 @@ def _command(commands: SubParsers, name: str, does: str, example: str, *aliases:
 
 
 def _add_app_command(commands: SubParsers) -> None:
-    app = _command(commands, "app", "run your own application under faults", "app shop.py:main --seeds 200")
+    app = _add_subcommand(commands, "app", "run your own application under faults", "app shop.py:main --seeds 200")
     which = "a Python script, or its async function, which takes the server URLs or reads NATS_URL"
     app.add_argument("application", nargs="?", metavar="FILE.py:FUNCTION", help=which)
     app.add_argument(
@@ -142,7 +142,7 @@ def _add_app_command(commands: SubParsers) -> None:
 
 def _add_whatif_command(commands: SubParsers) -> None:
     does = "predict the losses, stalls and duplicates that failures cause with your configuration"
-    ask = _command(commands, "whatif", does, "whatif nats.conf stream.json consumer.json")
+    ask = _add_subcommand(commands, "whatif", does, "whatif nats.conf stream.json consumer.json")
     files = "nats.conf files, and the output of `nats stream info --json` and `nats consumer info --json`"
     ask.add_argument("files", nargs="*", type=Path, metavar="FILE", help=files)
     which = "simulate only this failure, such as kill or power_all; can be repeated"
@@ -172,14 +172,14 @@ def _add_whatif_command(commands: SubParsers) -> None:
 
 
 def _add_plan_commands(commands: SubParsers) -> None:
-    again = _command(
+    again = _add_subcommand(
         commands, "replay", "rerun a saved plan or history and check that the result is identical", "replay plan.yaml"
     )
     again.add_argument("file", type=Path, metavar="FILE", help="a plan or a history")
     again.add_argument("--json", action="store_true", help="print the verdicts as one JSON object")
     _add_verbose_option(again)
     again.set_defaults(sim_run=_lazy_command("plan_commands", "replay"))
-    less = _command(commands, "shrink", "reduce a failing plan to a minimal one", "shrink failing.yaml")
+    less = _add_subcommand(commands, "shrink", "reduce a failing plan to a minimal one", "shrink failing.yaml")
     which = "a plan, a history, or a scenario (a name or FILE.py:NAME) to run with --seed"
     less.add_argument("what", metavar="FILE|SCENARIO", help=which)
     less.add_argument("--seed", type=int, default=1, help="seed for the scenario (default: 1)")
@@ -187,7 +187,7 @@ def _add_plan_commands(commands: SubParsers) -> None:
     less.add_argument("--out", type=Path, metavar="FILE", help="save the minimal plan instead of printing it")
     less.add_argument("--json", action="store_true", help="print the verdicts and the plan as one JSON object")
     less.set_defaults(sim_run=_lazy_command("plan_commands", "shrink_plan"))
-    two = _command(commands, "diff", "show the first difference between two runs", "diff one.jsonl other.yaml")
+    two = _add_subcommand(commands, "diff", "show the first difference between two runs", "diff one.jsonl other.yaml")
     two.add_argument("one", type=Path, metavar="A", help="a history, or a plan to run")
     two.add_argument("other", type=Path, metavar="B", help="the history or plan to compare it with")
     two.add_argument("--json", action="store_true", help="print the differences as one JSON object")
@@ -196,7 +196,9 @@ def _add_plan_commands(commands: SubParsers) -> None:
 
 def _add_campaign_command(commands: SubParsers) -> None:
     example = "campaign chaos --seeds 10000 --out chaos.parquet"
-    many = _command(commands, "campaign", "run a scenario with many seeds, on all cores or on a Dask cluster", example)
+    many = _add_subcommand(
+        commands, "campaign", "run a scenario with many seeds, on all cores or on a Dask cluster", example
+    )
     many.add_argument("scenario", nargs="?", help=f"{_WHICH} (default: the plan's scenario)")
     many.add_argument("--plan", type=Path, metavar="FILE", help="run this YAML plan with every seed")
     how_many = f"number of seeds (default: 100, or unlimited with --until-failure; at most {SEEDS_MAX:,})"
@@ -217,7 +219,7 @@ def _add_campaign_command(commands: SubParsers) -> None:
 
 def _add_explore_command(commands: SubParsers) -> None:
     does = "search for bugs by mutating the plans that cover new code"
-    new = _command(commands, "explore", does, "explore --minutes 10")
+    new = _add_subcommand(commands, "explore", does, "explore --minutes 10")
     new.add_argument(
         "--minutes",
         type=_bounded_int_type(MINUTES_MAX),

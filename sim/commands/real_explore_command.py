@@ -62,7 +62,7 @@ def explore_real_servers(args: Namespace) -> int:
         pool.request_stop()
         while pool.pending:
             search.process_next_result()
-        folders.update(search.findings.all)
+        folders.sync_findings_to_disk(search.findings.all)
     for name, history in search.other_histories.items():
         (args.out / f"other-{name}.jsonl").write_bytes(history)
     _print_findings(search, folders, as_json=args.json)
@@ -81,7 +81,7 @@ def _run_search(args: Namespace, search: Search, pool: Pool[Any], folders: _Fold
                 search.start_next_task(args.runs or INT64_MAX, is_ending=spent > 1 - _FINAL_SHARE)
             if not pool.pending or (not search.played and search.obstacles.total() >= _OBSTACLES_MAX):
                 return
-            folders.update(search.findings.all)
+            folders.sync_findings_to_disk(search.findings.all)
             progress.update(
                 description=f"{_format_search_summary(search)}; {format_count(pool.pending, 'cluster')} running"
             )
@@ -98,7 +98,7 @@ class _Folders:
         self._out = out
         self._written: dict[Finding, object] = {}
 
-    def update(self, findings: list[Finding]) -> None:
+    def sync_findings_to_disk(self, findings: list[Finding]) -> None:
         """Write the findings that have changed, and delete those that were merged into another."""
         for finding in self.paths.keys() - findings:
             shutil.rmtree(self.paths.pop(finding), ignore_errors=True)

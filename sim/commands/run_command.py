@@ -183,7 +183,7 @@ def _save_requested_files(args: Namespace, history: History, result: CheckResult
 
         timeline.save(history, args.picture, result)
     if args.report:
-        page.save(history, args.report, result, question)
+        page.write_html_report(history, args.report, result, question)
 
 
 def _print_verdict_and_summary(scenario: Scenario, outcome: Run, *, verbose: bool) -> None:

@@ -56,7 +56,7 @@ def run_whatif(args: Namespace) -> int:
             failures, load, release, range(args.seeds), pool, planned, progress.advance, includes_refjs=args.json
         )
         for settings, notes in streams:
-            report, plans = study.answer(settings, notes)
+            report, plans = study.run_trials_and_build_report(settings, notes)
             reports.append(report)
             if args.plans:
                 _save_plans(args.plans, settings.stream, plans)

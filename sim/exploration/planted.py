@@ -24,8 +24,15 @@ from refjs.types.rng import Rng
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import Kind
 from sim.exploration.corpus import Corpus
-from sim.exploration.search import Execution, explore, fuzzable_scenarios, generate_plans, play, shrink_plan
-from sim.mutants.patch import Mutant, TimeLimitError, applied, cpu_time_limit
+from sim.exploration.search import (
+    Execution,
+    explore,
+    fuzzable_scenarios,
+    generate_plans,
+    run_plan_with_coverage,
+    shrink_plan,
+)
+from sim.mutants.patch import Mutant, TimeLimitError, apply_mutants, cpu_time_limit
 from sim.mutants.runner import TIMEOUT, Result, Target, append_results, main, read_results
 from sim.plans.plan import Plan, in_words
 from sim.plans.seed_corpus import read_seed_corpus
@@ -52,7 +59,7 @@ class Exploration(Target):
         """
         if any(mutant.edit is None for mutant in mutants):
             raise BadInputError("a patch with `switch` cannot be explored: use --against sim")
-        with applied(*mutants):  # Reject overlapping patches and a compiled core before any worker starts.
+        with apply_mutants(*mutants):  # Reject overlapping patches and a compiled core before any worker starts.
             alive = {mutant.name: mutant for mutant in mutants}
         corpus, cores, spent = Corpus(), cpu_count() or 1, 0.0
         generated = generate_plans(Rng(args.seed), corpus, fuzzable_scenarios(), read_seed_corpus(), is_new=True)
@@ -75,7 +82,7 @@ class Exploration(Target):
 
 def _shrink_killing_plan(mutant: Mutant, kill: Result) -> Plan:
     assert kill.smallest is not None
-    with suppress(TimeLimitError, NothingToShrinkError), applied(mutant), cpu_time_limit(10 * _RUN_SECONDS_MAX):
+    with suppress(TimeLimitError, NothingToShrinkError), apply_mutants(mutant), cpu_time_limit(10 * _RUN_SECONDS_MAX):
         return shrink_plan(kill.smallest).plan
     return kill.smallest
 
@@ -86,7 +93,7 @@ def _try_plan_on_live_mutants(mutants: Sequence[Mutant], kills: Path, plan: Plan
     began = process_time()
     run = _run_with_mutants(alive, plan)
     spent = process_time() - began
-    if run.has_unexcused_violation and not play(plan).has_unexcused_violation:
+    if run.has_unexcused_violation and not run_plan_with_coverage(plan).has_unexcused_violation:
         for kill in _bisect_mutants(alive, run):
             append_results(kills, [kill])
     return replace(run, cpu_seconds=spent)
@@ -103,8 +110,8 @@ def _bisect_mutants(mutants: Sequence[Mutant], run: Execution) -> Iterator[Resul
 
 
 def _run_with_mutants(mutants: Sequence[Mutant], plan: Plan) -> Execution:
-    with suppress(TimeLimitError), applied(*mutants), cpu_time_limit(_RUN_SECONDS_MAX):
-        return play(plan)
+    with suppress(TimeLimitError), apply_mutants(*mutants), cpu_time_limit(_RUN_SECONDS_MAX):
+        return run_plan_with_coverage(plan)
     return Execution(plan, Kind.STUCK, finding=f"the run {TIMEOUT}")
 
 

@@ -78,7 +78,7 @@ class Execution(msgspec.Struct, frozen=True):
         return f"{self.violated_properties[:1]}: {_DETAILS.sub('', self.finding)[:90]}"
 
 
-def play(plan: Plan) -> Execution:
+def run_plan_with_coverage(plan: Plan) -> Execution:
     """Run a plan and collect its coverage features."""
     collect_garbage()
     features = Features()
@@ -156,7 +156,7 @@ def explore(
     generated: Iterator[Plan],
     *,
     jobs: int | None = None,
-    playing: Callable[[Plan], Execution] = play,
+    playing: Callable[[Plan], Execution] = run_plan_with_coverage,
     shrinks: bool = True,
 ) -> Generator[Execution, None, None]:
     """Yield each run as it finishes. If ``shrinks`` is true, also yield a shrunk version of each new failure.

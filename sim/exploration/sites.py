@@ -27,7 +27,7 @@ from sim.clients.scripts import recorded_scripts
 from sim.conformance_pass import plans_for_vectors
 from sim.exploration.corpus import Entry
 from sim.exploration.mutators import generate_random_plan
-from sim.exploration.search import Execution, play
+from sim.exploration.search import Execution, run_plan_with_coverage
 from sim.mutants.coverage import core_modules, mutants_in_simulated_code
 from sim.mutants.patch import Mutant
 from sim.mutants.probes import Probes
@@ -73,7 +73,7 @@ class _Instrumentation:
 
     def run_plan_with_coverage(self, plan: Plan) -> Execution:
         self._count_run_and_renew_probes()
-        run = play(plan)
+        run = run_plan_with_coverage(plan)
         return replace(run, coverage=frozenset() if run.has_unexcused_violation else self._collect_rare_sites())
 
     def covers_rare_site(self, trace: Trace) -> bool:

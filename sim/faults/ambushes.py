@@ -84,7 +84,7 @@ class Ambush(FaultBase, tag="ambush", frozen=True):
     def inject(self, context: FaultContext) -> Heal:
         waiting = _Waiting(self, context)
         context.world.cues.add_listener(self.cue, waiting.on_trigger_event)
-        return waiting.end
+        return waiting.deactivate_and_heal
 
 
 @final
@@ -113,7 +113,7 @@ class _Waiting:
         else:
             self._context.world.after(ambush.late_ms * MILLISECOND, partial(self._inject_triggered_faults, server))
 
-    def end(self) -> None:
+    def deactivate_and_heal(self) -> None:
         """Deactivate the ambush and heal any fault that it has injected."""
         self._left = 0
         self._heal_injected_faults()

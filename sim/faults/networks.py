@@ -94,7 +94,7 @@ class Clog(FaultBase, tag="clog", frozen=True):
         return f"traffic to and from {join_with_and(self.targets)} is stalled"
 
     def inject(self, context: FaultContext) -> Heal:
-        return clog(context, context.resolve(self.targets))
+        return stall_traffic(context, context.resolve(self.targets))
 
 
 @final
@@ -116,7 +116,7 @@ class Swizzle(FaultBase, tag="swizzle", frozen=True):
 
         def begin(target: str) -> None:
             if target not in heals:
-                heals[target] = clog(context, context.resolve([target]))
+                heals[target] = stall_traffic(context, context.resolve([target]))
 
         def end(target: str) -> None:
             heals.pop(target, _do_nothing)()
@@ -221,7 +221,7 @@ def cut_links(context: FaultContext, hosts: Sequence[Host], pairs: list[Pair]) -
     return heal
 
 
-def clog(context: FaultContext, hosts: list[Host]) -> Heal:
+def stall_traffic(context: FaultContext, hosts: list[Host]) -> Heal:
     """Stall all traffic between ``hosts`` and the other servers."""
     pairs = context.links_of(hosts)
     context.network.clog(pairs)

@@ -196,10 +196,12 @@ class Upgrade(FaultBase, tag="upgrade", frozen=True):
     def inject(self, context: FaultContext) -> Heal:
         hosts = [host for target in self.targets for host in context.resolve([target])]
         for number, host in enumerate(hosts):
-            context.after_ms(number * self.lasting_ms // len(hosts), partial(self._replace, context, host))
+            context.after_ms(
+                number * self.lasting_ms // len(hosts), partial(self._restart_with_new_release, context, host)
+            )
         return partial(context.bring_back, hosts, self)
 
-    def _replace(self, context: FaultContext, host: Host) -> None:
+    def _restart_with_new_release(self, context: FaultContext, host: Host) -> None:
         context.kill(host, self)
         context.record_injected([host], f"becomes {self.profile}")
         context.deployment.reinstall(host.name, self.profile)
@@ -285,9 +287,9 @@ class Rekey(FaultBase, tag="rekey", frozen=True):
             context.kill(host, self)
             context.deployment.configure(host.name, NewKey())
         context.record_injected(hosts, "a new key")
-        return partial(self._heal, context, hosts)
+        return partial(self._restart_hosts, context, hosts)
 
-    def _heal(self, context: FaultContext, hosts: list[Host]) -> None:
+    def _restart_hosts(self, context: FaultContext, hosts: list[Host]) -> None:
         for host in hosts if self.writes else ():
             host.cut_in_write(self.writes - 1, partial(context.cut_power, host, Fate.TORN, self))
             context.bring_back([host], self)

@@ -18,7 +18,7 @@ import msgspec
 from refjs.types.saved_text import as_utf8
 from refjs.types.units import Nanos, Seq
 from sim.bad_input import BadInputError
-from sim.histories.reader import BadRecordError, decode
+from sim.histories.reader import BadRecordError, decode_record
 from sim.histories.records import (
     Began,
     Completed,
@@ -152,7 +152,7 @@ def load(path: Path, *, require_end: bool = False) -> History:
         if not line.strip():
             continue  # text editors often add blank lines
         try:
-            record = decode(line)
+            record = decode_record(line)
             _check_record_order(record, records, begun, ended)
             if isinstance(record, Completed) and b'"seq"' not in line and not _is_simulated(records[0]):
                 _check_seq_may_be_omitted(record, begun[record.operation])

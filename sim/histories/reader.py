@@ -38,7 +38,7 @@ class BadRecordError(Exception):
     """Raised when a line is not a valid history record. The error message gives the reason."""
 
 
-def decode(line: bytes) -> Record:
+def decode_record(line: bytes) -> Record:
     """Decode one line of a history. Raise ``BadRecordError`` if the line is not a valid record."""
     try:
         record: Record = _DECODER.decode(line)

@@ -54,7 +54,7 @@ class DeliveryChecker:
         self._published: list[Published] = []
         self._delivered: dict[tuple[int, str], int] = {}
 
-    def publish(self, server: str, cluster: str, subject: str) -> Published:
+    def register_publish(self, server: str, cluster: str, subject: str) -> Published:
         """Register and return a new message."""
         self._published.append(Published(len(self._published), server, cluster, subject))
         return self._published[-1]

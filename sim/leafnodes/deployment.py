@@ -73,7 +73,7 @@ class _Client:
         self.server.receive_client_data(wire.unsub(b"%d" % sid))
 
     def publish(self, subject: str) -> Published:
-        message = self._checker.publish(self.server.name, self.server.cluster, subject)
+        message = self._checker.register_publish(self.server.name, self.server.cluster, subject)
         self.server.receive_client_data(wire.pub(subject.encode(), b"%d" % message.number))
         return message
 

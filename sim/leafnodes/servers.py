@@ -170,7 +170,7 @@ class SiteServer(Machine[NodeEvent]):
 
     def received(self, connection: TcpConnection, data: bytes) -> None:
         """Pass a leaf node's data to the server."""
-        self._inbound[connection].received(connection, data)
+        self._inbound[connection].on_data_received(connection, data)
 
     def on_client_close(self, connection: TcpConnection) -> None:
         """Notify the server that a leaf node has closed its connection."""
@@ -231,10 +231,10 @@ class _LinkEnd:
         self._server = server
         self._parser = LeafParser()
 
-    def connected(self, _connection: TcpConnection) -> None:
+    def on_connected(self, _connection: TcpConnection) -> None:
         """Do nothing, because the hub speaks first."""
 
-    def received(self, connection: TcpConnection, data: bytes) -> None:
+    def on_data_received(self, connection: TcpConnection, data: bytes) -> None:
         operations = self._parser.feed(data)
         if self.awaits_greeting and operations:
             greeting = operations.pop(0)
@@ -245,20 +245,20 @@ class _LinkEnd:
         if operations:
             self._server.host.receive(LeafReceived(self.conn, operations))
 
-    def disconnected(self, _connection: TcpConnection) -> None:
+    def on_disconnected(self, _connection: TcpConnection) -> None:
         self._server.on_leaf_link_closed(self)
 
     def write(self, data: bytes) -> None:
         assert self.connection is not None
         if self.is_inbound:
-            self.connection.answer(data)
+            self.connection.send_to_client(data)
         else:
             self.connection.send(data)
 
     def close(self) -> None:
         assert self.connection is not None
         if self.is_inbound:
-            self.connection.close()
+            self.connection.close_from_server()
         else:
             self.connection.close_without_callback()
 

@@ -23,7 +23,7 @@ from sim.checkers.catalogue import PROPERTY_IDS
 from sim.checkers.verdict import CheckResult, Kind
 from sim.cluster.profiles import SAFE
 from sim.cluster.raft_group import RaftGroup
-from sim.mutants.patch import Mutant, Patch, TimeLimitError, applied, cpu_time_limit, load_patch_mutants
+from sim.mutants.patch import Mutant, Patch, TimeLimitError, apply_mutants, cpu_time_limit, load_patch_mutants
 from sim.mutants.runner import TIMEOUT, Result, Target, append_results, read_results
 from sim.mutants.triggers import TRIGGERS
 from sim.plans.plan import Plan
@@ -87,7 +87,7 @@ def kill(mutant: Mutant, *, seeds: int, shrink_seconds: float) -> Result:
 
 def run_seed_with_mutant(mutant: Mutant, seed: int, plan: Plan | None = None) -> Run:
     """Run one seed with the mutant, and drop the violations that the unmutated build also has."""
-    with applied(mutant), cpu_time_limit(_RUN_SECONDS_MAX):
+    with apply_mutants(mutant), cpu_time_limit(_RUN_SECONDS_MAX):
         outcome = run(scenario_for_patch(mutant.patch), seed, plan)
     if outcome.result.kind is Kind.OK:
         return outcome

@@ -26,7 +26,7 @@ from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.conformance_pass import conformance_plans
 from sim.mutants.campaign import raft_rules_with_bug
 from sim.mutants.operators import generate_module_mutants
-from sim.mutants.patch import Mutant, TimeLimitError, applied, cpu_time_limit, module_path
+from sim.mutants.patch import Mutant, TimeLimitError, apply_mutants, cpu_time_limit, module_path
 from sim.mutants.probes import Probes
 from sim.mutants.runner import TIMEOUT, Result, Target, append_results, read_results
 from sim.plans.plan import Plan
@@ -277,7 +277,7 @@ def _run_with_mutants(mutants: Sequence[Mutant], trial: _Trial) -> _Run:
     scenario, limit = scenario_named(trial.plan.scenario), _GRACE_SECONDS + _SLOWDOWN_MAX * trial.unmutated.seconds
     if mutants[0].patch.switch:
         scenario = replace(scenario, deploy=partial(JetStreamCluster, rules=raft_rules_with_bug(mutants[0].patch)))
-    with suppress(TimeLimitError), applied(*mutants), cpu_time_limit(limit):
+    with suppress(TimeLimitError), apply_mutants(*mutants), cpu_time_limit(limit):
         return _run_plan(scenario, trial.plan)
     return _Run("", frozenset({TIMEOUT}), limit)
 

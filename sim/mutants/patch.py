@@ -1,8 +1,8 @@
 """The patch format for injecting a bug, and the mechanism that applies a patch.
 
-A patch changes the source text of one function. ``applied`` compiles the changed text and swaps the function's code
-object. Replacing the code object injects the bug into every module that has imported the function, without modifying
-any file. Code that has been compiled with mypyc cannot be patched.
+A patch changes the source text of one function. ``apply_mutants`` compiles the changed text and swaps the function's
+code object. Replacing the code object injects the bug into every module that has imported the function, without
+modifying any file. Code that has been compiled with mypyc cannot be patched.
 """
 
 from __future__ import annotations
@@ -244,7 +244,7 @@ def _is_docstring(node: ast.AST) -> bool:
 
 
 @contextmanager
-def applied(*mutants: Mutant) -> Iterator[None]:
+def apply_mutants(*mutants: Mutant) -> Iterator[None]:
     """Inject the mutants' bugs into this process for the duration of the block."""
     edits: dict[tuple[str, str], tuple[Edit, ...]] = {}
     for mutant in mutants:

@@ -34,7 +34,7 @@ class Nemesis:
         self._environment = Environment(world)
         self._heal = self._environment.event()
 
-    def follow(self, plan: Plan) -> None:
+    def schedule_faults(self, plan: Plan) -> None:
         """Schedule the plan's faults, or raise ``BadPlanError`` if the deployment does not support one of them."""
         deployment = self._context.deployment
         for fault in plan.faults:

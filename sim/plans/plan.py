@@ -85,8 +85,8 @@ _SELDOM_DONE: Final = frozenset(
 """The fault and action fields that are written to a plan only if they are not 0."""
 
 _CHOICES: Final = {
-    "fault": yaml_file.tags(Fault),
-    "do": yaml_file.tags(Action),
+    "fault": yaml_file.union_member_tags(Fault),
+    "do": yaml_file.union_member_tags(Action),
     "profile": tuple(Release),
     "shape": tuple(Shape),
     "fate": tuple(Fate),

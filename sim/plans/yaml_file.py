@@ -50,7 +50,7 @@ def parse_yaml(text: str, kind: type[T], *, choices: Mapping[str, Sequence[str]]
         root = yaml.compose(text, Loader=yaml.SafeLoader)
         if root is None:
             raise BadYamlError("line 1: the file is empty")
-        _Inspection(len(text) + EXPANSION_MAX).measure(root)
+        _Inspection(len(text) + EXPANSION_MAX).check_expanded_size_and_depth(root)
         _resolve_scalar_types(root, inspect.type_info(kind))
         value = _Constructor().construct_document(root)
     except yaml.MarkedYAMLError as error:
@@ -71,7 +71,7 @@ def parse_yaml(text: str, kind: type[T], *, choices: Mapping[str, Sequence[str]]
         raise _error_at(_closest_node_at_path(root, path), problem) from error
 
 
-def tags(union: object) -> tuple[str, ...]:
+def union_member_tags(union: object) -> tuple[str, ...]:
     """Return the tags that distinguish the members of a union of structs."""
     return tuple(str(member.__struct_config__.tag) for member in get_args(union))
 
@@ -104,7 +104,7 @@ class _Inspection:
         self._measured: dict[yaml.Node, tuple[int, int] | None] = {}
         """The size and depth of each node, or None while the node's children are being visited."""
 
-    def measure(self, node: yaml.Node) -> tuple[int, int]:
+    def check_expanded_size_and_depth(self, node: yaml.Node) -> tuple[int, int]:
         """Return the size in characters and the depth of ``node`` with its aliases expanded."""
         if node in self._measured:
             known = self._measured[node]
@@ -117,7 +117,7 @@ class _Inspection:
         if isinstance(node, yaml.ScalarNode):
             size, depth = 1 + len(node.value), 0
         else:
-            children = [self.measure(child) for child in _child_nodes(node)]
+            children = [self.check_expanded_size_and_depth(child) for child in _child_nodes(node)]
             size, depth = 1 + sum(size for size, _ in children), 1 + max((depth for _, depth in children), default=0)
         if depth > DEPTH_MAX:
             raise _error_at(node, _TOO_DEEP)

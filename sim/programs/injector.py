@@ -67,11 +67,11 @@ class Injector:
 
     def record_sent(self, conversation: Conversation, data: bytes) -> None:
         """Record the deliveries and responses that reach the program."""
-        self._get_or_create_traffic_log(conversation).received(data)
+        self._get_or_create_traffic_log(conversation).record_received_data(data)
 
     def record_close_by_fault(self, conversation: Conversation) -> None:
         """Record that a fault has closed a connection."""
-        self._get_or_create_traffic_log(conversation).lost()
+        self._get_or_create_traffic_log(conversation).record_connection_lost()
 
     def choose_fault_rule(self, conversation: Conversation, seen: Seen, message: Message) -> Rule | None:
         """Count a message, and start the first fault that is due and that suits the message."""

@@ -125,4 +125,4 @@ class _Program:
         *lines, self._rest = (self._rest[:_READ_MAX] + output.read(_READ_MAX) + b"\n" * is_last).split(b"\n")
         for line in filter(None, (clean_line(each.decode(errors="replace")) for each in lines[-_OUTPUT_LINES:])):
             self._lines.append(line)
-            self.injector.journal.add("app", f"logs: {line}")
+            self.injector.journal.add_event("app", f"logs: {line}")

@@ -56,14 +56,14 @@ class RealCluster:
         self._lines: list[LiveLine] = []
         self._is_over = False
 
-    def start(self) -> None:
+    def start_clients_and_monitoring(self) -> None:
         """Start the clients and the monitoring. The servers are already running."""
         for host in self.hosts:
             self._start_monitoring_server(host)
         self.workload.start()
         self._probe_and_record_exits()
 
-    def stop(self) -> None:
+    def stop_clients_and_monitoring(self) -> None:
         """Disconnect the clients for good, and stop the monitoring."""
         self._probe_and_record_exits()
         self._is_over = self.monitor.is_stopped = True
@@ -194,7 +194,7 @@ class RealCluster:
     def keeps(self, server: str) -> bool:
         """Return whether the server has a replica, or is named as a peer of any stream."""
         reported = self.monitor.streams
-        named = (server in each.cluster.servers([server]) for held in reported.values() for each in held.values())
+        named = (server in each.cluster.member_names([server]) for held in reported.values() for each in held.values())
         return bool(reported.get(server)) or any(named)
 
     def quorum_left(self) -> int:

@@ -59,7 +59,7 @@ class FinalState:
         self._session = self._app.create_session("final", lambda: None) if addresses else None
         self._infos: dict[str, _Info] = {}
 
-    def read(self, streams: Iterable[str]) -> list[Record]:
+    def collect_records(self, streams: Iterable[str]) -> list[Record]:
         """Return the records of the final state. ``streams`` names the streams that the plan created."""
         if self._session is None:
             return []
@@ -129,14 +129,14 @@ class FinalState:
 
     def _stream_replica_servers(self, stream: str) -> tuple[str, ...]:
         return (
-            tuple(sorted(self._infos[stream].cluster.servers(self._fleet.all)))
+            tuple(sorted(self._infos[stream].cluster.member_names(self._fleet.all)))
             if self._fleet.is_cluster
             else self._app.servers
         )
 
     def _read_jsz_streams(self) -> dict[str, dict[str, StreamDetail] | None]:
         """Return the streams on each server's ``/jsz`` page, or None for a server without that page."""
-        return {name: page and page.streams() for name, page in self._fleet.fetch_jsz_pages(self._live).items()}
+        return {name: page and page.streams_by_name() for name, page in self._fleet.fetch_jsz_pages(self._live).items()}
 
     def _read_replicas(self) -> tuple[dict[str, dict[str, StreamDetail]], dict[tuple[str, str], Observed | None]]:
         """Return the streams that each server holds, and each copy by server and stream, or None if it is unreadable.

@@ -83,7 +83,7 @@ class Jsz(msgspec.Struct, frozen=True):
     meta_cluster: Placement = Placement()
     account_details: tuple[_Account, ...] = ()
 
-    def streams(self) -> dict[str, StreamDetail]:
+    def streams_by_name(self) -> dict[str, StreamDetail]:
         """Return the streams of which the server has a replica, by name."""
         return {stream.name: stream for account in self.account_details for stream in account.stream_detail}
 
@@ -171,8 +171,8 @@ class Monitor:
     def _record_stream_counters(self, host: RealHost, page: Jsz | None) -> None:
         if page is None or self.is_stopped:
             return
-        self.streams[host.name] = page.streams()
-        for name, stream in page.streams().items():
+        self.streams[host.name] = page.streams_by_name()
+        for name, stream in page.streams_by_name().items():
             group, state = stream.cluster.raft_group or stream.stream_raft_group, stream.state
             self._names[group] = f"$G/{name}-{group.rpartition('-')[2]}"
             counts = state.first_seq, state.last_seq, state.messages, state.bytes, state.num_deleted

@@ -73,7 +73,7 @@ class Supervisor:
             each.close()
         return ports
 
-    def start(self, command: Sequence[str], log: Path) -> Process:
+    def start_server(self, command: Sequence[str], log: Path) -> Process:
         """Start a server."""
         self._running.append(launch_process(command, log))
         return self._running[-1]
@@ -169,7 +169,7 @@ class RealHost:
             self._config_file.write_text(self._configuration(self), encoding="utf-8")
             words = [word.replace("{name}", self.name) for word in self.command]
             words = [word.replace("{config}", str(self._config_file)) for word in words]
-            self._process = self._supervisor.start(words, self.log)
+            self._process = self._supervisor.start_server(words, self.log)
             self.life = ProcessState.RUNNING
 
     def kill(self) -> None:

@@ -210,18 +210,18 @@ def _play_plan(fleet: Fleet, plan: Plan, interrupted: threading.Event, *, ends_e
     cluster = RealCluster(live, history, fleet, plan.clients or ())
     cast = fleet.setup.server_names, client_names(plan.clients or ()), cluster.workload.consumers
     history.add(Began(plan.scenario, fleet.world.seed, *cast, plan=plan.as_data(), tags=plan.tags(), real=True))
-    Nemesis(fleet.world, fleet.network, history, cluster).follow(plan)
+    Nemesis(fleet.world, fleet.network, history, cluster).schedule_faults(plan)
     played = _Played(history, epoch_ns=live.epoch_ns)
     try:
-        cluster.start()
+        cluster.start_clients_and_monitoring()
         _run_fault_phase(live, history, fleet, plan)
         if ends_early:
             _run_until_settled(live, history, fleet, cluster)
         else:
             live.run_until(live.end - DRAIN_NS)
-            cluster.workload.finish()
+            cluster.workload.stop_publishers()
             live.run_until(live.end)
-        cluster.stop()
+        cluster.stop_clients_and_monitoring()
         played.history, played.lag_ns = history.detached(), live.lag_ns
         played.notes = cluster.notes + _collect_warnings(live, fleet, cluster, plan)
         _record_final_state(live, played, fleet, cluster)
@@ -263,7 +263,7 @@ def _run_until_settled(live: Live, history: History, fleet: Fleet, cluster: Real
         return not is_busy and has_converged(fleet.fetch_jsz_pages(live), workload.consumers, origins)
 
     wait_for(lambda: has_all_leaders_and_replicas(fleet.fetch_jsz_pages(live)), live.end - 2 * DRAIN_NS)
-    workload.finish()
+    workload.stop_publishers()
     wait_for(is_idle, live.end)
 
 
@@ -298,7 +298,7 @@ def _with_fault_or_upgrade_details(record: Record, setup: Setup, cluster: RealCl
 def _record_final_state(live: Live, played: _Played, fleet: Fleet, cluster: RealCluster) -> None:
     end, history, streams = live.now, played.history, cluster.workload.streams
     undone, final_state = cluster.workload.describe_unfinished_setup(), FinalState(live, fleet, end)
-    records = final_state.read(added.stream for added in streams)
+    records = final_state.collect_records(added.stream for added in streams)
     for added in streams if records else ():
         if added.mirror or added.sources:
             history.add(Copies(end, added.stream, added.mirror or added.sources[0], bool(added.mirror)))

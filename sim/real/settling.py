@@ -60,6 +60,6 @@ def _has_agreed_leader(views: list[Placement]) -> bool:
 def _replicas_by_stream(pages: Mapping[str, Jsz | None]) -> dict[str, list[StreamDetail]]:
     streams: dict[str, list[StreamDetail]] = {}
     for page in filter(None, pages.values()):
-        for name, replica in page.streams().items():
+        for name, replica in page.streams_by_name().items():
             streams.setdefault(name, []).append(replica)
     return streams

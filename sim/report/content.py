@@ -118,7 +118,7 @@ class _Words:
         """Return the index of ``text``, appending it to the table if it is new."""
         return self._indexes.setdefault(text, len(self._indexes))
 
-    def all(self) -> list[str]:
+    def strings_in_index_order(self) -> list[str]:
         """Return all strings in index order."""
         return list(self._indexes)
 
@@ -150,9 +150,9 @@ def build_report_data(history: History, result: CheckResult, question: str = "")
             )
             for d in evidence.delivered
         ],
-        names=names.all(),
-        kinds=kinds.all(),
-        texts=texts.all(),
+        names=names.strings_in_index_order(),
+        kinds=kinds.strings_in_index_order(),
+        texts=texts.strings_in_index_order(),
         fates=[fate.value for fate in PublishOutcome],
         faults=[
             Fault(t.begin, t.end, t.server, str(t), _fault_detail(t, kills))

@@ -32,6 +32,6 @@ def render_html(shown: Content) -> str:
     )
 
 
-def save(history: History, path: Path, result: CheckResult, question: str = "") -> None:
+def write_html_report(history: History, path: Path, result: CheckResult, question: str = "") -> None:
     """Write the report of a run to ``path``. Raise ``OSError`` if the file cannot be written."""
     path.write_text(render_html(build_report_data(history, result, question)), "utf-8")

@@ -46,7 +46,7 @@ FaultGenerator: TypeAlias = Callable[[Rng, tuple[str, ...], str, int, int], Faul
 """A function that generates one kind of fault from the server names, target, start time and duration."""
 
 
-def chaos(rng: Rng, servers: tuple[str, ...]) -> Plan:
+def generate_chaos_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
     """Generate a fault every few seconds for a minute. Faults can overlap, but the cluster must survive all of them.
 
     A chaos plan either damages one server's disk repeatedly or changes the Raft group's membership. A plan never

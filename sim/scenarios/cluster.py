@@ -110,7 +110,7 @@ def power_failure() -> Scenario:
 def chaos() -> Scenario:
     """Return the scenario that injects many kinds of fault at the same time."""
     question = "Survivable faults of many kinds overlap. Do all safety and liveness properties hold?"
-    return Scenario("chaos", question, JetStreamCluster, chaos_plan.chaos)
+    return Scenario("chaos", question, JetStreamCluster, chaos_plan.generate_chaos_plan)
 
 
 def chaos_of_five() -> Scenario:

@@ -90,7 +90,7 @@ _THEMES: Final = {
 """Maps each directory of conformance vectors to the first letters of the vector names in that directory."""
 
 
-def vectors(rng: Rng, most: int) -> tuple[str, ...]:
+def generate_vector_patterns(rng: Rng, most: int) -> tuple[str, ...]:
     """Return random prefix patterns that select conformance vectors."""
     areas = [pick_one(rng, ("streams", "streams", "consumers", "consumers", "recovery", *_THEMES)) for _ in range(most)]
     return tuple(dict.fromkeys(f"{area}/{pick_one(rng, _THEMES[area])}*" for area in areas))
@@ -170,7 +170,7 @@ _KNOWN: Final[Mapping[str, FieldGenerator]] = {
     "padding": _choice_generator(0, 0, 0, 100, 3_000),
     "keys": _size_generator(4),
     "subject": lambda _rng, _scope: "",
-    "vectors": lambda rng, _scope: vectors(rng, 2),
+    "vectors": lambda rng, _scope: generate_vector_patterns(rng, 2),
 }
 
 

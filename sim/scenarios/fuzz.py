@@ -33,7 +33,13 @@ from sim.plans.actions import Action, AddConsumer, AddStream, Ask, Converse, End
 from sim.plans.plan import Plan
 from sim.scenarios import configurations, outages
 from sim.scenarios.exemptions import BEYOND_REPAIR, STANDALONE
-from sim.scenarios.field_generator import generate_fault_or_action, pick_one, random_log_uniform, random_subset, vectors
+from sim.scenarios.field_generator import (
+    generate_fault_or_action,
+    generate_vector_patterns,
+    pick_one,
+    random_log_uniform,
+    random_subset,
+)
 from sim.scenarios.plan_generator import (
     BEGIN_MS,
     FAULT_FREE_MS,
@@ -276,7 +282,10 @@ def _generate_vector_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
         Pull(BEGIN_MS, "q1", stream="S1", consumer="c"),
     )
     passing = AddStream(BEGIN_MS, "S2", 1), Ask(BEGIN_MS + _PASSING_MS, "STREAM.DELETE.S2")
-    asked = generate_backup_action(rng, FAULT_FREE_MS, consumers=True), Converse(FAULT_FREE_MS, "x2", vectors(rng, 4))
+    asked = (
+        generate_backup_action(rng, FAULT_FREE_MS, consumers=True),
+        Converse(FAULT_FREE_MS, "x2", generate_vector_patterns(rng, 4)),
+    )
     return Plan(1, _LAST_MS, (), (stream, *work, *passing, *asked), setup)
 
 

@@ -42,12 +42,12 @@ class Reproduction:
     @property
     def evidence(self) -> str:
         """The violation that matches the bug report, or an empty string if the bug was not reproduced."""
-        return evidence(self.finding, self.historic)
+        return find_matching_violation(self.finding, self.historic)
 
     @property
     def is_open(self) -> bool:
         """Whether the bug also occurs when the servers imitate the newest nats-server release."""
-        return bool(evidence(self.finding, self.newest))
+        return bool(find_matching_violation(self.finding, self.newest))
 
     @property
     def as_expected(self) -> bool:
@@ -64,7 +64,7 @@ def show(finding: Finding) -> Reproduction:
     return Reproduction(finding, play(finding, finding.profile), play(finding, newest), play(finding, SAFE))
 
 
-def evidence(finding: Finding, played: Run) -> str:
+def find_matching_violation(finding: Finding, played: Run) -> str:
     """Return the run's violation that matches the bug report, or an empty string if no violation matches."""
     return next(
         (

@@ -64,12 +64,12 @@ from sim.scenarios.field_generator import (
     CannotGenerateError,
     Scope,
     generate_fault_or_action,
+    generate_vector_patterns,
     pick_one,
     random_log_uniform,
     repeat_recent_fault,
     shuffled,
     time_soon_after_fault,
-    vectors,
 )
 from sim.scenarios.maintenance import can_run_operator_actions, with_catch_up_time, with_operator_actions
 from sim.scenarios.survivable_faults import assess_survivability, destroys_synced_data
@@ -168,7 +168,11 @@ def generate_complete_plan(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
     while rng.below(3) == 0:
         plan = with_event_triggered_fault(rng, plan, BEGIN_MS)
     if rng.below(4) == 0:
-        about = vectors(rng, 1) if rng.below(3) == 0 else (pick_one(rng, _FEATURES), pick_one(rng, _FEATURES))
+        about = (
+            generate_vector_patterns(rng, 1)
+            if rng.below(3) == 0
+            else (pick_one(rng, _FEATURES), pick_one(rng, _FEATURES))
+        )
         asked: tuple[Action, ...] = (Converse(heal_ms + FAULT_FREE_MS, "x0", about),)
         if not any(isinstance(action, Delete) and not action.consumer for action in clients):
             pushes = any(isinstance(action, AddConsumer) and action.consumer == _PUSHED for action in clients)

@@ -40,7 +40,7 @@ from sim.faults import (
 from sim.histories.history import History
 from sim.plans.actions import Action, appending
 from sim.plans.plan import Plan
-from sim.scenarios.chaos_plan import chaos
+from sim.scenarios.chaos_plan import generate_chaos_plan
 from sim.scenarios.exemptions import SHORT_RUN, properties_except
 from sim.scenarios.field_generator import (
     Scope,
@@ -87,7 +87,7 @@ def raft_group(rules: RaftRules | None = None, *, name: str = "raft_group") -> S
         name=name,
         question="A bare Raft group runs under many overlapping faults. Does it keep every acknowledged entry?",
         deploy=partial(RaftGroup, rules=rules),
-        plan=chaos,
+        plan=generate_chaos_plan,
         clients=appending(publishers=2),
     )
 

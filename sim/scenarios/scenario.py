@@ -256,7 +256,7 @@ def _execute_plan(scenario: Scenario, world: World, history: History, plan: Plan
         host.step_ns = setup.step_us * MICROSECOND
     cast = setup.server_names, client_names(plan.clients or ()), cluster.consumers
     history.add(Began(scenario.name, world.seed, *cast, plan=plan.as_data(), tags=plan.tags()))
-    Nemesis(world, network, history, cluster).follow(plan)
+    Nemesis(world, network, history, cluster).schedule_faults(plan)
     cluster.start()
     end = plan.end_ms * MILLISECOND
     with nullcontext() if scenario.guest is None else scenario.guest(world, history, cluster, plan):

@@ -84,7 +84,7 @@ class Study:
     advance: Callable[[], None] = lambda: None
     includes_refjs: bool = True
 
-    def answer(self, settings: Settings, notes: Provenance) -> tuple[Report, dict[str, Plan]]:
+    def run_trials_and_build_report(self, settings: Settings, notes: Provenance) -> tuple[Report, dict[str, Plan]]:
         """Return the report for a stream, and the plan of each failure's worst run under nats-server's rules."""
         failures = [failure for failure in self.failures if failure.applies_to(settings)]
         theirs = {failure.name: Case(failure.name, settings, self.load, self.release) for failure in failures}

@@ -300,7 +300,7 @@ class SimDisk:
 
     def sync_now(self) -> None:
         """Make all previous writes durable without advancing simulated time."""
-        self._count()
+        self._count_operation_or_cut_power()
         self._make_durable(self.written)
 
     def truncate(self, name: str, size: int) -> None:
@@ -435,7 +435,7 @@ class SimDisk:
             self._strays -= 1
             write = self._misdirect_write(write)
         self._unsynced.append(write)
-        self._count()
+        self._count_operation_or_cut_power()
 
     def _has_durable_directory(self, name: str) -> bool:
         """Return whether the directory that contains the file is already durable."""
@@ -458,7 +458,7 @@ class SimDisk:
             elif _target_file(write) == name:
                 self._unsynced[at] = _Done()
 
-    def _count(self) -> None:
+    def _count_operation_or_cut_power(self) -> None:
         """Count one disk operation, and raise ``PowerCut`` if a scheduled power failure is due."""
         if self.left == 0:
             raise PowerCut

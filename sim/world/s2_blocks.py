@@ -26,7 +26,7 @@ _REPEATS: Final = ((65_540, 3), (260, 2), (8, 1))
 """For each S2 repeat encoding, the minimum length and the number of bytes that encode the remaining length."""
 
 
-def compressed(stream: bytes, rng: Rng) -> bytes:
+def compress_blocks(stream: bytes, rng: Rng) -> bytes:
     """Return the stream with its uncompressed blocks compressed. Raise ``ValueError`` on a wrong checksum."""
     frames: list[bytes] = []
     at = 0

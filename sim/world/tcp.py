@@ -18,13 +18,13 @@ from sim.world.network import Deliver, Network
 class Caller(Protocol):
     """The callbacks for the client's side of a connection."""
 
-    def connected(self, connection: TcpConnection, /) -> None:
+    def on_connected(self, connection: TcpConnection, /) -> None:
         """Handle the server's acceptance of the connection."""
 
-    def received(self, connection: TcpConnection, data: bytes, /) -> None:
+    def on_data_received(self, connection: TcpConnection, data: bytes, /) -> None:
         """Handle data received from the server."""
 
-    def disconnected(self, connection: TcpConnection, /) -> None:
+    def on_disconnected(self, connection: TcpConnection, /) -> None:
         """Handle a refused, closed or reset connection. No more data arrives afterwards."""
 
 
@@ -82,7 +82,7 @@ class TcpConnection:
 
     # -- server side
 
-    def answer(self, data: bytes) -> None:
+    def send_to_client(self, data: bytes) -> None:
         """Send ``data`` to the client."""
         if not self.dead:
             deliver: Deliver = partial(self._deliver_to_client, data)
@@ -90,7 +90,7 @@ class TcpConnection:
                 deliver = self.capture.follow(self.server, self.client, label_client_data(data), deliver)
             self._down.send(deliver, len(data))
 
-    def close(self) -> None:
+    def close_from_server(self) -> None:
         """Close the connection from the server's side, after the data already sent has been delivered."""
         if not self.dead:
             self.dead = True
@@ -110,7 +110,7 @@ class TcpConnection:
             self.accepted = True
             self._down.send(self._notify_connected)
         else:
-            self.close()
+            self.close_from_server()
 
     def _deliver_to_server(self, data: bytes) -> None:
         if not self.dead:
@@ -125,13 +125,13 @@ class TcpConnection:
 
     def _notify_connected(self) -> None:
         if not self.over:
-            self._caller.connected(self)
+            self._caller.on_connected(self)
 
     def _deliver_to_client(self, data: bytes) -> None:
         if not self.over:
-            self._caller.received(self, data)
+            self._caller.on_data_received(self, data)
 
     def _notify_disconnected(self) -> None:
         if not self.over:
             self.over = True
-            self._caller.disconnected(self)
+            self._caller.on_disconnected(self)

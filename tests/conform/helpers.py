@@ -14,7 +14,7 @@ from refjs.conform.inprocess import in_process
 from refjs.conform.reports.failures import failures_from_trace_finding
 from refjs.conform.run import Report, Verdict, run
 from refjs.conform.traces.builder import Case
-from refjs.conform.traces.compare import compare
+from refjs.conform.traces.compare import compare_observations
 from refjs.conform.traces.run import Finding, normalized_refjs_replies
 from refjs.conform.traces.trace import Trace
 from tests.conform.foreign import Change, Disguised
@@ -33,7 +33,7 @@ def failure_of(trace: Trace, edit: Callable[[list[Any]], object], case: Case | N
     ours = normalized_refjs_replies(trace)
     theirs = deepcopy(ours)
     edit(theirs[[*theirs][-1]])
-    mismatch = compare(ours, theirs, 0)
+    mismatch = compare_observations(ours, theirs, 0)
     assert mismatch is not None
     return failures_from_trace_finding(Finding(trace, mismatch, ours, theirs), case or Case("", "", (), trace))[0]
 

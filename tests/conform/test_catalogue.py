@@ -74,7 +74,7 @@ def test_nested_list_items_are_joined_into_the_rule_text() -> None:
 
 def test_error_table_row_is_parsed_as_a_rule() -> None:
     """A row of the error table is a rule that gives the code, the description and the condition."""
-    rule = catalogue.load(SPEC)["ERR-10025"]
+    rule = catalogue.load_rules(SPEC)["ERR-10025"]
     assert rule.text.startswith("400/10025 `invalid JSON: {err}`: ")
     assert rule.file == "errors.md"
 
@@ -99,7 +99,7 @@ def test_the_catalogue_is_found_in_a_clone_without_symbolic_links(repository: Pa
     package = repository / "refjs/conform"
     package.mkdir(parents=True, exist_ok=True)
     (package / "spec").write_text("../../docs/spec")
-    assert "STR-DUP-001" in catalogue.load(catalogue.catalogue_directory(package))
+    assert "STR-DUP-001" in catalogue.load_rules(catalogue.catalogue_directory(package))
     (package / "spec").unlink()
     (package / "spec").mkdir()
     assert catalogue.catalogue_directory(package) == package / "spec"
@@ -108,11 +108,11 @@ def test_the_catalogue_is_found_in_a_clone_without_symbolic_links(repository: Pa
 def test_empty_catalogue_or_duplicate_rule_id_is_refused(tmp_path: Path) -> None:
     """A catalogue that has no rules or defines an ID twice is refused with a clear error."""
     with pytest.raises(CatalogueError, match="no rules"):
-        catalogue.load(tmp_path)
+        catalogue.load_rules(tmp_path)
     for name in ("a.md", "b.md"):
         (tmp_path / name).write_text("- **STR-DUP-001** A rule.\n")
     with pytest.raises(CatalogueError, match=r"STR-DUP-001 is defined in a\.md and again in b\.md"):
-        catalogue.load(tmp_path)
+        catalogue.load_rules(tmp_path)
 
 
 def test_property_row_is_parsed_and_duplicate_id_is_refused(repository: Path) -> None:

@@ -28,7 +28,7 @@ from refjs.conform.hunting.cluster_search import ClusterPlayer
 from refjs.conform.hunting.reproduction import Result, run_reproduction_once
 from refjs.conform.reports import failures, scripts
 from refjs.conform.reports.as_json import finding_json
-from refjs.conform.reports.summary import sentence
+from refjs.conform.reports.summary import describe_failure
 from refjs.conform.traces.trace import TraceError
 from refjs.jetstream.api import api_service
 from refjs.testing.peer import find_nats_server
@@ -53,7 +53,7 @@ REMOVE_LEADER: Final = request("STREAM.PEER.REMOVE.S", {"peer": actions.SERVER},
 
 def first_difference(target: Cores, *steps: Action) -> Difference | None:
     comparison = Comparison(target, DEFAULT, patience=35 * SECOND)
-    found = comparison.begin() or next(filter(None, map(comparison.perform_and_compare, steps)), [])
+    found = comparison.compare_initial_state() or next(filter(None, map(comparison.perform_and_compare, steps)), [])
     return found[0] if found else None
 
 
@@ -63,7 +63,7 @@ def test_simulated_clusters_agree_despite_different_leaders(number: int) -> None
     """Two simulated clusters agree under random operator actions, and the trace survives conversion to JSON."""
     generator = ActionGenerator(1, number)
     comparison = Comparison(Cores(generator.layout, DEFAULT, seed=7), DEFAULT)
-    assert comparison.begin() == []
+    assert comparison.compare_initial_state() == []
     for _ in range(12):
         assert comparison.perform_and_compare(generator.draw_action(comparison.overview)) == []
     assert actions.cluster_trace_from_json(actions.cluster_trace_to_json(comparison.trace)) == comparison.trace
@@ -73,7 +73,7 @@ def test_generator_draws_every_action_and_connection_type() -> None:
     """Drawing does not change the cluster, so two states are enough: all servers up, and one server down."""
     layout = Layout(servers={f"n{number}": () for number in range(1, 6)})
     comparison = Comparison(Cores(layout, DEFAULT), DEFAULT)
-    comparison.begin()
+    comparison.compare_initial_state()
     for step in (
         create(num_replicas=3),
         request("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"name": "C", "durable_name": "C"}}),
@@ -103,7 +103,7 @@ def compare_with_stream(target: Cores) -> Comparison:
     """Return a comparison in which the stream S has messages and the consumer C."""
     comparison = Comparison(target, DEFAULT)
     consumer = request("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"durable_name": "C"}})
-    assert not comparison.begin()
+    assert not comparison.compare_initial_state()
     assert not any(map(comparison.perform_and_compare, (create(num_replicas=3), PUBLISH, consumer)))
     return comparison
 
@@ -172,7 +172,7 @@ def test_a_faulty_cluster_is_reported(
     assert difference is not None
     failure = failures.failure_from_cluster_diff(difference)
     described = finding_json(failure, None)
-    assert words in sentence(failure)
+    assert words in describe_failure(failure)
     assert (described["level"], len(described["steps"])) == ("clustering", len(steps) + 1)
     assert actions.cluster_trace_from_json(described["cluster_trace"]) == ClusterTrace(layout=THREE, actions=steps)
     assert "--start" in scripts.reproduction_script(failure, None)
@@ -190,11 +190,11 @@ def test_consumers_are_listed_without_a_meta_leader() -> None:
     operator = Operator(Cores(THREE, DEFAULT))
     operator.receive_until(30 * SECOND)
     operator.perform_action(create(placement={"tags": ["b"]}), "")
-    operator.stop("n1")
-    operator.stop("n2")
+    operator.stop_server("n1")
+    operator.stop_server("n2")
     operator.receive_until(30 * SECOND)
     requests = [(f"$JS.API.{each}", b"") for each in ("CONSUMER.NAMES.S", "CONSUMER.LIST.S", "STREAM.NAMES")]
-    replies = operator.request(operator.connect("n3"), requests, 5 * SECOND)
+    replies = operator.request_all(operator.ensure_connection("n3"), requests, 5 * SECOND)
     assert [get_nested_field(each, "error", "err_code") for each in replies] == [None, None, 10008]
 
 
@@ -239,7 +239,7 @@ def test_a_known_bug_of_nats_server_is_recognised_and_has_a_reproduction(monkeyp
         comparison = Comparison(servers, DEFAULT)
         assert comparison.is_nats_server
         assert [
-            comparison.begin(),
+            comparison.compare_initial_state(),
             comparison.perform_and_compare(create()),
             comparison.perform_and_compare(PUBLISH),
         ] == [[], [], []]
@@ -261,7 +261,7 @@ def test_refjs_processes_behave_like_the_simulated_cluster() -> None:
     player = ClusterPlayer(REFJS, DEFAULT)
     player.note_known = known.append
     found = player.replay(ClusterTrace(layout=THREE, actions=[*steps, Action(do=Verb.START_EMPTY, server=ABSENTEE)]))
-    assert (found and sentence(found), known) == (None, [])
+    assert (found and describe_failure(found), known) == (None, [])
 
 
 @pytest.mark.peer

@@ -7,7 +7,7 @@ import pytest
 from refjs.conform.hunting.causes import Causes
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import TraceBuilder
-from refjs.conform.traces.compare import ANY_TIME, Mismatch, Observations, compare
+from refjs.conform.traces.compare import ANY_TIME, Mismatch, Observations, compare_observations
 from refjs.conform.traces.differences import first_mismatch_per_lane
 from refjs.conform.traces.normalize import drop_heartbeats_before_messages
 from refjs.conform.traces.player import Player
@@ -43,10 +43,10 @@ def test_common_difference_is_ignored_unless_later_replies_depend_on_it(place: s
     lane = builder.ask("CONSUMER.INFO.%S.C")
     finding = Finding(builder.trace(), Mismatch(lane, f"[0].json.{place}", 4, 0), {}, {})
     causes.add_if_new(finding, minimal=True)
-    causes.explain(finding)
+    causes.match_and_count_cause(finding)
     assert not causes.passed
     for _ in range(10):
-        causes.explain(finding)
+        causes.match_and_count_cause(finding)
     assert causes.passed == passed
 
 
@@ -59,14 +59,14 @@ def test_start_time_offset_matters_only_in_strict_mode(hour: int, *, strict: boo
         return {"info": [{"json": body}]}
 
     ours, theirs = reply("2020-01-01T00:00:00Z"), reply(f"2020-01-01T0{hour}:00:00+01:00")
-    assert (compare(ours, theirs, ANY_TIME, strict=strict) is not None) == differs
+    assert (compare_observations(ours, theirs, ANY_TIME, strict=strict) is not None) == differs
 
 
 def test_missing_advisory_is_not_reported_as_a_timing_difference() -> None:
     """The messages of an unordered subscription are sorted, so a missing one would shift the others."""
     terminated: Json = {"at": "@900", "subject": "MSG_TERMINATED"}
     paused: Json = {"at": "@100", "subject": "PAUSE"}
-    mismatch = compare({"any advisories": [terminated, paused]}, {"any advisories": [paused]}, 50)
+    mismatch = compare_observations({"any advisories": [terminated, paused]}, {"any advisories": [paused]}, 50)
     assert mismatch == Mismatch("any advisories", "[1]", [terminated], [])
 
 

@@ -30,7 +30,7 @@ def test_cases_are_deterministic_and_uniquely_named() -> None:
 
 def test_every_case_cites_existing_rules() -> None:
     """Each case cites at least one rule, and every cited rule is in the catalogue."""
-    rules = catalogue.load(catalogue.find(Path(__file__)))
+    rules = catalogue.load_rules(catalogue.find(Path(__file__)))
     assert [case.name for case in cases() if not case.rules or not rules.keys() >= set(case.rules)] == []
 
 

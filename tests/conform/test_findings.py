@@ -17,11 +17,11 @@ from refjs.conform.reports import baseline
 from refjs.conform.reports.failures import failure_from_crash, of_vectors
 from refjs.conform.reports.grouping import findings_of_vector_run, group_into_findings, merge_crashes_by_stack_trace
 from refjs.conform.reports.steps import describe_shared_settings, describe_steps_to_failure
-from refjs.conform.reports.summary import sentence
+from refjs.conform.reports.summary import describe_failure
 from refjs.conform.run import Report, run
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.trace import Trace
-from refjs.conform.vector import build
+from refjs.conform.vector import build_vector_from_json
 from tests.conform.foreign import HARMFUL, HARMLESS, Change, Disguised, in_info, in_responses, replacing
 from tests.conform.helpers import disguised, failure_of
 from tests.support.stream_scenario import Scenario
@@ -91,7 +91,7 @@ def test_vector_excused_for_cosmetics_still_fails_for_a_real_bug() -> None:
     accepted = {"PRO-INF-001/1": "no Go"}
     assert _new(accepted, disguised(["PRO-INF-001/1"], HARMLESS["another INFO"])) == []
     [finding] = _new(accepted, disguised(["PRO-INF-001/1"], HARMLESS["another INFO"], HARMFUL["no max_payload"]))
-    assert sentence(finding) == "INFO lacked `max_payload`. It should have been at least 1."
+    assert describe_failure(finding) == "INFO lacked `max_payload`. It should have been at least 1."
     assert _new(accepted, disguised(["PRO-INF-001/1"], HARMFUL["no max_payload"])) == []
 
 
@@ -170,7 +170,8 @@ def test_wrong_creation_times_of_one_kind_of_object_are_one_finding() -> None:
     [finding] = group_into_findings(late)
     assert len(finding.failures) == 2
     assert (
-        sentence(late[1]) == "After a restart, the time in `created` was 5 s too late in the response to STREAM.INFO."
+        describe_failure(late[1])
+        == "After a restart, the time in `created` was 5 s too late in the response to STREAM.INFO."
     )
 
 
@@ -178,9 +179,9 @@ def test_an_empty_message_is_described_in_words() -> None:
     """A sentence about an empty payload has no gap where the value would be."""
     failure = failure_of(_purged(), list.clear)
     silent = replace(failure, expected=[{"text": ""}])
-    assert sentence(silent).endswith("got no response. It should have received an empty message.")
+    assert describe_failure(silent).endswith("got no response. It should have received an empty message.")
     other = replace(failure, place="[0].json", expected={"val": "2"}, came="")
-    assert sentence(other).endswith(
+    assert describe_failure(other).endswith(
         'payload was empty in the response to STREAM.INFO. It should have been {"val": "2"}.'
     )
 
@@ -217,7 +218,7 @@ def test_a_widespread_failure_does_not_absorb_a_rare_one() -> None:
             for name, expected in requests
         ]
         described = {"id": f"{rule}/1", "title": "", "requirements": [rule], "steps": [{"op": "connect"}, *steps]}
-        return Entry("", rule, build(described))
+        return Entry("", rule, build_vector_from_json(described))
 
     create = ("CREATE", {"state": {"bytes": 0}})
     entries = [vector("STR-CRT-001", create), vector("STR-PRG-001", create, ("PURGE", {"purged": 0}))]
@@ -341,7 +342,7 @@ def test_failure_gets_a_severity_and_a_plain_description(
     """The sentence says what happened and what should have happened, without internal names or encodings."""
     failure = failure_of(trace, edit)
     assert failure.severity is severity
-    assert sentence(failure) == words or (words is None and "got no response" in sentence(failure))
+    assert describe_failure(failure) == words or (words is None and "got no response" in describe_failure(failure))
 
 
 def test_missing_second_info_is_not_rated_as_breaking_clients() -> None:
@@ -350,8 +351,8 @@ def test_missing_second_info_is_not_rated_as_breaking_clients() -> None:
         disguised(["PRO-INF-006/1"], Change(replacing(rb"\AINFO .*connect_info.*\n", b""))), {}
     )
     assert finding.severity is Severity.APPLICATION
-    assert sentence(finding).startswith("After the input `CONNECT ")
-    assert "the server sent nothing. It should have sent text matching INFO" in sentence(finding)
+    assert describe_failure(finding).startswith("After the input `CONNECT ")
+    assert "the server sent nothing. It should have sent text matching INFO" in describe_failure(finding)
 
 
 def test_a_crash_comes_first_in_its_level() -> None:
@@ -359,8 +360,8 @@ def test_a_crash_comes_first_in_its_level() -> None:
     found = [failure_of(_purged(keep=1), _state(messages=3)), failure_of(_restarted(), _state(messages=0))]
     crash = failure_from_crash(_purged(seq=1), "", "The process exited with code 2.")
     assert [each.id for each in group_into_findings([*found, crash])] == [crash.id, found[1].id, found[0].id]
-    assert sentence(crash) == "The server crashed after STREAM.INFO."
-    assert sentence(replace(crash, log="")) == "The server crashed or hung after STREAM.INFO."
+    assert describe_failure(crash) == "The server crashed after STREAM.INFO."
+    assert describe_failure(replace(crash, log="")) == "The server crashed or hung after STREAM.INFO."
 
 
 def test_crashes_with_the_same_stack_trace_are_one_finding() -> None:

@@ -22,7 +22,7 @@ from refjs.conform.generator.generate import ANY_SERVER, WITH_RESTARTS, generate
 from refjs.conform.generator.streams import get_message
 from refjs.conform.hunting.symptoms import short_step_name
 from refjs.conform.traces import trace
-from refjs.conform.traces.compare import MEMBER, compare, json_body_of, normalize_recording
+from refjs.conform.traces.compare import MEMBER, compare_observations, json_body_of, normalize_recording
 from refjs.conform.traces.run import normalized_refjs_replies
 from refjs.conform.traces.trace import Request, Restart, Step
 from refjs.jetstream.api import api_service
@@ -92,7 +92,9 @@ def test_saved_trace_replays_with_the_same_replies() -> None:
         drawn = generate_trace(2, number)
         saved = trace.decode(trace.encode(drawn.trace))
         assert saved == random_trace(2, number) != random_trace(3, number)
-        assert compare(normalize_recording(drawn.recording), normalized_refjs_replies(saved), 1) is None, number
+        assert compare_observations(normalize_recording(drawn.recording), normalized_refjs_replies(saved), 1) is None, (
+            number
+        )
 
 
 def test_choice_of_queue_group_member_is_not_a_difference() -> None:
@@ -107,7 +109,7 @@ def test_choice_of_queue_group_member_is_not_a_difference() -> None:
             for each in sorted(messages, key=lambda heard: heard.at):
                 recording.lanes.setdefault(chance.choice(lanes), []).append(each)
             moved += len(messages)
-        assert compare(expected, normalize_recording(recording), 1) is None, number
+        assert compare_observations(expected, normalize_recording(recording), 1) is None, number
     assert moved > 100
 
 

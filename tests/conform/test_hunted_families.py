@@ -13,7 +13,7 @@ from refjs.conform import OwnedServer, catalogue
 from refjs.conform.families import hunted
 from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import Target
-from refjs.conform.hunting.scripts import Need, generated, restart_or_timing_requirement
+from refjs.conform.hunting.scripts import Need, restart_or_timing_requirement, select_generated_cases
 from refjs.conform.hunting.trace_command import describe_finding
 from refjs.conform.levels import needs_global_subjects
 from refjs.conform.traces.compare import json_body_of
@@ -26,7 +26,7 @@ SAMPLE: Final = int(os.environ.get("REFJS_CASES", "41"))
 
 def test_cases_are_deterministic_and_well_formed() -> None:
     """The cases are the same each time, have unique names, cite existing rules and can run beside each other."""
-    found, rules = list(hunted.cases()), catalogue.load(catalogue.find(Path(__file__)))
+    found, rules = list(hunted.cases()), catalogue.load_rules(catalogue.find(Path(__file__)))
     assert found == list(hunted.cases())
     assert [name for name, count in Counter(case.name for case in found).items() if count > 1] == []
     assert [
@@ -37,7 +37,7 @@ def test_cases_are_deterministic_and_well_formed() -> None:
 @pytest.mark.long
 def test_hunt_includes_cases_with_several_restarts() -> None:
     """A hunt's search with restarts includes the cases with several restarts."""
-    assert "lifetimes/removals/0" in {case.name for case in generated(Need.RESTARTS, DEFAULT, 1)}
+    assert "lifetimes/removals/0" in {case.name for case in select_generated_cases(Need.RESTARTS, DEFAULT, 1)}
 
 
 @pytest.mark.long

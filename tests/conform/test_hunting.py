@@ -15,11 +15,11 @@ from refjs.conform.generator.generate import STREAMS, random_trace
 from refjs.conform.hunting.causes import Cause, Causes
 from refjs.conform.hunting.command import parse_duration_seconds
 from refjs.conform.hunting.scheduler import FAST, SLOWEST, UNTIMED, Comparison, Scheduler
-from refjs.conform.hunting.scripts import Need, RandomCases, generated, restart_or_timing_requirement
+from refjs.conform.hunting.scripts import Need, RandomCases, restart_or_timing_requirement, select_generated_cases
 from refjs.conform.hunting.triage import Triage
 from refjs.conform.hunting.verdicts import Operated, split_into_sample_and_rest
 from refjs.conform.traces.builder import Case
-from refjs.conform.traces.compare import ANY_TIME, compare
+from refjs.conform.traces.compare import ANY_TIME, compare_observations
 from refjs.conform.traces.run import Finding, normalized_refjs_replies
 from refjs.conform.traces.trace import Trace
 from refjs.types.profile import DEFAULT, Profile, profile
@@ -53,7 +53,7 @@ class BetweenReleases(Comparison):
 
     def _compare(self, trace: Trace) -> Finding | None:
         ours, theirs = normalized_refjs_replies(trace), normalized_refjs_replies(trace, self._other)
-        mismatch = compare(ours, theirs, ANY_TIME)
+        mismatch = compare_observations(ours, theirs, ANY_TIME)
         return None if mismatch is None else Finding(trace, mismatch, ours, theirs)
 
 
@@ -102,7 +102,9 @@ def test_a_wrong_creation_time_hides_no_later_difference() -> None:
     """Old releases lose the creation time at each restart, which would be the first difference of every such case."""
     ours = {"info": [{"json": {"created": "@5", "state": {"messages": 2}}}]}
     for messages, place in ((1, "[0].json.state.messages"), (2, "[0].json.created")):
-        mismatch = compare(ours, {"info": [{"json": {"created": "@900", "state": {"messages": messages}}}]}, 100)
+        mismatch = compare_observations(
+            ours, {"info": [{"json": {"created": "@900", "state": {"messages": messages}}}]}, 100
+        )
         assert mismatch is not None
         assert mismatch.place == place
 
@@ -160,7 +162,7 @@ def test_abandoned_comparison_is_closed() -> None:
 
 
 def _first(need: Need) -> Iterator[Case]:
-    return chain(islice(generated(need, DEFAULT, 1), 50), islice(RandomCases(need, 1), 20))
+    return chain(islice(select_generated_cases(need, DEFAULT, 1), 50), islice(RandomCases(need, 1), 20))
 
 
 @pytest.mark.parametrize("need", list(Need))

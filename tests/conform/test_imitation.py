@@ -14,7 +14,7 @@ from refjs.conform.inprocess import in_process
 from refjs.conform.interpreter import VectorRun
 from refjs.conform.matching import Json
 from refjs.conform.run import BROKEN, Verdict, run, with_deviations_as_failures
-from refjs.conform.traces.compare import ANY_TIME, compare
+from refjs.conform.traces.compare import ANY_TIME, compare_observations
 from refjs.conform.vector import Vector
 from tests.conform.foreign import HARMFUL, HARMLESS
 from tests.conform.helpers import disguised
@@ -76,8 +76,8 @@ def test_vectors_and_traces_agree_on_harmless_differences(expected: Json, actual
     assert found
     assert all(each.imitation for each in found) == harmless
     ours, theirs = {"a": [{"json": expected}]}, {"a": [{"json": actual}]}
-    assert (compare(ours, theirs, ANY_TIME, strict=False) is None) == harmless
-    assert compare(ours, theirs, ANY_TIME) is not None
+    assert (compare_observations(ours, theirs, ANY_TIME, strict=False) is None) == harmless
+    assert compare_observations(ours, theirs, ANY_TIME) is not None
 
 
 def test_spacing_is_harmless_in_an_ack_but_not_in_a_payload() -> None:
@@ -87,7 +87,9 @@ def test_spacing_is_harmless_in_an_ack_but_not_in_a_payload() -> None:
     assert [
         bool(each.imitation) for each in diff_message_parts(wanted, {"text": spaced, "reply": "$JS.ACK.x"}, {})
     ] == [False]
-    assert compare({"a": [{"json": {"a": 1, "b": 2}}]}, {"a": [{"json": {"b": 2, "a": 1}}]}, 0, strict=False)
+    assert compare_observations(
+        {"a": [{"json": {"a": 1, "b": 2}}]}, {"a": [{"json": {"b": 2, "a": 1}}]}, 0, strict=False
+    )
 
 
 @pytest.mark.parametrize(
@@ -103,7 +105,7 @@ def test_spacing_is_harmless_in_an_ack_but_not_in_a_payload() -> None:
 def test_status_descriptions_matter_if_clients_read_them(expected: str, actual: str, *, harmless: bool) -> None:
     """Clients tell several statuses with the same code apart by their description."""
     ours, theirs = ({"a": [{"headers": f"NATS/1.0 {each}\r\n\r\n"}]} for each in (expected, actual))
-    assert (compare(ours, theirs, 0, strict=False) is None) == harmless
+    assert (compare_observations(ours, theirs, 0, strict=False) is None) == harmless
 
 
 def test_protocol_errors_matter_if_clients_read_them() -> None:

@@ -15,7 +15,7 @@ from refjs.conform.corpus import Entry
 from refjs.conform.inprocess import in_process
 from refjs.conform.link import Arrival, Link
 from refjs.conform.run import Verdict, run
-from refjs.conform.vector import build
+from refjs.conform.vector import build_vector_from_json
 from refjs.types.units import Nanos
 from tests.conform.helpers import complaints, skipped
 
@@ -145,7 +145,7 @@ def test_changing_any_expected_value_fails_the_vector(area: str) -> None:
     for entry in (each for each in ENTRIES if each.area == area):
         original = json.loads((corpus.VECTORS / f"{entry.path}.json").read_text())
         for position in expectations(original["steps"], []):
-            vector = build(spoiled(original, position))
+            vector = build_vector_from_json(spoiled(original, position))
             entries.append(Entry(entry.area, entry.name, vector))
             positions.append(f"{entry.path}: {position}")
     report = run("in-process", in_process(), entries, salt="spoiled")

@@ -75,7 +75,7 @@ def test_a_complete_server_has_every_level() -> None:
     found = _survey(Change())
     assert (found.absent, found.broken) == (set(), [])
     basics = [entry for entry in ENTRIES.values() if entry.area == BASICS]
-    assert found.split(basics)[0] == []
+    assert found.split_pending_and_decided(basics)[0] == []
     assert {level_of_vector(entry.vector) for entry in basics} == set(Level)
 
 
@@ -98,7 +98,7 @@ def test_a_missing_level_is_detected(change: Change, absent: set[Level]) -> None
     """No vector of a level that the server lacks runs, and no other level is blocked."""
     found = _survey(change)
     assert (found.absent, found.broken) == (absent, [])
-    left, _ = found.split(ENTRIES.values())
+    left, _ = found.split_pending_and_decided(ENTRIES.values())
     assert absent.isdisjoint(level_of_vector(entry.vector) for entry in left)
 
 
@@ -121,7 +121,7 @@ def test_cluster_member_skips_standalone_only_tests() -> None:
 def test_a_broken_echo_blocks_only_the_vectors_that_rely_on_it() -> None:
     """Vectors with two connections, and streams, are still tested."""
     found = _survey(HARMFUL["inverted echo"])
-    left, decided = found.split(ENTRIES.values())
+    left, decided = found.split_pending_and_decided(ENTRIES.values())
     blocked = {each.entry.path for each in decided if each.reason == f"{BLOCKED}PRO-DLV-003/2"}
     assert {"protocol/blanks_and_case", "protocol/split_bytes", "protocol/wildcards"} <= blocked
     assert {"protocol/headers_dropped", "streams/purge"} <= {entry.path for entry in left}

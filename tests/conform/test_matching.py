@@ -12,7 +12,7 @@ from refjs.conform.matching import (
     ABSENT,
     PatternError,
     Scope,
-    match,
+    find_mismatch,
     pair_patterns_to_values,
     substitute_variables,
     validate_pattern_syntax,
@@ -80,13 +80,13 @@ REFUSED: list[tuple[Any, Any, str]] = [
 @pytest.mark.parametrize(("pattern", "value"), ACCEPTED, ids=repr)
 def test_pattern_accepts_matching_value(pattern: Any, value: Any) -> None:  # noqa: ANN401 (any JSON)
     """A pattern accepts a value that it describes."""
-    assert match(pattern, value, {}) is None
+    assert find_mismatch(pattern, value, {}) is None
 
 
 @pytest.mark.parametrize(("pattern", "value", "place"), REFUSED, ids=repr)
 def test_pattern_rejects_other_value_and_reports_location(pattern: Any, value: Any, place: str) -> None:  # noqa: ANN401 (any JSON)
     """A pattern rejects any other value and reports the location of the difference."""
-    difference = match(pattern, value, {})
+    difference = find_mismatch(pattern, value, {})
     assert difference is not None
     assert difference.location == place
 
@@ -95,8 +95,8 @@ def test_pattern_rejects_other_value_and_reports_location(pattern: Any, value: A
 def test_a_value_matches_itself_and_is_saved_as_it_is(value: Any) -> None:  # noqa: ANN401 (any JSON)
     """Every JSON value matches itself, and ``$as`` saves it unchanged."""
     scope: Scope = {}
-    assert match(value, value, scope) is None
-    assert match({"$as": "saved"}, value, scope) is None
+    assert find_mismatch(value, value, scope) is None
+    assert find_mismatch({"$as": "saved"}, value, scope) is None
     assert substitute_variables("{{saved}}", scope) == value
 
 
@@ -115,7 +115,7 @@ def test_a_name_that_was_never_saved_is_an_error() -> None:
 def test_as_operator_rejects_an_absent_field_and_saves_nothing() -> None:
     """``$as`` does not match an absent member."""
     scope: Scope = {}
-    assert match({"$as": "saved"}, ABSENT, scope) is not None
+    assert find_mismatch({"$as": "saved"}, ABSENT, scope) is not None
     assert scope == {}
 
 

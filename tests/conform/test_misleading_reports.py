@@ -28,7 +28,7 @@ from refjs.conform.reports import baseline
 from refjs.conform.reports.failures import of_vectors
 from refjs.conform.reports.grouping import findings_of_vector_run, group_into_findings
 from refjs.conform.reports.steps import describe_steps_to_failure, plain
-from refjs.conform.reports.summary import sentence
+from refjs.conform.reports.summary import describe_failure
 from refjs.conform.run import Outcome, Report, Verdict, run
 from refjs.conform.scorecard import scorecard_of
 from refjs.conform.survey import Survey
@@ -127,7 +127,7 @@ def test_a_server_without_access_control_gets_a_security_finding_first(path: str
     """The finding precedes those of the core level, and its headline names the situation."""
     first, *others = _findings(["protocol/verbose", path], HARMFUL["no +OK"])
     assert (first.severity, [each.severity for each in others]) == ("security", ["breaks-clients"])
-    assert _entries(path)[0].vector.title in sentence(first)
+    assert _entries(path)[0].vector.title in describe_failure(first)
 
 
 def test_a_lost_message_between_accounts_is_not_a_security_finding() -> None:
@@ -229,7 +229,7 @@ def test_a_wrong_default_for_echo_gives_one_finding_that_names_echo() -> None:
     """Vectors about other rules set the option, so they still pass."""
     [finding] = findings_of_vector_run(disguised(["protocol/*"], _with_default("echo", value=False)), {})
     assert (finding.rules[0], len(finding.vectors)) == ("PRO-CON-002", 1)
-    assert "`echo`" in sentence(finding)
+    assert "`echo`" in describe_failure(finding)
     assert "without echo" in describe_steps_to_failure(finding)[0]
 
 
@@ -242,7 +242,7 @@ def test_steps_show_the_connect_options_after_the_80th_character() -> None:
 def test_each_missing_protocol_error_names_its_input() -> None:
     """Several vectors expect the same error for different input."""
     failures = of_vectors(disguised(["protocol/*"], _NO_ERRORS), {})
-    sentences = {each.vector: sentence(each) for each in failures}
+    sentences = {each.vector: describe_failure(each) for each in failures}
     assert len(set(sentences.values())) == len(sentences) > 7
     assert all(each.startswith("After ") for each in sentences.values())
 
@@ -270,7 +270,7 @@ def test_a_cluster_that_does_not_form_is_reported_with_its_settings() -> None:
     failure = Failure("steps[3]", "flush", "a message from the connection a", NOTHING_RECEIVED)
     found = Survey(Profile("0.1.0", "2.15.4", frozenset()), frozenset())
     found.record_outcome(Outcome(entry, Verdict.FAILED, failure=failure, failures=[failure]), ())
-    report = Report("it", found.profile, found.split([entry])[1])
+    report = Report("it", found.profile, found.split_pending_and_decided([entry])[1])
     card, console = scorecard_of(report, []), Console(record=True)
     print_scorecard_and_skips(console, report, card)
     assert (found.absent, of_vectors(report, {}), card.missing_levels) == ({Level.CLUSTERING}, [], [])

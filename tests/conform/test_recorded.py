@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from refjs.conform.families import cases
-from refjs.conform.families.recorded import recorded, trace_digest_key
+from refjs.conform.families.recorded import load_recorded_digests, trace_digest_key
 from sim.clients.recorded_responses import load_script_responses
 from sim.clients.scripts import recorded_scripts
 from tests.tools.recorded_answers import answers_to
@@ -14,7 +14,7 @@ from tests.tools.recorded_answers import answers_to
 @pytest.mark.long
 def test_recordings_match_the_set_of_cases_exactly() -> None:
     """Every generated case and each of the first random traces has recorded responses, and nothing else has."""
-    assert {trace_digest_key(script.trace) for script in recorded_scripts()} == recorded().keys()
+    assert {trace_digest_key(script.trace) for script in recorded_scripts()} == load_recorded_digests().keys()
 
 
 @pytest.mark.long
@@ -28,7 +28,9 @@ def test_each_recorded_digest_has_archived_responses() -> None:
 def test_refjs_responses_match_the_recordings(every: int) -> None:
     """No response to a generated case changes unnoticed."""
     changed = [
-        case.name for case in [*cases()][::every] if answers_to(case.trace) != recorded()[trace_digest_key(case.trace)]
+        case.name
+        for case in [*cases()][::every]
+        if answers_to(case.trace) != load_recorded_digests()[trace_digest_key(case.trace)]
     ]
 
     assert changed == []

@@ -134,7 +134,7 @@ def test_every_built_in_vector_can_be_embedded_in_a_reproduction() -> None:
     for entry in corpus.load_vectors():
         test = scripts.reproduce_call_argument(Deviation(rules=[], title="", test=entry.vector), None)
         assert test is not None
-        assert vector.build(json.loads(json.dumps(test["vector"]))) == entry.vector
+        assert vector.build_vector_from_json(json.loads(json.dumps(test["vector"]))) == entry.vector
 
 
 def test_a_shortened_vector_still_saves_the_names_that_it_uses() -> None:
@@ -144,7 +144,7 @@ def test_a_shortened_vector_still_saves_the_names_that_it_uses() -> None:
     script.publish(2)
     script.pull("first", body={"batch": 1, "group": "g"})
     script.pull("second", body={"batch": 1, "group": "g", "id": "{pin}"})
-    shortened = vector.build(convert_to_vector(script.trace(), checked={"second"}))
+    shortened = vector.build_vector_from_json(convert_to_vector(script.trace(), checked={"second"}))
     assert VectorRun(BrokerLink(new_broker()), {"u": "REFJS001"}).run(shortened) is None
 
 
@@ -167,7 +167,9 @@ def test_vector_steps_are_described_in_plain_words() -> None:
         *[{**publish, "reply": "{{u}}-in"}] * 2,
         {"op": "recv", "line": {"$regex": r"-ERR '\$JS\.API'"}},
     ]
-    test = vector.build({"id": "STR-API-001/1", "title": "t", "requirements": ["STR-API-001"], "steps": steps})
+    test = vector.build_vector_from_json(
+        {"id": "STR-API-001/1", "title": "t", "requirements": ["STR-API-001"], "steps": steps}
+    )
     assert describe_steps_to_failure(Deviation(rules=[], title="", test=test)) == [
         "For i from 1 to 3: publish `m<i>` to test.a.",
         "Publish `x` to test.a, with the reply subject in (2 times).",

@@ -250,7 +250,7 @@ def test_a_hunt_restarts_a_server_with_a_fixed_store(nats_server_binary: Path, t
     try:
         assert [each.verdict for each in operated.run_next_batch_with_retry().outcomes] == [Verdict.PASSED]
     finally:
-        operated.close()
+        operated.close_and_skip_remaining()
 
 
 @pytest.mark.peer

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from refjs.conform.matching import Json
-from refjs.conform.traces.compare import Observations, compare
+from refjs.conform.traces.compare import Observations, compare_observations
 from refjs.conform.traces.recovery import corrected
 
 NEVER = "0001-01-01T00:00:00Z"
@@ -18,7 +18,7 @@ EMPTY: dict[str, Json] = {"messages": 0, "first_seq": 1, "last_seq": 0, "last_ts
 def _is_same(ours: Json, theirs: Json, *, killed: bool = True) -> bool:
     mine: Observations = {"answer": [{"at": "@900", "json": ours}]}
     heard: Observations = {"answer": [{"at": "@900", "json": theirs}]}
-    return compare(mine, corrected(mine, heard, 100, killed=killed), 100) is None
+    return compare_observations(mine, corrected(mine, heard, 100, killed=killed), 100) is None
 
 
 @pytest.mark.parametrize(

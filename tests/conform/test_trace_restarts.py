@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from refjs.broker.broker import Broker
 from refjs.conform.inprocess import EPOCH, BrokerLink
-from refjs.conform.traces.compare import compare, normalize_recording
+from refjs.conform.traces.compare import compare_observations, normalize_recording
 from refjs.conform.traces.play import play
 from refjs.conform.traces.run import normalized_refjs_replies
 from refjs.conform.traces.trace import Request, Restart, Trace
@@ -30,7 +30,7 @@ def test_new_server_name_after_a_restart_is_not_a_difference() -> None:
 
     link = BrokerLink(start(EPOCH))
     (recording,) = play(link, [trace], ["trace0"], restart=lambda _: link.restart(start, 0))
-    assert compare(normalized_refjs_replies(trace), normalize_recording(recording), 0) is None
+    assert compare_observations(normalized_refjs_replies(trace), normalize_recording(recording), 0) is None
 
 
 def test_kill_in_one_trace_marks_the_whole_batch_as_killed() -> None:

@@ -11,7 +11,7 @@ from refjs.conform.traces.compare import Observations
 from refjs.conform.traces.normalize import said
 from refjs.conform.traces.play import play
 from refjs.conform.traces.player import Recording
-from refjs.conform.traces.replay import find, shifted_earlier
+from refjs.conform.traces.replay import replay_and_find_mismatch, shifted_earlier
 from refjs.conform.traces.trace import Trace
 from refjs.engine.options import BrokerOptions
 from refjs.types.profile import DEFAULT, Profile, profile
@@ -61,7 +61,7 @@ def is_same_where_timers_are_late(trace: Trace, late: int) -> bool:
     recording = played(shifted_earlier(trace, late))
     recording.times[:] = [step.at for step in trace.steps]
     recording.ended = trace.end
-    return find(trace, recording, FACTOR, jitter=True) is None
+    return replay_and_find_mismatch(trace, recording, FACTOR, jitter=True) is None
 
 
 @pytest.mark.parametrize(("late", "same"), [(LATE, True), (LATE // 10, False)])
@@ -79,7 +79,7 @@ def test_slightly_late_heartbeats_are_not_a_difference(late: int, same: bool) ->
 def test_server_version_in_stream_metadata_is_not_a_difference() -> None:
     """Streams report the release of their server, and another release may behave the same."""
     trace = redelivered(1)
-    assert find(trace, played(trace, profile("2.15.1")), FACTOR, jitter=True) is None
+    assert replay_and_find_mismatch(trace, played(trace, profile("2.15.1")), FACTOR, jitter=True) is None
 
 
 def test_pinned_advisory_with_an_unused_pin_id_is_ignored() -> None:

@@ -23,7 +23,7 @@ def test_clearing_removes_the_streams_of_unfinished_traces() -> None:
     assert broker.jetstream is not None
     streams = broker.jetstream.streams["$G"].hosts
     stage = Stage(BrokerLink(broker))
-    stage.begin(Pace(Scenario().trace(), "trace0", {}, Patience(HOUR, HOUR)))
+    stage.open_trace_connection(Pace(Scenario().trace(), "trace0", {}, Patience(HOUR, HOUR)))
     for _ in range(10):
         assert not stage.advance_traces(), "the trace waits for an hour"
     assert [*streams] == ["trace0S"]
@@ -43,7 +43,7 @@ def test_trace_whose_clients_never_reconnect_is_played_to_its_end(number: int) -
     whole = random_trace(0, number, fixed)
     trace = Trace(steps=[step for step in whole.steps if not isinstance(step, Connect)], end=whole.end)
     stage = Stage(BrokerLink(Broker(BrokerOptions(), now=EPOCH, seed=1)))
-    stage.begin(Pace(trace, "trace0", {}, Patience(MILLISECOND, MILLISECOND)))
+    stage.open_trace_connection(Pace(trace, "trace0", {}, Patience(MILLISECOND, MILLISECOND)))
     while not (finished := stage.advance_traces()):
         pass
     assert [len(each.times) for each in finished.values()] == [len(trace.steps)]

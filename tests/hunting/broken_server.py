@@ -10,7 +10,7 @@ import sys
 from pathlib import Path
 
 from refjs.cli.main import main
-from sim.mutants.patch import applied, mutant_from_patch
+from sim.mutants.patch import apply_mutants, mutant_from_patch
 from tests.hunting.broken_rules import BROKEN
 
 if __name__ == "__main__":
@@ -19,5 +19,5 @@ if __name__ == "__main__":
         mutants = pickle.loads(Path(chosen).read_bytes())
     else:
         mutants = [mutant_from_patch(BROKEN[int(number)]) for number in chosen.split(",")]
-    with applied(*mutants):
+    with apply_mutants(*mutants):
         sys.exit(main())

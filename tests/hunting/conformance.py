@@ -23,17 +23,17 @@ from typing import Final
 from refjs.conform.check_server import IN_PROCESS, run_vectors
 from refjs.conform.deviation import Deviation
 from refjs.conform.hunting.hunt import Hunt
-from refjs.conform.hunting.scripts import Need, RandomCases, generated, restart_or_timing_requirement
+from refjs.conform.hunting.scripts import Need, RandomCases, restart_or_timing_requirement, select_generated_cases
 from refjs.conform.matching import Json
-from refjs.conform.reports.summary import sentence
+from refjs.conform.reports.summary import describe_failure
 from refjs.conform.run import Verdict
-from refjs.conform.traces.compare import ANY_TIME, compare
+from refjs.conform.traces.compare import ANY_TIME, compare_observations
 from refjs.conform.traces.normalize import said
 from refjs.conform.traces.run import TOLERANCE, refjs_replies_or_error
 from refjs.conform.traces.trace import Trace
 from refjs.types.profile import DEFAULT
 from sim.bad_input import BadInputError
-from sim.mutants.patch import Mutant, TimeLimitError, applied, cpu_time_limit
+from sim.mutants.patch import Mutant, TimeLimitError, apply_mutants, cpu_time_limit
 from sim.mutants.runner import TIMEOUT, Result, Target
 from tests.hunting.broken_rules import FILE
 
@@ -81,7 +81,7 @@ class Conformance(Target):
 def _traces(args: Namespace) -> Iterator[tuple[str, Trace]]:
     """Yield the matching cases, named with their position in a hunt, and then the random traces."""
     for need in Need:
-        for position, script in enumerate(generated(need, DEFAULT, args.seed), 1):
+        for position, script in enumerate(select_generated_cases(need, DEFAULT, args.seed), 1):
             if any(fnmatchcase(script.name, glob) for glob in args.case or ["*"]):
                 yield f"{script.name} ({need.name.lower()} {position})", script.trace
     for need in Need:
@@ -94,7 +94,7 @@ def _in_process(mutants: Sequence[Mutant], traces: Iterable[tuple[str, Trace]], 
     for mutant in mutants:
         began = time.process_time()
         try:
-            with applied(mutant):
+            with apply_mutants(mutant):
                 kills = list(islice(chain(_failing_vectors() if args.vectors else (), _differing(expected)), args.most))
         except TimeLimitError:
             kills = [(TIMEOUT, "")]
@@ -109,7 +109,7 @@ def _play(trace: Trace) -> dict[str, list[Json]]:
 
 def _differing(expected: Iterable[tuple[str, Trace, dict[str, list[Json]]]]) -> Iterator[tuple[str, str]]:
     for name, trace, answers in expected:
-        mismatch = compare(
+        mismatch = compare_observations(
             answers, _play(trace), ANY_TIME if restart_or_timing_requirement(trace) is Need.NOTHING else TOLERANCE
         )
         if mismatch is not None:
@@ -138,7 +138,7 @@ def _over_sockets(mutant: Mutant, args: Namespace) -> Result:
     with suppress(_KilledError):
         _hunt([mutant], args, stop)
     return (
-        Result(mutant.name, (f"the hunt after {found[0].seconds} s",), sentence(found[0]))
+        Result(mutant.name, (f"the hunt after {found[0].seconds} s",), describe_failure(found[0]))
         if found
         else Result(mutant.name)
     )

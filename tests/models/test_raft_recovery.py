@@ -32,8 +32,8 @@ def test_group_recovers_from_every_reachable_state(scope: Scope) -> None:
 def test_group_recovers_only_with_a_majority() -> None:
     """No leader is elected if two of three servers are gone, but one is if only one server is gone."""
     servers = [_started(name) for name in NAMES]
-    assert Recovery(NAMES, absent=(1, 2)).fault(servers) == "L1"
-    assert Recovery(NAMES, absent=(1,)).fault(servers) == ""
+    assert Recovery(NAMES, absent=(1, 2)).find_liveness_violation(servers) == "L1"
+    assert Recovery(NAMES, absent=(1,)).find_liveness_violation(servers) == ""
 
 
 def _started(name: ServerId) -> Server:

@@ -19,7 +19,7 @@ def explored(path: Path, states_max: int, reported: list[str], scope: Scope = SC
     model = RaftModel(scope)
     keeper = SavedLevels(path, model, reported.append)
     seen = explore(model, states_max=states_max, store=keeper)
-    keeper.close(done=seen.complete)
+    keeper.close_and_delete_if_done(done=seen.complete)
     return seen
 
 
@@ -66,4 +66,4 @@ def test_two_explorations_do_not_share_a_file(tmp_path: Path) -> None:
     first = SavedLevels(path, RaftModel(SCOPE), lambda _: None)
     with pytest.raises(BlockingIOError):
         SavedLevels(path, RaftModel(SCOPE), lambda _: None)
-    first.close(done=True)
+    first.close_and_delete_if_done(done=True)

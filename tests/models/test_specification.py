@@ -17,7 +17,7 @@ from sim.cluster.transitions import Transitions
 from sim.faults import BitFlips, LostDisk
 from sim.histories.history import History
 from sim.mutants.campaign import raft_rules_with_bug
-from sim.mutants.patch import applied, load_patch_mutants
+from sim.mutants.patch import apply_mutants, load_patch_mutants
 from sim.mutants.triggers import TRIGGERS
 from sim.plans.actions import Action, appending
 from sim.plans.plan import Plan
@@ -135,7 +135,7 @@ def test_spec_rejects_runs_with_an_injected_bug(name: str) -> None:
     intact = replace(SAFE, cautious=fault.prevotes or not fault.contested, contested=fault.contested)
     faulty = replace(intact, rules=raft_rules_with_bug(fault)) if fault.switch else intact
     scenario = replace(CHAOS, plan=TRIGGERS.get(fault.trigger, CHAOS.plan), clients=fault.clients or CHAOS.clients)
-    with applied(mutant):
+    with apply_mutants(mutant):
         refused = spin.history_rejection_reason(3, recorded(scenario, 0, faulty))
 
     assert FAULTS[name] in refused

@@ -63,7 +63,7 @@ def test_restore_reproduces_messages_and_consumer_state(
     """Messages, sequences and consumer positions are restored, even when the entries pass through the log codec."""
     old = _replica(messages, deleted, taken, acked)
     writer = BackupWriter(old, old.stream.state(), 0, consumers=True)
-    data = b"".join(iter(writer.read, b""))
+    data = b"".join(iter(writer.encode_next_chunk, b""))
     reader = BackupReader(CONFIG, DEFAULT)
     for at in range(0, len(data), step):
         reader.parse_chunk(data[at : at + step])

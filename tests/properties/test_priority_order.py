@@ -159,7 +159,7 @@ class PinnedTurns(_Line):
     @rule()
     def release(self) -> None:
         """Unpin the client."""
-        self.pinned.release()
+        self.pinned.unpin_client()
 
     def next(self) -> PullRequest | None:
         """Scan from the front, and drop requests with another pin ID."""
@@ -200,7 +200,7 @@ def test_request_of_an_unpinned_client_is_rejected_in_its_turn() -> None:
     pinned.pin_next_client("a")
     queue.serve(former, 1)
     queue.add(later)
-    pinned.release()
+    pinned.unpin_client()
     assert (queue.peek_next_request(), pinned.unpinned_requests) == (later, [former])
 
 

@@ -30,7 +30,7 @@ class PullPlannerMachine(RuleBasedStateMachine):
     def publish(self, count: int) -> None:
         """Store some messages."""
         for _ in range(count):
-            self.pulls.publish()
+            self.pulls.publish_and_compare()
 
     @rule(
         batch=st.integers(1, 4),
@@ -59,12 +59,12 @@ class PullPlannerMachine(RuleBasedStateMachine):
         """Ack or nak a pending message."""
         pending = sorted(self.pulls.queue.consumer.ack_pending)
         if pending:
-            self.pulls.answer(pending[by % len(pending)], acks=acks)
+            self.pulls.ack_or_nak_and_compare(pending[by % len(pending)], acks=acks)
 
     @rule(seconds=st.sampled_from([0, 2, 6]))
     def pause(self, seconds: int) -> None:
         """Pause or resume the consumer."""
-        self.pulls.pause(seconds)
+        self.pulls.set_pause_and_compare(seconds)
 
     @rule(passing=st.sampled_from([SECOND // 2, SECOND, 3 * SECOND]))
     def let_time_pass(self, passing: int) -> None:
@@ -95,7 +95,7 @@ class OverflowRedeliveryMachine(PullPlannerMachine):
         pulls.add_pull_request(Asking("ineligible", 1, min_pending=9))
         pulls.add_pull_request(Asking("first", 4 + redelivered))
         for seq in (*order[:redelivered], *order[2:]):
-            pulls.answer(seq, acks=False)
+            pulls.ack_or_nak_and_compare(seq, acks=False)
         pulls.advance_clock(2 * SECOND)
 
 
@@ -114,11 +114,11 @@ def test_pull_planner_matches_the_reference_model(machine: type[PullPlannerMachi
 def test_message_that_reaches_max_deliver_no_longer_counts_towards_min_ack_pending() -> None:
     """Two ack waits end together. Only one message stays pending, so a request that needs two receives nothing."""
     pulls = Pulls("overflow", most=2)
-    pulls.publish()
-    pulls.publish()
+    pulls.publish_and_compare()
+    pulls.publish_and_compare()
     pulls.add_pull_request(Asking("first", 1))
     pulls.add_pull_request(Asking("overflow", 1, min_ack_pending=2))
-    pulls.answer(1, acks=False)
+    pulls.ack_or_nak_and_compare(1, acks=False)
     pulls.add_pull_request(Asking("second", 2))
 
     pulls.advance_clock(3 * SECOND)
@@ -133,12 +133,12 @@ def test_timeout_at_max_deliver_rotates_redeliveries_only_if_it_makes_room(limit
     """Two redeliveries wait behind an ineligible request while the last ack wait of a third message ends."""
     pulls = Pulls("overflow", room=limit, most=2)
     for _ in range(3):
-        pulls.publish()
+        pulls.publish_and_compare()
     pulls.add_pull_request(Asking("first", 1))
-    pulls.answer(1, acks=False)
+    pulls.ack_or_nak_and_compare(1, acks=False)
     pulls.add_pull_request(Asking("second", 3))
-    pulls.answer(2, acks=False)
-    pulls.answer(3, acks=False)
+    pulls.ack_or_nak_and_compare(2, acks=False)
+    pulls.ack_or_nak_and_compare(3, acks=False)
     pulls.add_pull_request(Asking("overflow", 1, min_pending=9))
 
     pulls.advance_clock(3 * SECOND)

@@ -52,7 +52,7 @@ def test_partitions_are_stable_and_in_range(pattern: bytes, subject: bytes, coun
 def test_split_and_slice_keep_every_byte_in_order(token: bytes, size: int) -> None:
     """Splitting and slicing keep all bytes in order; left and right are the ends of the two splits."""
     cuts = {
-        name: _transform(b"*", b"{{%b(1,%d)}}" % (name, size)).rewrite(token, Rng(0))
+        name: _transform(b"*", b"{{%b(1,%d)}}" % (name, size)).rewrite_subject(token, Rng(0))
         for name in (b"left", b"right", b"splitfromleft", b"splitfromright", b"slicefromleft", b"slicefromright")
     }
 
@@ -69,7 +69,7 @@ def test_split_and_slice_keep_every_byte_in_order(token: bytes, size: int) -> No
 @given(_tokens)
 def test_split_drops_empty_tokens(token: bytes) -> None:
     """A split gives the pieces between delimiters, none of them empty."""
-    found = _transform(b"*", b"{{split(1,-)}}").rewrite(token, Rng(0))
+    found = _transform(b"*", b"{{split(1,-)}}").rewrite_subject(token, Rng(0))
 
     assert found == b".".join(filter(None, token.split(b"-")))
 

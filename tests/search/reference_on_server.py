@@ -23,7 +23,7 @@ from refjs.conform.link import SocketLink
 from refjs.conform.traces.builder import FULL_INFO
 from refjs.conform.traces.play import await_pongs, play, send_step
 from refjs.conform.traces.player import Player
-from refjs.conform.traces.replay import find
+from refjs.conform.traces.replay import replay_and_find_mismatch
 from refjs.conform.traces.trace import MARK, Request, Restart, Step, Trace, encode
 from refjs.reference import MILLISECOND, SECOND, Server
 from refjs.reference.inactivity import find_deadline
@@ -244,9 +244,9 @@ class ServerJudge:
         ]
         audited, link = Trace(steps=[*trace.steps, *audit], end=audit[-1].at + 100), SocketLink(self.url)
         [recording] = play(link, [audited], [_new_prefix()], _clock_offset(), checks=True)
-        finding = find(audited, recording, 1, jitter=False, strict=False)
+        finding = replay_and_find_mismatch(audited, recording, 1, jitter=False, strict=False)
         others = [finding._replace(mismatch=each) for each in finding.later] if finding else []
-        bugs = (known_bugs.match(each, is_shrunk=True) for each in ([finding, *others] if finding else []))
+        bugs = (known_bugs.find_matching_bug(each, is_shrunk=True) for each in ([finding, *others] if finding else []))
         return next((bug.id for bug in bugs if bug), "")
 
     def as_judge(self) -> Judge:

@@ -41,7 +41,7 @@ class Playback:
             link.open(name)
             link.send(name, each.handshake_bytes({}))
         await_pongs(link, self._players, 10 * SECOND)
-        player.begin(link.now(), ahead)
+        player.set_start_time(link.now(), ahead)
 
     @property
     def now(self) -> int:

@@ -26,7 +26,7 @@ RACES: Final = ("pending-at-removal", "start-time-after-skip")
 
 def test_every_trace_has_the_steps_of_its_known_bug() -> None:
     """A renamed or narrowed entry would leave its trace without a description."""
-    bugs = {bug.id: bug for bug in known_bugs.read()}
+    bugs = {bug.id: bug for bug in known_bugs.load_known_bugs()}
     for name, each in TRACES.items():
         assert replace(bugs[name], shows="").explains_symptom(each, ""), name
 
@@ -46,7 +46,7 @@ def test_nats_server_shows_the_bug_of_every_trace(nats_server_binary: Path, *, r
         findings = check(target, traces)
         # A difference counts only if all four runs show it, and a step can be late while all traces are running.
         findings |= check(target, {name: each for name, each in traces.items() if name not in findings})
-    shown = {name: known_bugs.match(finding) for name, finding in findings.items()}
+    shown = {name: known_bugs.find_matching_bug(finding) for name, finding in findings.items()}
     assert {name: bug and bug.id for name, bug in shown.items()} == {name: name for name in traces}
 
 
@@ -61,7 +61,7 @@ def test_nats_server_shows_a_race_in_some_runs_of_its_trace(nats_server_binary: 
 
     def play() -> Task[None]:
         findings = yield Batch([TRACES[name]] * 60, SLOWER)
-        bugs = (known_bugs.match(each) for each in findings if each is not None)
+        bugs = (known_bugs.find_matching_bug(each) for each in findings if each is not None)
         shown.update(bug and bug.id for bug in bugs)
 
     with OwnedServer(start_command(nats_server_binary)) as server:

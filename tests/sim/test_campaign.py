@@ -258,7 +258,7 @@ def test_two_campaigns_do_not_write_to_one_file(tmp_path: Path, name: str) -> No
     with early:
         early.add(play("raft_group", 2))
 
-    assert list(Results(out).done("raft_group", range(3))) == [1, 2]
+    assert list(Results(out).find_completed_runs("raft_group", range(3))) == [1, 2]
 
 
 def test_truncated_last_row_is_dropped_and_the_file_is_appended_to(tmp_path: Path) -> None:
@@ -269,9 +269,9 @@ def test_truncated_last_row_is_dropped_and_the_file_is_appended_to(tmp_path: Pat
     out.write_bytes(out.read_bytes() + b'{"scenario":"raft_gr')
 
     with Results(out) as results:
-        assert list(results.done("raft_group", range(3))) == [1]
+        assert list(results.find_completed_runs("raft_group", range(3))) == [1]
         results.add(play("raft_group", 2))
-    assert list(Results(out).done("raft_group", range(3))) == [1, 2]
+    assert list(Results(out).find_completed_runs("raft_group", range(3))) == [1, 2]
 
 
 def test_rows_from_another_code_version_are_not_reused(tmp_path: Path) -> None:
@@ -281,7 +281,7 @@ def test_rows_from_another_code_version_are_not_reused(tmp_path: Path) -> None:
         results.add(play("raft_group", 1))
     out.write_text(out.read_text().replace(code_digest(), "0123456789ab"))
 
-    assert Results(out).done("raft_group", range(3)) == {}
+    assert Results(out).find_completed_runs("raft_group", range(3)) == {}
 
 
 def test_parquet_results_are_deduplicated_sorted_and_resumable(tmp_path: Path) -> None:
@@ -294,7 +294,7 @@ def test_parquet_results_are_deduplicated_sorted_and_resumable(tmp_path: Path) -
 
     assert parquet.read_table(out).column("seed").to_pylist() == [1, 2, 1]
     assert parquet.read_table(out).column("profile").to_pylist() == [None, None, "nats-2.15"]
-    assert Results(out).done("raft_group", range(3))[2].fingerprint == play("raft_group", 2).fingerprint
+    assert Results(out).find_completed_runs("raft_group", range(3))[2].fingerprint == play("raft_group", 2).fingerprint
     assert [path.name for path in tmp_path.iterdir()] == ["runs.parquet"]
 
 

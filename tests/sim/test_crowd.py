@@ -10,7 +10,7 @@ def test_benchmark_cluster_acks_publishes_and_fails_over_quickly() -> None:
     """Every publish is acknowledged. If the others notice a leader's death, a new one is elected within 0.1 s."""
     crowd = LargeCluster(3)
     crowd.create_stream(0)
-    crowd.publish(1)
+    crowd.publish_at_constant_rate(1)
     crowd.run(0.1)
     crowd.loaded = False
     crowd.run(0.1)

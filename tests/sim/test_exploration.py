@@ -16,7 +16,7 @@ from sim.clients.vector_client import vectors_expected_to_pass
 from sim.conformance_pass import conformance_plans
 from sim.exploration.corpus import BadCorpusError, Corpus, Entry
 from sim.exploration.mutators import FUZZ, SHARES, apply_mutators
-from sim.exploration.search import fuzzable_scenarios, generate_plans, play
+from sim.exploration.search import fuzzable_scenarios, generate_plans, run_plan_with_coverage
 from sim.exploration.sites import minimize_corpus
 from sim.faults import Fate, PowerFailure
 from sim.histories.records import VectorPlayed
@@ -136,7 +136,7 @@ def test_measuring_coverage_does_not_change_the_run() -> None:
     """A run has the same history whether or not its coverage is measured."""
     plan = drawn(6)
 
-    found = play(plan)
+    found = run_plan_with_coverage(plan)
 
     assert found.plan.came_to is not None
     assert found.plan.came_to.history == run(SCENARIOS[FUZZ], 6).history.fingerprint()
@@ -227,6 +227,6 @@ def test_seed_corpus_round_trips(tmp_path: Path) -> None:
 def test_seed_corpus_plans_pass_every_checker(begin: int) -> None:
     """The plans that together cover most of the core cause no violation."""
     for plan in SEED_CORPUS[begin : begin + PIECE]:
-        found = play(plan)
+        found = run_plan_with_coverage(plan)
 
         assert not found.has_unexcused_violation, f"{found.finding}\n{plan.dump()}"

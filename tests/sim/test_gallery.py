@@ -16,7 +16,7 @@ from sim.cluster.profiles import NATS_2_12_1, PROFILES, SAFE, KnownBug
 from sim.commands.gallery_page import PAGE, page, row
 from sim.plans.plan import parse_plan
 from sim.scenarios.findings import FINDINGS, Finding
-from sim.scenarios.gallery import Reproduction, evidence, play, show
+from sim.scenarios.gallery import Reproduction, find_matching_violation, play, show
 from sim.scenarios.survivable_faults import assess_survivability
 from sim.world.setup import Setup
 
@@ -68,7 +68,7 @@ def test_failure_disappears_without_its_named_bug(finding: Finding) -> None:
     """The same release without that one bug does not fail in this way."""
     mended = replace(finding.profile, known_bugs=finding.profile.known_bugs - {finding.known_bug})
 
-    assert not evidence(finding, play(finding, mended))
+    assert not find_matching_violation(finding, play(finding, mended))
 
 
 def test_gallery_covers_every_report_release_and_known_bug() -> None:
@@ -87,7 +87,10 @@ def test_sync_always_prevents_the_power_failure_losses() -> None:
     """With ``sync_interval: always``, the reported power failures lose nothing, as the report says."""
     unplugged = [finding for finding in FINDINGS if "power_failure" in finding.name]
 
-    assert [evidence(finding, play(finding, NATS_2_12_1.syncing(0))) for finding in unplugged] == ["", ""]
+    assert [find_matching_violation(finding, play(finding, NATS_2_12_1.syncing(0))) for finding in unplugged] == [
+        "",
+        "",
+    ]
 
 
 @pytest.mark.parametrize("seed", range(2, 6))

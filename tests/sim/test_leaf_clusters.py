@@ -89,7 +89,7 @@ def test_only_a_new_hub_connection_excuses_a_duplicate(
 ) -> None:
     """The exception covers neither queue groups nor messages from the subscriber's own cluster."""
     checker, subscriber = DeliveryChecker(lambda: 0), Subscriber("n4", cluster, 0, "a", queue)
-    message = checker.publish("n1", "hub", "a")
+    message = checker.register_publish("n1", "hub", "a")
     checker.check_delivery(message.number, subscriber, 1)
     checker.check_delivery(message.number, subscriber, second_connection)
     assert (not checker.violations) == is_allowed

@@ -270,7 +270,7 @@ class ClusterNet(VirtualCluster):
     def heal(self) -> None:
         self.cut.clear()
 
-    def _send(self, source: str, target: str, message: PeerMessage) -> None:
+    def _send_to_peer(self, source: str, target: str, message: PeerMessage) -> None:
         self.sent.append((source, target, message))
         if (source, target) in self.cut or self.loses(source, target, message):
             return

@@ -67,7 +67,7 @@ class WireCluster:
         return None
 
     def stop(self, server: str) -> None:
-        self._operator.stop(server)
+        self._operator.stop_server(server)
         self._operator.receive_until(_LOSS_SECONDS * SECOND)
 
     def start(self, server: str) -> None:

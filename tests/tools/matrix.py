@@ -104,7 +104,7 @@ _UNNAMED: Final = re.compile(r"^(- |\| )(?=(?:\*\*)?([A-Z]+(?:-[A-Z0-9]+)*-[0-9]
 def read(root: Path) -> Catalogue:
     """Return the catalogue of the repository at ``root``; raise ``CatalogueError`` where it contradicts itself."""
     folder = root / "docs" / "spec"
-    found = Catalogue(catalogue.load(folder), catalogue.load_properties(folder))
+    found = Catalogue(catalogue.load_rules(folder), catalogue.load_properties(folder))
     for name, known in found.properties.items():
         for identity in known.requirements:
             if identity not in found.rules:

@@ -20,7 +20,7 @@ from typing import Any, Final, Self, TypeAlias
 import pytest
 
 from refjs.testing.virtual import VirtualServer
-from sim.mutants.patch import Mutant, applied, find_function_code_object, module_path
+from sim.mutants.patch import Mutant, apply_mutants, find_function_code_object, module_path
 from tests.support.virtual_api import ask, connect
 
 BUILD: Final = Path("build/mutants")
@@ -125,7 +125,7 @@ class Runner:
 
     def _try(self, mutant: Mutant, items: Sequence[pytest.Item], coverages: dict[str, Coverage], write: int) -> int:
         """Run the tests with the mutant until one fails. That test's name is the last line written."""
-        with applied(mutant):
+        with apply_mutants(mutant):
             for item in items:
                 os.write(write, f"{item.nodeid}\n".encode())
                 _limit(coverages[item.nodeid].seconds)

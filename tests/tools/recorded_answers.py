@@ -10,7 +10,13 @@ from __future__ import annotations
 import sys
 from argparse import ArgumentParser
 
-from refjs.conform.families.recorded import FILE, recorded, response_digest, strip_cluster_details, trace_digest_key
+from refjs.conform.families.recorded import (
+    FILE,
+    load_recorded_digests,
+    response_digest,
+    strip_cluster_details,
+    trace_digest_key,
+)
 from refjs.conform.traces.compare import Observations
 from refjs.conform.traces.run import normalized_refjs_replies
 from refjs.conform.traces.trace import Trace, has_restarts
@@ -32,7 +38,7 @@ def main() -> int:
     parser = ArgumentParser(prog="python -m tests.tools.recorded_answers", description=__doc__)
     parser.add_argument("--anew", action="store_true", help="play all cases, which takes three minutes")
     again: bool = parser.parse_args().anew
-    known, digests, kept = recorded(), dict[str, str](), list[tuple[Script, Observations]]()
+    known, digests, kept = load_recorded_digests(), dict[str, str](), list[tuple[Script, Observations]]()
     for script in recorded_scripts():
         key, responses = trace_digest_key(script.trace), None if again else load_script_responses(script)
         responses = _played(script.trace) if responses is None else responses

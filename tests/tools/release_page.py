@@ -51,7 +51,7 @@ def current(record: str) -> str:
 
 def render(root: Path, text: str) -> str:
     """Return the page for the repository at ``root``, whose record is ``text``."""
-    rules = catalogue.load(root / "docs" / "spec")
+    rules = catalogue.load_rules(root / "docs" / "spec")
     entries = corpus.load_vectors()
     record = json.loads(text)
     parts = [

@@ -72,14 +72,14 @@ def read_limits(body: Fields) -> AccountLimitClaims:
     )
     return AccountLimitClaims(
         shared=AccountLimits(
-            max_connections=body.number("conn"),
-            max_subscriptions=body.number("subs"),
-            max_payload=body.number("payload"),
-            max_leafnodes=body.number("leaf"),
+            max_connections=body.get_integer("conn"),
+            max_subscriptions=body.get_integer("subs"),
+            max_payload=body.get_integer("payload"),
+            max_leafnodes=body.get_integer("leaf"),
         ),
-        max_data=body.number("data"),
-        max_imports=body.number("imports"),
-        max_exports=body.number("exports"),
+        max_data=body.get_integer("data"),
+        max_imports=body.get_integer("imports"),
+        max_exports=body.get_integer("exports"),
         wildcard_exports=body.get_bool("wildcards"),
         disallow_bearer=body.get_bool("disallow_bearer"),
         jetstream=default if _allows_storage(default) else None,
@@ -93,13 +93,13 @@ def _allows_storage(limits: JetStreamLimits) -> bool:
 
 def _read_jetstream_limits(body: Fields) -> JetStreamLimits:
     return JetStreamLimits(
-        max_memory=body.number("mem_storage"),
-        max_storage=body.number("disk_storage"),
-        max_streams=body.number("streams"),
-        max_consumers=body.number("consumer"),
-        max_ack_pending=max(body.number("max_ack_pending"), 0) or NO_LIMIT,
-        memory_max_stream_bytes=max(body.number("mem_max_stream_bytes"), 0) or NO_LIMIT,
-        storage_max_stream_bytes=max(body.number("disk_max_stream_bytes"), 0) or NO_LIMIT,
+        max_memory=body.get_integer("mem_storage"),
+        max_storage=body.get_integer("disk_storage"),
+        max_streams=body.get_integer("streams"),
+        max_consumers=body.get_integer("consumer"),
+        max_ack_pending=max(body.get_integer("max_ack_pending"), 0) or NO_LIMIT,
+        memory_max_stream_bytes=max(body.get_integer("mem_max_stream_bytes"), 0) or NO_LIMIT,
+        storage_max_stream_bytes=max(body.get_integer("disk_max_stream_bytes"), 0) or NO_LIMIT,
         max_bytes_required=body.get_bool("max_bytes_required"),
     )
 
@@ -110,13 +110,13 @@ def read_exports(items: list[Fields]) -> Exports:
     services: list[ServiceExport] = []
     revocations: dict[str, dict[str, int]] = {}
     for item in items:
-        subject = item.text("subject")
-        if item.text("type") == "stream":
+        subject = item.get_string("subject")
+        if item.get_string("type") == "stream":
             streams.append(_read_stream_export(item, subject))
-        elif item.text("type") == "service":
+        elif item.get_string("type") == "service":
             services.append(_read_service_export(item, subject))
         else:
-            raise ClaimsError(f"invalid export type: {item.text('type')}")
+            raise ClaimsError(f"invalid export type: {item.get_string('type')}")
         revocations[subject] = {name: require_integer(value) for name, value in item.get_object_items("revocations")}
     return Exports(tuple(streams), tuple(services), revocations)
 
@@ -124,26 +124,26 @@ def read_exports(items: list[Fields]) -> Exports:
 def _read_stream_export(item: Fields, subject: str) -> StreamExport:
     return StreamExport(
         subject,
-        account_token_position=item.number("account_token_position"),
+        account_token_position=item.get_integer("account_token_position"),
         token_required=item.get_bool("token_req"),
     )
 
 
 def _read_service_export(item: Fields, subject: str) -> ServiceExport:
     try:
-        response = ResponseType(item.text("response_type") or ResponseType.SINGLETON.value)
+        response = ResponseType(item.get_string("response_type") or ResponseType.SINGLETON.value)
     except ValueError as error:
-        raise ClaimsError(f"invalid response type for service: {item.text('response_type')}") from error
+        raise ClaimsError(f"invalid response type for service: {item.get_string('response_type')}") from error
     latency = None
     if item.has_field("service_latency"):
         service = item.get_object("service_latency")
-        latency = LatencyConfig(service.text("results"), _read_sampling_percent(service.get_value("sampling")))
+        latency = LatencyConfig(service.get_string("results"), _read_sampling_percent(service.get_value("sampling")))
     return ServiceExport(
         subject,
         response=response,
-        response_threshold=item.number("response_threshold") or 2 * MINUTE,
+        response_threshold=item.get_integer("response_threshold") or 2 * MINUTE,
         latency=latency,
-        account_token_position=item.number("account_token_position"),
+        account_token_position=item.get_integer("account_token_position"),
         token_required=item.get_bool("token_req"),
         allow_trace=item.get_bool("allow_trace"),
     )
@@ -166,12 +166,12 @@ def read_imports(items: list[Fields]) -> Imports:
     streams: list[StreamImport] = []
     services: list[ServiceImport] = []
     for item in items:
-        if item.text("type") == "stream":
+        if item.get_string("type") == "stream":
             streams.append(_read_stream_import(item))
-        elif item.text("type") == "service":
+        elif item.get_string("type") == "service":
             services.append(_read_service_import(item))
         else:
-            raise ClaimsError(f"invalid import type: {item.text('type')}")
+            raise ClaimsError(f"invalid import type: {item.get_string('type')}")
     return Imports(tuple(streams), tuple(services))
 
 
@@ -181,11 +181,11 @@ def _read_stream_import(item: Fields) -> StreamImport:
     If a stream import has no ``local_subject`` field, the legacy ``to`` field gives the prefix for local subjects.
     """
     return StreamImport(
-        account=item.text("account"),
-        subject=item.text("subject"),
-        to=item.text("local_subject"),
-        prefix="" if item.has_field("local_subject") else item.text("to"),
-        token=item.text("token"),
+        account=item.get_string("account"),
+        subject=item.get_string("subject"),
+        to=item.get_string("local_subject"),
+        prefix="" if item.has_field("local_subject") else item.get_string("to"),
+        token=item.get_string("token"),
         allow_trace=item.get_bool("allow_trace"),
     )
 
@@ -196,15 +196,15 @@ def _read_service_import(item: Fields) -> ServiceImport:
     If a service import has no ``local_subject`` field, ``to`` is the exporter's subject and ``subject`` is the
     importer's subject.
     """
-    local, remote = item.text("local_subject"), item.text("subject")
+    local, remote = item.get_string("local_subject"), item.get_string("subject")
     if not local:
-        local, remote = item.text("subject"), item.text("to") or item.text("subject")
+        local, remote = item.get_string("subject"), item.get_string("to") or item.get_string("subject")
     return ServiceImport(
-        account=item.text("account"),
+        account=item.get_string("account"),
         subject=remote,
         to="" if local == remote else local,
         share=item.get_bool("share"),
-        token=item.text("token"),
+        token=item.get_string("token"),
     )
 
 
@@ -219,4 +219,4 @@ def read_mappings(members: list[tuple[str, Json]]) -> tuple[MappingConfig, ...]:
 
 
 def _read_map_target(item: Fields) -> MapTarget:
-    return MapTarget(item.text("subject"), item.number("weight") or 100, item.text("cluster"))
+    return MapTarget(item.get_string("subject"), item.get_integer("weight") or 100, item.get_string("cluster"))

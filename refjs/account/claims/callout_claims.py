@@ -125,7 +125,7 @@ def read_callout_response(token: str, verify: Verify, *, is_strict: bool = False
     if claims.kind != "authorization_response" or issuer_role(claims) is not Role.ACCOUNT:
         raise ClaimsError("Not an authorization response claim")
     body = claims.body
-    response = Response(claims, body.text("jwt"), body.text("error"), body.text("issuer_account"))
+    response = Response(claims, body.get_string("jwt"), body.get_string("error"), body.get_string("issuer_account"))
     fault = _response_validation_error(response, is_strict=is_strict)
     if fault:
         raise ClaimsError(f"Authorization response had validation errors: {fault}")

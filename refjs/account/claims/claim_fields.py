@@ -56,12 +56,12 @@ class Fields:
         value = self._members.get(name)
         return "" if value is None else value.kind
 
-    def text(self, name: str) -> str:
+    def get_string(self, name: str) -> str:
         """Return a string field, or an empty string if the field is absent."""
         value = self._get_typed_field(name, "string")
         return "" if value is None else value.text
 
-    def number(self, name: str, default: int = 0) -> int:
+    def get_integer(self, name: str, default: int = 0) -> int:
         """Return a 64-bit integer field, or ``default`` if the field is absent."""
         value = self._get_typed_field(name, "number")
         if value is None:
@@ -94,7 +94,7 @@ class Fields:
         value = self._get_typed_field(name, "array")
         return [] if value is None else [Fields(item) for item in value.items]
 
-    def values(self, name: str) -> list[Json]:
+    def get_array_items(self, name: str) -> list[Json]:
         """Return the raw items of an array field, or an empty list if the field is absent."""
         value = self._get_typed_field(name, "array")
         return [] if value is None else value.items

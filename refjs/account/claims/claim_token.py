@@ -164,10 +164,10 @@ def read_operator_jwt(token: str, verify: Verify) -> OperatorClaims:
     return OperatorClaims(
         claims=claims,
         signing_keys=body.get_strings("signing_keys"),
-        system_account=body.text("system_account"),
-        account_server_url=body.text("account_server_url"),
+        system_account=body.get_string("system_account"),
+        account_server_url=body.get_string("account_server_url"),
         strict_signing_keys=body.get_bool("strict_signing_key_usage"),
-        assert_server_version=body.text("assert_server_version"),
+        assert_server_version=body.get_string("assert_server_version"),
     )
 
 
@@ -193,7 +193,7 @@ def _read_account_claims(claims: Claims) -> AccountClaims:
     authorization, trace = body.get_object("authorization"), body.get_object("trace")
     return AccountClaims(
         claims=claims,
-        signing_keys=dict([_read_signing_key(item) for item in body.values("signing_keys")]),
+        signing_keys=dict([_read_signing_key(item) for item in body.get_array_items("signing_keys")]),
         revocations={name: require_integer(value) for name, value in body.get_object_items("revocations")},
         limits=read_limits(body.get_object("limits")),
         stream_exports=exports.streams,
@@ -206,26 +206,28 @@ def _read_account_claims(claims: Claims) -> AccountClaims:
         callout=CalloutClaims(
             authorization.get_strings("auth_users"),
             authorization.get_strings("allowed_accounts"),
-            authorization.text("xkey"),
+            authorization.get_string("xkey"),
         ),
-        trace_dest=trace.text("dest"),
-        trace_sampling=trace.number("sampling"),
-        cluster_traffic=body.text("cluster_traffic"),
+        trace_dest=trace.get_string("dest"),
+        trace_sampling=trace.get_integer("sampling"),
+        cluster_traffic=body.get_string("cluster_traffic"),
     )
 
 
 def read_user_jwt(token: str, verify: Verify) -> UserClaims:
     """Parse a user JWT. Raise ``ClaimsError`` if the JWT is invalid."""
     claims = _read_claims(token, verify, "user", (Role.ACCOUNT,))
-    return UserClaims(claims, claims.body.text("issuer_account"), read_user_limits(claims.body))
+    return UserClaims(claims, claims.body.get_string("issuer_account"), read_user_limits(claims.body))
 
 
 def read_activation_jwt(token: str, verify: Verify) -> ActivationClaims:
     """Parse an activation token. Raise ``ClaimsError`` if the token is invalid."""
     claims = _read_claims(token, verify, "activation", (Role.ACCOUNT, Role.OPERATOR))
     body = claims.body
-    kind = body.text("kind")
-    return ActivationClaims(claims, body.text("issuer_account"), body.text("subject"), is_service=kind == "service")
+    kind = body.get_string("kind")
+    return ActivationClaims(
+        claims, body.get_string("issuer_account"), body.get_string("subject"), is_service=kind == "service"
+    )
 
 
 def _read_claims(token: str, verify: Verify, kind: str, issuers: tuple[Role, ...]) -> Claims:
@@ -241,12 +243,12 @@ def read_user_limits(body: Fields) -> UserLimits:
     """Parse the limits in a user JWT or a signing key template. Raise ``ClaimsError`` if a field is invalid."""
     return UserLimits(
         permissions=read_permissions(body),
-        max_subscriptions=body.number("subs"),
-        max_data=body.number("data"),
-        max_payload=body.number("payload"),
+        max_subscriptions=body.get_integer("subs"),
+        max_data=body.get_integer("data"),
+        max_payload=body.get_integer("payload"),
         sources=_source_networks(body),
         times=tuple([_read_time_range(item) for item in body.get_objects("times")]),
-        times_location=body.text("times_location"),
+        times_location=body.get_string("times_location"),
         bearer=body.get_bool("bearer_token"),
         connection_types=body.get_strings("allowed_connection_types"),
         proxy_required=body.get_bool("proxy_required"),
@@ -258,7 +260,7 @@ def read_permissions(body: Fields) -> Permissions:
     responses = None
     if body.has_field("resp"):
         resp = body.get_object("resp")
-        responses = ResponseRule(resp.number("max") or 1, resp.number("ttl") or 2 * MINUTE)
+        responses = ResponseRule(resp.get_integer("max") or 1, resp.get_integer("ttl") or 2 * MINUTE)
     publish = _read_allow_deny_lists(body.get_object("pub"))
     # An explicitly empty allow list forbids all publishing, but only beside a deny list (PRO-AUT-011).
     if (
@@ -280,9 +282,9 @@ def _read_signing_key(item: Json) -> tuple[str, UserLimits | None]:
     if item.kind == "string":
         return item.text, None
     scope = Fields(item)
-    if scope.text("kind") != "user_scope":
-        raise ClaimsError(f"unknown scope {scope.text('kind')}")
-    return scope.text("key"), read_user_limits(scope.get_object("template"))
+    if scope.get_string("kind") != "user_scope":
+        raise ClaimsError(f"unknown scope {scope.get_string('kind')}")
+    return scope.get_string("key"), read_user_limits(scope.get_object("template"))
 
 
 def _source_networks(body: Fields) -> tuple[str, ...]:
@@ -292,11 +294,11 @@ def _source_networks(body: Fields) -> tuple[str, ...]:
         return ()
     if value.kind == "string":
         return tuple([text.strip() for text in value.text.split(",") if text.strip()])
-    return tuple([require_string(item) for item in body.values("src")])
+    return tuple([require_string(item) for item in body.get_array_items("src")])
 
 
 def _read_time_range(item: Fields) -> TimeRange:
-    return TimeRange(_parse_time_of_day(item.text("start")), _parse_time_of_day(item.text("end")))
+    return TimeRange(_parse_time_of_day(item.get_string("start")), _parse_time_of_day(item.get_string("end")))
 
 
 def _parse_time_of_day(text: str) -> int:

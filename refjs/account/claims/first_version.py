@@ -20,14 +20,14 @@ _LIMITS_LATER: Final = ("mem_storage", "disk_storage", "tiered_limits", "disallo
 
 def is_v1_jwt(claims: Fields) -> bool:
     """Return whether a JWT payload uses version 1. Raise ``ClaimsError`` if the payload is malformed."""
-    return claims.text("type") != "" or claims.get_object("nats").number("version") == VERSION
+    return claims.get_string("type") != "" or claims.get_object("nats").get_integer("version") == VERSION
 
 
 def upgrade_v1_claims(claims: Fields) -> Fields:
     """Build the version 2 ``nats`` object from version 1 claims. Raise ``ClaimsError`` if a field is invalid."""
     body = claims.get_object("nats")
     members: dict[str, Json | None] = {}
-    match claims.text("type"):
+    match claims.get_string("type"):
         case "user":
             members = {name: Json("number", "-1") for name in _UNBOUND if not body.has_field(name)}
         case "account":

@@ -58,7 +58,7 @@ class Trust:
         """Return whether ``issuer`` may sign account JWTs."""
         return issuer in self._keys
 
-    def expired(self, issuer: str, now: Nanos) -> Claims | None:
+    def find_expired_operator(self, issuer: str, now: Nanos) -> Claims | None:
         """Return the claims of the operator that owns the key ``issuer`` if they have expired (PRO-AUT-020)."""
         owners = [each.claims for each in self.operators if issuer in (each.claims.subject, *each.signing_keys)]
         return owners[0] if owners and all(0 < each.expires < now // SECOND for each in owners) else None

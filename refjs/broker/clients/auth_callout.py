@@ -13,7 +13,7 @@ from refjs.account.claims.callout_claims import Request, read_callout_response, 
 from refjs.account.claims.claim_fields import ClaimsError
 from refjs.account.claims.claim_token import UserClaims, UserLimits, read_user_jwt
 from refjs.account.claims.claimed_config import NOTHING
-from refjs.account.claims.jwt import Claims, check_algorithm
+from refjs.account.claims.jwt import Claims, require_allowed_algorithm
 from refjs.account.claims.nkey import KEY_SIZE, Role, encode_public_key
 from refjs.account.claims.user_errors import find_user_errors
 from refjs.account.config import CALLOUT_ANSWERS, CALLOUT_REQUESTS, Permissions
@@ -180,7 +180,7 @@ class Callout(Worker):
             opened.decode("utf-8", "replace"), verify, is_strict=self._engine.profile.strict_jwts
         )
         allowed = self._engine.options.security.allowed_algorithms
-        check_algorithm(response.claims, allowed)
+        require_allowed_algorithm(response.claims, allowed)
         if response.claims.subject != question.user_nkey:
             raise ClaimsError("Auth callout violation: auth callout response is not for expected user")
         if response.claims.audience != self._identity.public:
@@ -190,7 +190,7 @@ class Callout(Worker):
         if response.error:
             raise ClaimsError(f"Auth callout service returned an error: {response.error}")
         user = read_user_jwt(response.token, verify)
-        check_algorithm(user.claims, allowed)
+        require_allowed_algorithm(user.claims, allowed)
         return user
 
     def _build_login_result(self, question: _Question, user: UserClaims) -> Admitted:

@@ -73,7 +73,7 @@ class ClaimLedger:
         fault = self._outdated_reason(claims) if self._engine.profile.strict_jwts else ""
         return fault or self._save_jwt(claims, self._engine.now)
 
-    def delete(self, account: str, request: Claims) -> str:
+    def delete_account_jwt(self, account: str, request: Claims) -> str:
         """Delete an account's JWT. Return an error message, or an empty string on success."""
         if self._engine.profile.strict_jwts and issued_at(self._store.load(account)) > request.issued_at:
             return _REISSUED

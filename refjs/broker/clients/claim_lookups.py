@@ -81,12 +81,12 @@ class ClaimLookups(Worker):
         return False
 
     def delay_account_logins(self, name: str, timeout: Nanos) -> None:
-        """Delay the logins to an account until ``release`` is called or ``timeout`` has passed."""
-        self.release(name)
-        self._holds[name] = delay = _Delay(name, self.release)
+        """Delay the logins to an account until ``resume_account_logins`` is called or ``timeout`` has passed."""
+        self.resume_account_logins(name)
+        self._holds[name] = delay = _Delay(name, self.resume_account_logins)
         self._engine.timers.set(delay.timer, self._engine.now + timeout)
 
-    def release(self, name: str) -> None:
+    def resume_account_logins(self, name: str) -> None:
         """End the delay that ``delay_account_logins`` started."""
         self._release_delayed_logins(self._holds.pop(name, None))
 

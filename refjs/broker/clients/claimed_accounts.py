@@ -17,7 +17,7 @@ from refjs.account.claims.activation import activation_expiry_times, is_import_a
 from refjs.account.claims.claim_fields import ClaimsError
 from refjs.account.claims.claim_token import AccountClaims, read_account_jwt, unlimited_placeholder_claims
 from refjs.account.claims.claimed_config import config_from_claims
-from refjs.account.claims.jwt import Claims, check_algorithm, decode_jwt, is_algorithm_allowed, issued_at
+from refjs.account.claims.jwt import Claims, decode_jwt, is_algorithm_allowed, issued_at, require_allowed_algorithm
 from refjs.account.claims.trust import Trust, validity_period_error
 from refjs.account.config import AccountConfig, ServiceImport, StreamImport
 from refjs.account.external_services import ClaimStore
@@ -101,7 +101,7 @@ class ClaimedAccounts:
             return ""
         return found if isinstance(found, str) else ""
 
-    def update(self, name: str, token: str) -> str:
+    def apply_updated_jwt(self, name: str, token: str) -> str:
         """Apply a new JWT to a loaded account. Return an error message, or an empty string on success."""
         found = self._read_valid_claims(name, token)
         if found is None:
@@ -122,7 +122,7 @@ class ClaimedAccounts:
         if not token:
             return bool(self.store.load_deletion_record(name))
         try:
-            return 0 < self.read(token).claims.expires < self._engine.now // SECOND
+            return 0 < self.parse_and_verify_jwt(token).claims.expires < self._engine.now // SECOND
         except ClaimsError:
             return False
 
@@ -150,7 +150,7 @@ class ClaimedAccounts:
         if record.is_deletion:
             return self._apply_remote_deletion(record)
         try:
-            claims = self.read(record.token).claims
+            claims = self.parse_and_verify_jwt(record.token).claims
         except ClaimsError:
             return False
         if claims.subject != name or not self.trust.is_trusted_issuer(claims.issuer):
@@ -173,10 +173,10 @@ class ClaimedAccounts:
             return False
         is_deleted = is_listed and self.ledger.apply_remote_deletion(name, request, record.received)
         if is_deleted:
-            self.forget(name)
+            self.unload_account(name)
         return is_deleted
 
-    def reload(self, trust: Trust) -> None:
+    def reload_from_store(self, trust: Trust) -> None:
         """Refresh the accounts from the store, and unload those that are gone or no longer trusted (PRO-AUT-020)."""
         self.trust = trust
         for name in list(self._claims):
@@ -187,11 +187,11 @@ class ClaimedAccounts:
                     text = f'Reloaded: keeping newer claims for account "{name}"; preload in config is stale'
                     self._engine.log(Level.INFO, text)
                 else:
-                    self.update(name, token)
+                    self.apply_updated_jwt(name, token)
             is_cache = self.store.writable and not self.store.complete  # A cache drops JWTs that are still in use.
             is_gone = not token and not is_cache and name != self._engine.accounts.system.name
             if is_gone or (name != self._temporary and not self._is_jwt_trusted(self._claims[name].claims)):
-                self.forget(name, VIOLATION)
+                self.unload_account(name, VIOLATION)
         for name in [*self._wanted, *self._importers]:
             if name not in self._claims:
                 self.find(name)
@@ -200,7 +200,7 @@ class ClaimedAccounts:
         allowed = self._engine.options.security.allowed_algorithms
         return self.trust.is_trusted_issuer(claims.issuer) and is_algorithm_allowed(claims, allowed)
 
-    def forget(self, name: str, text: str = EXPIRED) -> None:
+    def unload_account(self, name: str, text: str = EXPIRED) -> None:
         """Unload an account and close its connections with the error ``text`` (EVT-REQ-006).
 
         The account loses its imports, exports and JetStream. Its streams stay on disk, and are served again if the
@@ -217,15 +217,15 @@ class ClaimedAccounts:
 
     # -- applying claims ----------------------------------------------------------------------------------------
 
-    def read(self, token: str) -> AccountClaims:
+    def parse_and_verify_jwt(self, token: str) -> AccountClaims:
         """Parse an account JWT. Raise ``ClaimsError`` if it is malformed or forged, or uses a forbidden algorithm."""
         claims = read_account_jwt(token, self._engine.crypto.signature_matches)
-        check_algorithm(claims.claims, self._engine.options.security.allowed_algorithms)
+        require_allowed_algorithm(claims.claims, self._engine.options.security.allowed_algorithms)
         return claims
 
     def _read_valid_claims(self, name: str, token: str) -> AccountClaims | None:
         try:
-            claims = self.read(token)
+            claims = self.parse_and_verify_jwt(token)
         except ClaimsError:
             return None
         verify = self._engine.crypto.signature_matches
@@ -279,7 +279,7 @@ class ClaimedAccounts:
         An invalid account JWT remains in the store but has no effect [observed 2.15.1].
         """
         if name in self._claims:
-            self.update(name, token)
+            self.apply_updated_jwt(name, token)
         elif name in self._importers or name in self._wanted:
             self.find(name)
 
@@ -370,7 +370,9 @@ class _Renewal:
 
 def has_expired_operator(engine: Engine, accounts: ClaimedAccounts, account: AccountClaims) -> bool:
     """Return whether the JWT of the operator that signed an account has expired, and log an error if so."""
-    operator = accounts.trust.expired(account.claims.issuer, engine.now) if engine.profile.strict_jwts else None
+    operator = (
+        accounts.trust.find_expired_operator(account.claims.issuer, engine.now) if engine.profile.strict_jwts else None
+    )
     if operator is not None:
         when = format_time(operator.expires * SECOND)
         text = f'Trusted operator "{operator.subject}" JWT expired at {when}; reload a renewed operator JWT to recover'

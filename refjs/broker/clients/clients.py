@@ -134,7 +134,7 @@ class Clients:
         self._engine.timers.cancel_and_release(self._timers.pop(conn))
         self.logins.forget(connection)
         subscriptions, connection.subs = list(connection.subs.values()), {}
-        self._gradual_unsubscribe.end(connection.account, subscriptions)
+        self._gradual_unsubscribe.unsubscribe_in_batches(connection.account, subscriptions)
         for farewell in self._engine.shutdown_hooks:
             farewell(conn)
         self._engine.hooks.disconnected(connection)
@@ -287,7 +287,7 @@ class Clients:
             self._trace_ingress(connection, asked, subject)
         received = self._router.publish(connection.account, message)
         if self._router.trace is not None:
-            tracing.end(self._engine)
+            tracing.end_trace_and_route_message(self._engine)
         if not received:
             self._report_no_subscribers(connection, message)
 
@@ -310,7 +310,7 @@ class Clients:
         if self._router.trace is not None:
             text = subject.decode("utf-8", "replace")
             self._trace_ingress(connection, asked, subject, f'Permissions Violation for Publish to "{text}"')
-            tracing.end(self._engine)
+            tracing.end_trace_and_route_message(self._engine)
 
     # -- tracing ------------------------------------------------------------------------------------------------
 

@@ -29,7 +29,7 @@ class GradualUnsubscribe:
         self._timer = Timer(self._unsubscribe_next_batch)
         self._left: deque[tuple[Account, list[Subscription]]] = deque()
 
-    def end(self, account: Account, subscriptions: list[Subscription]) -> None:
+    def unsubscribe_in_batches(self, account: Account, subscriptions: list[Subscription]) -> None:
         """Remove ``subscriptions``, which must all belong to ``account``."""
         account.remove_subscriptions(subscriptions[:_AT_ONCE])
         if len(subscriptions) > _AT_ONCE:

@@ -11,7 +11,7 @@ from typing import final
 from refjs.account.claims.claim_fields import ClaimsError
 from refjs.account.claims.claim_token import AccountClaims, UserClaims, UserLimits, read_user_jwt
 from refjs.account.claims.claimed_config import NOTHING, effective_user_limits
-from refjs.account.claims.jwt import check_algorithm
+from refjs.account.claims.jwt import require_allowed_algorithm
 from refjs.account.claims.nkey import NkeyError, decode_public_key
 from refjs.account.claims.signature import decode_signature
 from refjs.account.claims.trust import validity_period_error
@@ -69,7 +69,7 @@ class OperatorUsers(Authenticator):
     def user_exclusion_reason(self, user: UserClaims) -> str:
         """Return why the server's configuration excludes a user, or an empty string if it does not."""
         try:
-            check_algorithm(user.claims, self._engine.options.security.allowed_algorithms)
+            require_allowed_algorithm(user.claims, self._engine.options.security.allowed_algorithms)
         except ClaimsError as error:
             return f"User JWT not valid: {error}"
         pinned = self._trust_config.pinned_accounts

@@ -156,7 +156,7 @@ class Sharing(AccountWatcher):
             self._install_service_routes(wiring)
         # Remove the old shadow subscriptions after adding the new ones, so that unchanged subjects never lose interest.
         for watch in old_watches:
-            watch.end()
+            watch.remove_stream_imports()
 
     def _take_affected_accounts(self) -> list[_Wiring]:
         """Return the accounts whose routes must be rebuilt, and clear the record of changed accounts.
@@ -304,7 +304,7 @@ class _ImporterWatch:
             self._update_exporter_interest(subscription)
         importer.observers.append(self._on_subscription_change)
 
-    def end(self) -> None:
+    def remove_stream_imports(self) -> None:
         """Remove an account's stream imports and their shadow subscriptions from the exporting accounts."""
         self._importer.observers.remove(self._on_subscription_change)
         for index, (exporter, link) in enumerate(self._links):

@@ -55,7 +55,7 @@ class ServiceImportRoute(ServiceRoute):
             self._entered = False
 
     def _subject_in_exporter(self, target: Subject) -> Subject:
-        there = target if self._transform is None else self._transform.rewrite(target, self._engine.rng)
+        there = target if self._transform is None else self._transform.rewrite_subject(target, self._engine.rng)
         mappings = self._exporter.mappings
         return there if mappings is None else mappings.map_subject(there, self._engine.rng)
 

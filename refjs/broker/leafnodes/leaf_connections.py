@@ -457,7 +457,7 @@ class LeafConnections:
             if target != message.subject:
                 trace.record_subject_mapping(target)
             link.deliver(message, target)
-            tracing.end(self._engine)
+            tracing.end_trace_and_route_message(self._engine)
 
     # -- liveness -----------------------------------------------------------------------------------------------
 

@@ -82,7 +82,7 @@ class LeafLink(AccountLink):
         for subscription in [*self._account.subscriptions(), *self._account.shadows]:
             self._update_subscriber_count(subscription, subscription.weight)
         for (subject, queue), weight in self._advertised.items():
-            self._write(leaf.encode_subscribe(subject, queue, weight))
+            self._queue_outbound(leaf.encode_subscribe(subject, queue, weight))
         self._account.observers.append(self.advertise_subscription_change)
         self._account.shadow_observers.append(self.advertise_subscription_change)
         self._account.leafnodes[self.connection.id] = self.connection
@@ -106,9 +106,9 @@ class LeafLink(AccountLink):
         subject, queue = subscription.subject, subscription.queue
         weight = self._advertised.get((subject, queue), 0)
         if weight == 0:
-            self._write(leaf.encode_unsubscribe(subject, queue))
+            self._queue_outbound(leaf.encode_unsubscribe(subject, queue))
         elif queue or weight == delta:
-            self._write(leaf.encode_subscribe(subject, queue, weight))
+            self._queue_outbound(leaf.encode_subscribe(subject, queue, weight))
 
     def _update_subscriber_count(self, subscription: Subscription, delta: int) -> bool:
         """Update the subscriber count for a subject, and return whether the subscription is advertised remotely."""
@@ -170,7 +170,7 @@ class LeafLink(AccountLink):
         if message.subject != message.target and reply.startswith(_ACKS):
             # Append the message's original subject to the ack subject, for the remote server to restore (LEAF-MSG-003).
             reply = reply + _ORIGINALLY + message.subject
-        self._write(leaf.message(message.target, reply, queues, message.header_size, message.body))
+        self._queue_outbound(leaf.message(message.target, reply, queues, message.header_size, message.body))
         self.connection.out_msgs += 1
         self.connection.out_bytes += len(message.body)
 
@@ -196,7 +196,7 @@ class LeafLink(AccountLink):
         distribution.run(route)
         self._router.publish_cross_account(self._account, route, distribution)
 
-    def _write(self, data: bytes) -> None:
+    def _queue_outbound(self, data: bytes) -> None:
         if not self.connection.out:
             self._router.dirty.append(self.connection)
         self.connection.out.append(data)

@@ -119,7 +119,7 @@ class ClaimRequests:
             ):
                 label = label if named else signed.subject
                 raise ClaimsError(_UNTRUSTED if self._store.writable else _UNKNOWN_ISSUER)  # noqa: TRY301
-            claims = self._accounts.read(token)
+            claims = self._accounts.parse_and_verify_jwt(token)
         except ClaimsError as error:
             self._refuse_update(reply, label, f"{self._failed} - {error}")
             return
@@ -159,7 +159,7 @@ class ClaimRequests:
         known = self._accounts.get_loaded_claims(claims.subject)
         if self._engine.profile.strict_jwts and known is not None and claims.issued_at < known.claims.issued_at:
             return OLDER
-        return self._accounts.update(claims.subject, claims.token)
+        return self._accounts.apply_updated_jwt(claims.subject, claims.token)
 
     def _confirm_update(self, reply: Subject, account: str, message: str) -> None:
         self._engine.log(Level.DEBUG, f"{message} - {account}")
@@ -186,12 +186,12 @@ class ClaimRequests:
             return
         failures: list[str] = []
         for account in accounts:
-            fault = self._accounts.ledger.delete(account, claims)
+            fault = self._accounts.ledger.delete_account_jwt(account, claims)
             if fault:
                 failures.append(fault)
             else:
                 self._engine.log(Level.DEBUG, f"Disable account {account} due to remove")
-                self._accounts.forget(account)
+                self._accounts.unload_account(account)
         message = f"deleted {len(accounts) - len(failures)} accounts"
         if failures:
             self._refuse_deletion(reply, f"{message}, failed for {len(failures)} - " + "\n".join(failures))

@@ -54,16 +54,16 @@ class ConnzOptions:
 def read_connz_options(given: PageOptions) -> ConnzOptions:
     """Parse the ``/connz`` options. Raise ``BadOptionError`` if an option is invalid."""
     return ConnzOptions(
-        sort=given.text("sort"),
+        sort=given.get_string("sort"),
         auth=given.get_bool("auth"),
         subs=given.get_bool("subs"),
         details=given.wants_subscription_details(),
         offset=given.get_integer("offset"),
         limit=given.get_integer("limit"),
         cid=given.get_unsigned_integer("cid"),
-        state=given.state(),
-        user=given.text("user"),
-        account=given.text("acc"),
+        state=given.get_connection_state(),
+        user=given.get_string("user"),
+        account=given.get_string("acc"),
         filter_subject=given.get_body_only_string("filter_subject"),
     )
 
@@ -118,7 +118,7 @@ def _connections_in_state(source: PageSource, state: int) -> list[_Shown]:
         shown += source.connections()
         shown += [link.connection for link in source.leaf_links()]
     if state in (CLOSED, ALL):
-        shown += source.clients.closed.all()
+        shown += source.clients.closed.list_oldest_first()
     return shown
 
 
@@ -137,7 +137,11 @@ def _has_matching_subscription(connection: _Shown, wanted: Subject) -> bool:
 
 def _subscriptions(connection: _Shown) -> list[Subscription]:
     """Return a connection's current subscriptions, or its final subscriptions if the connection is closed."""
-    return connection.subscriptions() if isinstance(connection, ClosedConnection) else list(connection.subs.values())
+    return (
+        connection.decode_subscriptions()
+        if isinstance(connection, ClosedConnection)
+        else list(connection.subs.values())
+    )
 
 
 def _connection_json(source: PageSource, connection: _Shown, options: ConnzOptions) -> str:

@@ -110,9 +110,9 @@ def read_healthz_options(given: PageOptions) -> HealthzOptions:
         enabled_only=given.get_bool("js-enabled") or given.get_bool("js-enabled-only"),
         server_only=given.get_bool("js-server-only"),
         meta_only=given.get_bool("js-meta-only"),
-        account=given.text("account"),
-        stream=given.text("stream"),
-        consumer=given.text("consumer"),
+        account=given.get_string("account"),
+        stream=given.get_string("stream"),
+        consumer=given.get_string("consumer"),
         details=given.get_bool("details"),
         leaf_remotes=given.get_bool("leaf-remotes-connected"),
         operators_valid=given.get_bool("operators-valid"),
@@ -177,7 +177,7 @@ def _check_jetstream(source: PageSource, jetstream: JetStream, options: HealthzO
     if options.enabled_only:
         return []
     disk = source.engine.logs.disk
-    disk.measure()
+    disk.refresh_free_space()
     if disk.is_full:
         return [Health(_UNAVAILABLE, "JetStream refuses new messages because the disk is full", "JETSTREAM")]
     if is_standalone:

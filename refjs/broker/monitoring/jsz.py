@@ -57,7 +57,7 @@ def read_jsz_options(given: PageOptions) -> JszOptions:
     consumers = given.get_bool("consumers", "consumer")
     streams = given.get_bool("streams") or consumers
     return JszOptions(
-        account=given.text("acc", "account"),
+        account=given.get_string("acc", "account"),
         accounts=given.get_bool("accounts") or streams,
         streams=streams,
         consumers=consumers,

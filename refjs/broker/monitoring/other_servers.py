@@ -33,7 +33,7 @@ class LeafzOptions:
 
 def read_leafz_options(given: PageOptions) -> LeafzOptions:
     """Parse the ``/leafz`` options. Raise ``BadOptionError`` if an option is invalid."""
-    return LeafzOptions(given.get_bool("subs"), given.text("acc", "account"))
+    return LeafzOptions(given.get_bool("subs"), given.get_string("acc", "account"))
 
 
 def leafz(source: PageSource, options: LeafzOptions) -> str:

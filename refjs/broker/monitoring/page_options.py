@@ -44,7 +44,7 @@ class PageOptions(ABC):
     """
 
     @abstractmethod
-    def text(self, name: str, in_body: str = "") -> str:
+    def get_string(self, name: str, in_body: str = "") -> str:
         """Return the value of a string option."""
 
     @abstractmethod
@@ -72,7 +72,7 @@ class PageOptions(ABC):
         """Return whether the request asks for full subscription details."""
 
     @abstractmethod
-    def state(self) -> int:
+    def get_connection_state(self) -> int:
         """Return the connection state filter, which is ``OPEN``, ``CLOSED`` or ``ALL``."""
 
 
@@ -83,11 +83,11 @@ class UrlOptions(PageOptions):
     def __init__(self, values: Mapping[str, str]) -> None:
         self._values = values
 
-    def text(self, name: str, in_body: str = "") -> str:
+    def get_string(self, name: str, in_body: str = "") -> str:
         return self._values.get(name, "")
 
     def get_bool(self, name: str, in_body: str = "") -> bool:
-        value = self.text(name)
+        value = self.get_string(name)
         if not value or value in _FALSE:
             return False
         if name == "subs" and value.lower() == "detail":
@@ -109,16 +109,16 @@ class UrlOptions(PageOptions):
         return []
 
     def wants_subscription_details(self) -> bool:
-        return self.text("subs").lower() == "detail"
+        return self.get_string("subs").lower() == "detail"
 
-    def state(self) -> int:
-        value = self.text("state")
+    def get_connection_state(self) -> int:
+        value = self.get_string("state")
         if value.lower() not in _STATES:
             raise BadOptionError(f"Error decoding state for {value}", unreadable=True)
         return _STATES[value.lower()]
 
     def _parse_number(self, name: str, kind: str, function: str, low: int, high: int) -> int:
-        value = self.text(name)
+        value = self.get_string(name)
         if not value:
             return 0
         if (_UNSIGNED if low == 0 else _INTEGER).fullmatch(value) is None:
@@ -141,8 +141,8 @@ class BodyOptions(PageOptions):
     def __init__(self, record: Record) -> None:
         self._record = record
 
-    def text(self, name: str, in_body: str = "") -> str:
-        return self._record.text(in_body or name)
+    def get_string(self, name: str, in_body: str = "") -> str:
+        return self._record.get_string(in_body or name)
 
     def get_bool(self, name: str, in_body: str = "") -> bool:
         if name == "subs":
@@ -156,7 +156,7 @@ class BodyOptions(PageOptions):
         return self._record.get_integer(name)
 
     def get_body_only_string(self, name: str) -> str:
-        return self._record.text(name)
+        return self._record.get_string(name)
 
     def get_body_only_strings(self, name: str) -> list[str]:
         return self._record.get_strings(name)
@@ -164,7 +164,7 @@ class BodyOptions(PageOptions):
     def wants_subscription_details(self) -> bool:
         return self._record.get_bool("subscriptions_detail")
 
-    def state(self) -> int:
+    def get_connection_state(self) -> int:
         return self._record.get_integer("state")
 
 

@@ -50,7 +50,7 @@ PAGES: Final[dict[str, Write]] = {
     "gatewayz": gatewayz,
     "leafz": lambda source, given: leafz(source, read_leafz_options(given)),
     "subsz": lambda source, given: subscriptions.subsz(source, subscriptions.read_subsz_options(given)),
-    "accountz": lambda source, given: accountz(source, given.text("acc", "account")),
+    "accountz": lambda source, given: accountz(source, given.get_string("acc", "account")),
     "accstatz": lambda source, given: accstatz(
         source, given.get_body_only_strings("accounts"), unused=given.get_bool("unused", "include_unused")
     ),

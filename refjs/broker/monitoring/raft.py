@@ -24,7 +24,10 @@ def raftz(source: PageSource, given: PageOptions) -> str:
     The default is the system account, which has the meta group.
     Raise ``BadOptionError`` if an option is invalid.
     """
-    account, wanted = given.text("acc", "account") or source.engine.accounts.system.name, given.text("group")
+    account, wanted = (
+        given.get_string("acc", "account") or source.engine.accounts.system.name,
+        given.get_string("group"),
+    )
     named = _account_raft_groups(source, account)
     groups = [f"{quote(name)}:{_group_json(source, named[name])}" for name in sorted(named) if wanted in ("", name)]
     return f"{{{quote(account)}:{{{','.join(groups)}}}}}" if groups else "{}"

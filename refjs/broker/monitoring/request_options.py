@@ -125,13 +125,13 @@ class RequestOptions:
         options, record = source.engine.options, self.record
         exact = record.get_bool("exact_match")
         for given, ours in (
-            (record.text("server_name"), options.server_name),
-            (record.text("cluster"), options.cluster_name),
-            (record.text("host"), options.host),
+            (record.get_string("server_name"), options.server_name),
+            (record.get_string("cluster"), options.cluster_name),
+            (record.get_string("host"), options.host),
         ):
             if given and (given != ours if exact else given not in ours):
                 return False
-        domain = record.text("domain")
+        domain = record.get_string("domain")
         if domain and domain != options.domain:
             return False
         tags = [tag.lower() for tag in source.process.facts().tags]

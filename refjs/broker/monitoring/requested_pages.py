@@ -28,7 +28,7 @@ class Pages:
             options = health.read_healthz_options(given)
             return health.healthz(self._source, options).text(details=options.details, with_code=True)
         if kind == "PROFILEZ":
-            asked = record.text("name")
+            asked = record.get_string("name")
             error = "profiles are not supported by refjs" if asked else "Profile name not specified"
             return f'{{"profile":null,"error":{quote(error)}}}'
         if kind == "EXPVARZ":

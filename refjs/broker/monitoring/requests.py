@@ -125,7 +125,7 @@ class SystemRequests(AccountWatcher):
                 self.reloads.append(Reload(len(self._asked)))
                 self._asked.append((account, reply))
             case _:
-                self.answer(
+                self.respond_with_page(
                     account, reply, kind, body, lambda record: self.page_renderer().render_server_page(kind, record)
                 )
 
@@ -147,7 +147,7 @@ class SystemRequests(AccountWatcher):
         elif kind == "STATZ":
             self.respond_with_account_stats(account, reply, body, "" if name == _PING else name)
         else:
-            self.answer(
+            self.respond_with_page(
                 account, reply, kind, body, lambda record: self.page_renderer().render_account_page(kind, name, record)
             )
 
@@ -162,9 +162,9 @@ class SystemRequests(AccountWatcher):
                 record.values["accounts"] = [name]
             return self.page_renderer().render_server_page("ACCSTATZ", record)
 
-        self.answer(account, reply, "ACCSTATZ", body, page)
+        self.respond_with_page(account, reply, "ACCSTATZ", body, page)
 
-    def answer(self, account: Account, reply: Subject, kind: str, body: bytes, page: Answer) -> None:
+    def respond_with_page(self, account: Account, reply: Subject, kind: str, body: bytes, page: Answer) -> None:
         """Respond to a system request with a monitoring page or an error.
 
         No response is sent for an account statistics page that lists no accounts.
@@ -278,7 +278,7 @@ class _OwnRequests:
 
     def answer_connz(self, account: Account, _tokens: list[str], reply: Subject, body: bytes) -> None:
         pages, name = self._requests.page_renderer(), self._name
-        self._requests.answer(
+        self._requests.respond_with_page(
             account, reply, "CONNZ", body, lambda record: pages.render_account_page("CONNZ", name, record)
         )
 

@@ -36,8 +36,8 @@ def read_subsz_options(given: PageOptions) -> SubszOptions:
         subs=given.get_bool("subs"),
         offset=given.get_integer("offset"),
         limit=given.get_integer("limit"),
-        account=given.text("acc", "account"),
-        test=given.text("test"),
+        account=given.get_string("acc", "account"),
+        test=given.get_string("test"),
     )
 
 

@@ -58,4 +58,4 @@ class _Awaited:
         if subscription.peer in self._missing:
             self._missing.remove(subscription.peer)
             if not self._missing:
-                self._lookups.release(self._name)
+                self._lookups.resume_account_logins(self._name)

@@ -63,7 +63,7 @@ class SharedAccounts:
             for receiver in self._receivers:
                 receiver.on_peer_offline(peer)
 
-    def receive(self, note: AccountNote) -> None:
+    def handle_peer_note(self, note: AccountNote) -> None:
         """Handle a note from another server."""
         self.mark_peer_online(note.sender)
         try:

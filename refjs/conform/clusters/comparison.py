@@ -92,7 +92,7 @@ class _Reference:
         self.overview.refresh_from_leaders()
         return reply
 
-    def follow(self, turn: _Turn) -> None:
+    def adopt_target_leaders(self, turn: _Turn) -> None:
         self.cores.transfer_leadership(turn.leaders)
         self.overview.refresh_from_leaders()
 
@@ -102,7 +102,7 @@ def _perform_action(operator: Operator, action: Action, server: str) -> Json:
     # A removed server may return after five minutes, and the two clusters have different clocks.
     if action.name == _REMOVE and get_nested_field(reply, "success") and server in operator.up:
         operator.receive_until(SECOND)
-        operator.stop(server)
+        operator.stop_server(server)
     return reply
 
 
@@ -135,7 +135,7 @@ class Comparison:
         """The actions so far."""
         return ClusterTrace(layout=self.overview.layout, actions=[each.action for each in self._turns] + self._current)
 
-    def begin(self) -> list[Difference]:
+    def compare_initial_state(self) -> list[Difference]:
         """Wait until the new cluster has formed, and return the differences that remain."""
         found = self._compare_cluster_state(_Turn(_START, "", {}, {}), {})
         self._target.receive_until(_STATUS)
@@ -209,7 +209,7 @@ class Comparison:
         end = target.servers.now() + patience
         while True:
             target.receive_until(_POLL if action.do in (Verb.REQUEST, Verb.RESTORE) else 0)
-            infos = target.request(target.connect(target.up[0]), requests, SECOND)
+            infos = target.request_all(target.ensure_connection(target.up[0]), requests, SECOND)
             groups = {name: get_nested_field(info, "cluster") for name, info in zip(names, infos, strict=True)}
             placements |= {
                 name: group_member_names(get_nested_field(each, "desired") or each, target)
@@ -237,7 +237,7 @@ class Comparison:
                 expected = self._reference_cluster_views(turn, roles)
             self._target.receive_until(_POLL)
         turn.leaders.update(viewer.leaders)
-        self._reference.follow(turn)
+        self._reference.adopt_target_leaders(turn)
         return found
 
     def _reference_cluster_views(self, turn: _Turn, roles: Mapping[str, Mapping[str, str]]) -> dict[Probe, Json]:
@@ -252,7 +252,7 @@ class Comparison:
         self._reference.cores.transfer_leadership({"": leader})
         for turn in self._turns:
             self._reference.replay_turn(turn)
-            self._reference.follow(turn)
+            self._reference.adopt_target_leaders(turn)
         return last
 
     def _find_differences(self, probe: Probe | None, expected: Json, actual: Json) -> Iterator[Difference]:

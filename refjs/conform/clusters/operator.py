@@ -75,12 +75,12 @@ class Operator:
         if action.do is Verb.ADD:
             self.servers.tags[server] = action.tags
         if action.do in (Verb.STOP, Verb.KILL, Verb.RESTART):
-            self.stop(server, kill=action.do is Verb.KILL)
+            self.stop_server(server, kill=action.do is Verb.KILL)
         if action.do not in (Verb.STOP, Verb.KILL):
             self.servers.start(server, is_empty=action.do is Verb.START_EMPTY)
             self._watch_info_and_advisories(server)
 
-    def stop(self, server: str, *, kill: bool = False) -> None:
+    def stop_server(self, server: str, *, kill: bool = False) -> None:
         """Close the connections to a server, and stop it."""
         self.up.remove(server)
         for conn in [conn for conn in self._sessions if conn.split()[0] == server]:
@@ -92,7 +92,7 @@ class Operator:
         self.servers.enter_lame_duck(server)
         self.receive_until(_TIMEOUT, lambda: "ldm" in self.cluster_fields_of_info(server))
         info = self.cluster_fields_of_info(server)
-        self.stop(server)
+        self.stop_server(server)
         return info
 
     def send_request_burst(self, requests: Sequence[Action]) -> list[Json]:
@@ -104,7 +104,7 @@ class Operator:
 
     def _connect_client(self, action: Action) -> str:
         entry = LEAF if action.via is Via.LEAF else self.up[action.entry % len(self.up)]
-        conn = self.connect(entry, _ACCOUNTS.get(action.via, OWNER))
+        conn = self.ensure_connection(entry, _ACCOUNTS.get(action.via, OWNER))
         if action.via in (Via.LEAF, Via.IMPORT):
             self._wait_until_api_reachable(conn, action.via)
         return conn
@@ -143,7 +143,9 @@ class Operator:
         lost, because the other servers do not know the import's reply subscription yet.
         """
         end, probe = self.servers.now() + _TIMEOUT, [(self._apply_api_prefix(f"{API}STREAM.NAMES", via), b"")]
-        while self.request(conn, probe, SECOND) == [{"error": {"code": NO_RESPONDERS}}] and self.servers.now() < end:
+        while (
+            self.request_all(conn, probe, SECOND) == [{"error": {"code": NO_RESPONDERS}}] and self.servers.now() < end
+        ):
             self.receive_until(_POLL)
 
     def _publish(self, conn: str, action: Action) -> Json:
@@ -164,20 +166,20 @@ class Operator:
         target = f"{_inbox_prefix(conn).decode()}.backup"
         self._deliveries.clear()
         body = json.dumps({"deliver_subject": target}).encode()
-        (backup,) = self.request(conn, [(f"{API}STREAM.SNAPSHOT.{stream}", body)], _TIMEOUT)
+        (backup,) = self.request_all(conn, [(f"{API}STREAM.SNAPSHOT.{stream}", body)], _TIMEOUT)
         if not isinstance(backup, dict) or "error" in backup:
             return backup
         if not self.receive_until(_TIMEOUT, lambda: any(not each.payload for each in self._deliveries)):
             return None
         chunks = [each.payload for each in self._deliveries]
-        self.request(conn, [(f"{API}STREAM.DELETE.{stream}", b"")], _TIMEOUT)
+        self.request_all(conn, [(f"{API}STREAM.DELETE.{stream}", b"")], _TIMEOUT)
         self.receive_until(SECOND)
         body = json.dumps({name: backup.get(name) for name in ("config", "state")}).encode()
-        (response,) = self.request(conn, [(f"{API}STREAM.RESTORE.{stream}", body)], _TIMEOUT)
+        (response,) = self.request_all(conn, [(f"{API}STREAM.RESTORE.{stream}", body)], _TIMEOUT)
         subject = response.get("deliver_subject") if isinstance(response, dict) else None
         self.receive_until(_POLL)  # The stream leader's subscription for the chunks must first reach this server.
         for chunk in chunks if subject else ():
-            (response,) = self.request(conn, [(str(subject), chunk)], _TIMEOUT)
+            (response,) = self.request_all(conn, [(str(subject), chunk)], _TIMEOUT)
         return response
 
     def _fetch_and_ack(self, conn: str, subject: str, batch: int) -> Json:
@@ -188,7 +190,7 @@ class Operator:
         replies = [decode_utf8_lossless(each.reply) for each in self._deliveries]
         if not replies:
             return _response_json(self._responses.pop(inbox, None))
-        confirmed = self.request(conn, [(each, b"+ACK") for each in replies], _TIMEOUT)
+        confirmed = self.request_all(conn, [(each, b"+ACK") for each in replies], _TIMEOUT)
         tokens = [each.split(".") for each in replies]
         return {"delivered": [each[-4:-3] for each in tokens], "confirmed": [each is not None for each in confirmed]}
 
@@ -197,9 +199,9 @@ class Operator:
     def _watch_info_and_advisories(self, server: str) -> None:
         """Connect to a server that has started, in order to receive its INFO messages and advisories."""
         self.up = sorted([*self.up, server])
-        self.servers.send(self.connect(server), wire.sub(b"$JS.EVENT.ADVISORY.>", _ADVISORIES))
+        self.servers.send(self.ensure_connection(server), wire.sub(b"$JS.EVENT.ADVISORY.>", _ADVISORIES))
 
-    def connect(self, server: str, account: str = OWNER) -> str:
+    def ensure_connection(self, server: str, account: str = OWNER) -> str:
         """Return the name of an open connection to a server."""
         conn = f"{server} {account}"
         if conn in self._sessions and not self._sessions[conn].closed:
@@ -231,7 +233,7 @@ class Operator:
         )
         return {"connect_urls": names} | {name: fields[name] for name in ("cluster", "domain", "ldm") if name in fields}
 
-    def request(self, conn: str, requests: Sequence[tuple[str, bytes]], timeout: Nanos) -> list[Json]:
+    def request_all(self, conn: str, requests: Sequence[tuple[str, bytes]], timeout: Nanos) -> list[Json]:
         """Send requests together, and return the first response to each."""
         return self._await_responses([self._send_request(conn, *each) for each in requests], timeout)
 

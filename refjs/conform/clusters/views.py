@@ -117,8 +117,8 @@ class Viewer:
         """Return the view of each probe."""
         operator = self._operator
         requests = [each for each in probes if each.subject.startswith(API)]
-        conn = operator.connect(operator.up[self._action.entry % len(operator.up)])
-        responses = operator.request(conn, [(each.subject, b"") for each in requests], timeout)
+        conn = operator.ensure_connection(operator.up[self._action.entry % len(operator.up)])
+        responses = operator.request_all(conn, [(each.subject, b"") for each in requests], timeout)
         views = {probe: self.normalize_api_response(each) for probe, each in zip(requests, responses, strict=True)}
         for probe, view in views.items():
             if isinstance(view, dict) and probe.name == "CONSUMER.LIST" and view.get("missing"):

@@ -116,7 +116,7 @@ class VirtualCluster:
     def _perform_effect(self, name: str, effect: NodeEffect) -> None:
         match effect:
             case SendPeer():
-                self._send(name, effect.peer, effect.message)
+                self._send_to_peer(name, effect.peer, effect.message)
             case Reload():
                 pass  # There is no configuration file to read again.
             case CheckPassword():
@@ -137,7 +137,7 @@ class VirtualCluster:
             case _:
                 assert_never(effect)
 
-    def _send(self, source: str, target: str, message: PeerMessage) -> None:
+    def _send_to_peer(self, source: str, target: str, message: PeerMessage) -> None:
         assert source != target, "a server has no route to itself"
         self._call_later(LATENCY, self._make_event_delivery_task(target, PeerReceived(message)))
 

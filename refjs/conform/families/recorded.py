@@ -77,7 +77,7 @@ def response_digest(lanes: Observations) -> str:
 
 
 @cache
-def recorded() -> Mapping[str, str]:
+def load_recorded_digests() -> Mapping[str, str]:
     """Return the recorded digest of each case's responses, keyed by ``trace_digest_key``."""
     words = FILE.read_text(encoding="ascii").split()
     return dict(zip(words[::2], words[1::2], strict=True))

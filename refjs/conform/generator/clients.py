@@ -32,8 +32,10 @@ _MAX_PAYLOAD: Final = 1 << 20
 
 
 def _draw_connect_options(draft: Draft) -> dict[str, Json]:
-    options: dict[str, Json] = {name: draft.happens(0.5) for name in _OPTIONS if draft.has(f"CONNECT {name}", 0.4)}
-    if not draft.has(Option.HEADERS):
+    options: dict[str, Json] = {
+        name: draft.happens(0.5) for name in _OPTIONS if draft.has_feature(f"CONNECT {name}", 0.4)
+    }
+    if not draft.has_feature(Option.HEADERS):
         options["headers"] = False
     if not options.get("headers", True) and not draft.should_use_boundary():
         options["no_responders"] = False
@@ -44,7 +46,7 @@ def connect(draft: Draft) -> None:
     """Give a client a new connection. A client of JetStream keeps the usual options, because it needs its replies."""
     client, options = (
         draft.client or draft.pick(*CLIENTS),
-        {} if draft.has(Option.JETSTREAM) else _draw_connect_options(draft),
+        {} if draft.has_feature(Option.JETSTREAM) else _draw_connect_options(draft),
     )
     draft.add(Connect(at=draft.now, client=client, lane=draft.lane("connection"), options=options))
     _forget_subscriptions(draft, client)
@@ -88,13 +90,13 @@ def unsubscribe(draft: Draft) -> None:
 
 def publish(draft: Draft) -> None:
     """Publish a message that no stream stores, with or without headers and a reply subject."""
-    headers = {"A": draft.pick("1", "", "a b")} if draft.has(Option.HEADERS) and draft.happens(0.25) else {}
+    headers = {"A": draft.pick("1", "", "a b")} if draft.has_feature(Option.HEADERS) and draft.happens(0.25) else {}
     subject, text, repeat = (
         draft.pick(*(_ODD_SUBJECTS if draft.should_use_boundary() else _SUBJECTS)),
         draft.pick(*_PAYLOADS),
         1,
     )
-    if draft.has(Option.LARGE) and draft.happens(0.2):
+    if draft.has_feature(Option.LARGE) and draft.happens(0.2):
         text, repeat = "x", draft.pick(511, 512, 65_536, 70_000)
     lane, copies = draft.lane(draft.pick("", "", "core")), draft.pick(1, 1, 1, 3)
     draft.add(
@@ -109,7 +111,7 @@ def write_operations(draft: Draft) -> None:
         lane, text = f"{UNORDERED} {draft.lane('written')}", _draw_raw_protocol_operation(draft)
         text += (
             _draw_raw_protocol_operation(draft)
-            if draft.has("operations in one write", 0.3) and draft.happens(0.5)
+            if draft.has_feature("operations in one write", 0.3) and draft.happens(0.5)
             else ""
         )
         draft.add(Send(at=draft.now, client=RAW, lane=lane, text=text))
@@ -130,8 +132,12 @@ def publish_header_block(draft: Draft) -> None:
 
 def _draw_repeated_connect(draft: Draft) -> str:
     """Return the options of a further CONNECT on an open connection, which may log in to another account."""
-    options: dict[str, Json] = {"verbose": False, "headers": draft.has(Option.HEADERS), **_draw_connect_options(draft)}
-    if draft.has(Option.ACCOUNTS):
+    options: dict[str, Json] = {
+        "verbose": False,
+        "headers": draft.has_feature(Option.HEADERS),
+        **_draw_connect_options(draft),
+    }
+    if draft.has_feature(Option.ACCOUNTS):
         options |= {"user": MARK + draft.pick("A", OTHER_ACCOUNT), "pass": PASSWORD if draft.happens(0.9) else "x"}
     return json.dumps(options, separators=(",", ":"))
 
@@ -147,9 +153,9 @@ def _draw_raw_protocol_operation(draft: Draft) -> str:
         (["UNSUB", sid, *[draft.pick("1", "2")] * draft.happens(0.5)], ""),
         (["PUB", subject, *reply, str(size)], f"{payload}\r\n"),
         (["PUB", subject, *reply, str(size)], f"{payload}\r\n"),
-        *[with_headers] * draft.has(Option.HEADERS),
+        *[with_headers] * draft.has_feature(Option.HEADERS),
         ([draft.pick("PING", "PONG")], ""),
-        *[(["CONNECT", _draw_repeated_connect(draft)], "")] * draft.has("second CONNECT", 0.4),
+        *[(["CONNECT", _draw_repeated_connect(draft)], "")] * draft.has_feature("second CONNECT", 0.4),
     )
     if draft.should_use_boundary(0.25):
         return (

@@ -71,20 +71,20 @@ def _excluded_fields(draft: Draft, *, is_push: bool) -> tuple[str, ...]:
 
 
 def _draw_config(draft: Draft, name: str) -> Object:
-    is_push, stream = draft.has("push", 0.3) and draft.happens(0.7), draft.stream
+    is_push, stream = draft.has_feature("push", 0.3) and draft.happens(0.7), draft.stream
     config: Object = {"ack_policy": draft.pick("explicit", "explicit", "explicit", "explicit", "all", "all", "none")}
     for field, odds in (("deliver_policy", 0.35), ("filter_subject", 0.3), ("filter_subjects", 0.2), ("ack_wait", 0.4)):
-        draft.has(f"{CONSUMER_CONFIG.go_type} {field}", odds)
+        draft.has_feature(f"{CONSUMER_CONFIG.go_type} {field}", odds)
     config |= draw_fields(draft, CONSUMER_CONFIG, _ENABLED, without=_excluded_fields(draft, is_push=is_push))
     if is_push:
-        config["deliver_subject"] = values.destination(draft, f"p%.{draft.stream_name[1:]}.{name}")
+        config["deliver_subject"] = values.draw_destination_subject(draft, f"p%.{draft.stream_name[1:]}.{name}")
     elif "pinned_client" in draft.settings and draft.happens(0.8):
         config["priority_policy"] = "pinned_client"
     elif values.is_field_enabled(draft, "priorities", "priority_policy", 0.15) and draft.happens(0.8):
         config["priority_policy"] = draft.pick("overflow", "pinned_client", "prioritized")
     if stream is not None and stream.replica.stream.config.retention is Retention.WORK_QUEUE and draft.happens(0.9):
         config |= {"ack_policy": "explicit", "deliver_policy": "all"}
-    if draft.has("ephemeral", 0.2) and draft.happens(0.6):
+    if draft.has_feature("ephemeral", 0.2) and draft.happens(0.6):
         config["name"] = name
     else:
         config["durable_name"] = name
@@ -190,7 +190,7 @@ def reset_consumer(draft: Draft) -> None:
 
 def list_consumers(draft: Draft) -> None:
     """Request a page of consumers or of their names, unless a mirror or source has a consumer with a random name."""
-    if COPY in draft.streams():
+    if COPY in draft.existing_streams():
         return
     body = draw_fields(draft, consumer_requests.PAGE, 0.5) or None
     draft.ask(f"CONSUMER.{draft.pick('NAMES', 'LIST')}.{draft.stream_name}", body, UNSETTLED)
@@ -216,7 +216,7 @@ def pull(draft: Draft) -> None:
     )
     body["batch"] = draw_value(draft, "batch", fields.INT)
     expires = body.get("expires")
-    if isinstance(expires, int) and draft.has("pull heartbeats", 0.3) and draft.happens(0.6):
+    if isinstance(expires, int) and draft.has_feature("pull heartbeats", 0.3) and draft.happens(0.6):
         body["idle_heartbeat"] = expires * draft.pick(4, 4, 4, 6) // 10
     policy = PriorityPolicy.NONE if host is None else host.consumer.config.priority_policy
     if policy is not PriorityPolicy.NONE and draft.happens(0.95):
@@ -230,11 +230,11 @@ def pull(draft: Draft) -> None:
 
 
 def _draw_ack_text(draft: Draft) -> str:
-    delay = values.duration(draft)
+    delay = values.draw_duration(draft)
     delayed = draft.pick(f'-NAK {{"delay": {delay}}}', f"-NAK {delay // MILLISECOND}ms")
     kinds = {"-NAK": 0.6, delayed: 0.3, "+WPI": 0.3, "+TERM": 0.4, "+TERM why": 0.1, "": 0.1, "+NXT": 0.15}
     kinds['+NXT {"batch":2,"no_wait":true}'] = 0.1
-    enabled = [text for number, (text, odds) in enumerate(kinds.items()) if draft.has(f"ack {number}", odds)]
+    enabled = [text for number, (text, odds) in enumerate(kinds.items()) if draft.has_feature(f"ack {number}", odds)]
     if draft.should_use_boundary():
         return draft.pick("x", "+OK", "+ack", "-NAK x")
     return draft.pick(*enabled) if enabled and draft.happens(0.55) else "+ACK"
@@ -244,7 +244,9 @@ def acknowledge(draft: Draft) -> None:
     """Reply to a delivery, which is usually still waiting for its ack. Cause a delivery if there is none."""
     name = _choose_consumer(draft)
     consumer, host = f"{draft.stream_name}.{name}", _existing_consumers(draft).get(name)
-    seqs = [int(each.split(b".")[_STREAM_SEQ]) for each in draft.rehearsal.player.deliveries(draft.account, consumer)]
+    seqs = [
+        int(each.split(b".")[_STREAM_SEQ]) for each in draft.rehearsal.player.list_ack_subjects(draft.account, consumer)
+    ]
     latest = {seq: nth for nth, seq in enumerate(seqs)}
     pending = [nth for seq, nth in latest.items() if host is not None and host.consumer.awaits(seq)]
     if not seqs or (not pending and draft.happens(0.8)):

@@ -99,8 +99,8 @@ class Draft(TraceBuilder):
         """The factor for the odds of each field, header and operation. Some bugs need many, and others few."""
         self._may_retract = False
         """Whether the latest step may still be removed, so that the server's clock must not advance yet."""
-        self.is_timed = self.has(Option.TIME)
-        restarts = self.has(Option.RESTARTS) or self.has(Option.ACCOUNTS)
+        self.is_timed = self.has_feature(Option.TIME)
+        restarts = self.has_feature(Option.RESTARTS) or self.has_feature(Option.ACCOUNTS)
         super().__init__(_RESTART_PACE if restarts else _TIMED_PACE if self.is_timed else _PACE, _SETTLE)
         self.rehearsal = Rehearsal(profile, has_disk=restarts)
         self.client = ""
@@ -116,7 +116,7 @@ class Draft(TraceBuilder):
 
     # -- chance -------------------------------------------------------------------------------------------------
 
-    def has(self, feature: str, probability: float = 0.5) -> bool:
+    def has_feature(self, feature: str, probability: float = 0.5) -> bool:
         """Return whether the trace enables ``feature``. The first call decides that for the whole trace."""
         if feature not in self._features:
             self._features[feature] = self.happens(probability)
@@ -140,18 +140,18 @@ class Draft(TraceBuilder):
 
     def should_use_boundary(self, probability: float = 0.06) -> bool:
         """Return whether the next value should lie on or just outside a boundary."""
-        return self.has(Option.BOUNDARIES) and self.happens(probability * self._oddness)
+        return self.has_feature(Option.BOUNDARIES) and self.happens(probability * self._oddness)
 
     # -- state --------------------------------------------------------------------------------------------------
 
-    def streams(self) -> Mapping[str, StreamHost]:
+    def existing_streams(self) -> Mapping[str, StreamHost]:
         """Return the existing streams of the current account."""
-        return self.rehearsal.streams(self.account)
+        return self.rehearsal.get_account_streams(self.account)
 
     @property
     def stream(self) -> StreamHost | None:
         """The stream that the current operation is about, if it exists."""
-        return self.streams().get(self.stream_name)
+        return self.existing_streams().get(self.stream_name)
 
     @property
     def config(self) -> Object:
@@ -190,7 +190,7 @@ class Draft(TraceBuilder):
             due = self.rehearsal.next_deadline()
             if due is None or due > self.now + _BEFORE_TIMER:
                 break
-            expires = any(host.replica.stream.next_deadline() for host in self.streams().values())
+            expires = any(host.replica.stream.next_deadline() for host in self.existing_streams().values())
             self.rehearsal.wait_until(due)
             self.now = max(self.now, due + (_AFTER_EXPIRY if expires else _AFTER_TIMER))
         self.rehearsal.wait_until(self.now - 1)

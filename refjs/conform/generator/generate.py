@@ -109,14 +109,17 @@ def generate_trace(
     """
     draft = Draft(seed, number, profile, fixed or {})
     operations = _enabled_operations(draft)
-    count = draft.pick(*_LENGTHS) * (_LONGER if draft.has(Option.LONG) else 1)
-    kills = [draft.has(Option.KILL), *[draft.has(Option.SECOND_KILL)] * draft.has(Option.SECOND_RESTART)]
-    restarts = sorted(draft.chance.sample(range(2, count), len(kills))) if draft.has(Option.RESTARTS) else []
+    count = draft.pick(*_LENGTHS) * (_LONGER if draft.has_feature(Option.LONG) else 1)
+    kills = [
+        draft.has_feature(Option.KILL),
+        *[draft.has_feature(Option.SECOND_KILL)] * draft.has_feature(Option.SECOND_RESTART),
+    ]
+    restarts = sorted(draft.chance.sample(range(2, count), len(kills))) if draft.has_feature(Option.RESTARTS) else []
     _add_setup_steps(draft)
     for position in range(count):
         if position in restarts:
             servers.restart(draft, kill=kills[restarts.index(position)])
-            draft.wait(streams.CONNECTED_MS * (streams.COPY in draft.streams()))
+            draft.wait(streams.CONNECTED_MS * (streams.COPY in draft.existing_streams()))
             _request_all_state(draft)
         if draft.now < (_TIMED_DURATION_MAX if draft.is_timed or restarts else _DURATION_MAX):
             _add_random_operation(draft, operations)
@@ -134,8 +137,8 @@ def random_trace(seed: int, number: int, fixed: Mapping[str, bool] | None = None
 
 
 def _enabled_operations(draft: Draft) -> list[Operation]:
-    if draft.has(Option.JETSTREAM):
-        possible = [each for each in OPERATIONS if draft.has(each.option)]
+    if draft.has_feature(Option.JETSTREAM):
+        possible = [each for each in OPERATIONS if draft.has_feature(each.option)]
     else:
         possible = [each for each in OPERATIONS if each.option in _WITHOUT_JETSTREAM]
     enabled = [each for each in possible if values.is_field_enabled(draft, each.feature_name, each.setting, each.odds)]
@@ -144,17 +147,17 @@ def _enabled_operations(draft: Draft) -> list[Operation]:
 
 
 def _add_setup_steps(draft: Draft) -> None:
-    if draft.has(Option.ACCOUNTS):
+    if draft.has_feature(Option.ACCOUNTS):
         servers.set_up_accounts(draft)
-    if not draft.has(Option.JETSTREAM):
+    if not draft.has_feature(Option.JETSTREAM):
         for client in clients.CLIENTS:
             draft.client = client
             clients.connect(draft)
             clients.subscribe(draft)
         return
-    if draft.has("republished messages", 0.7):
+    if draft.has_feature("republished messages", 0.7):
         draft.subscribe("r%.>", lane=f"{UNORDERED} republished")
-    if draft.has(Option.CONSUMERS) and draft.has("advisories", 0.4):
+    if draft.has_feature(Option.CONSUMERS) and draft.has_feature("advisories", 0.4):
         # The consumers of mirrors and sources have random names.
         draft.subscribe("$JS.EVENT.*.CONSUMER.*.%S.C", lane=f"{UNORDERED} advisories")
     streams.create_stream(draft)
@@ -164,15 +167,15 @@ def _add_setup_steps(draft: Draft) -> None:
 
 def _add_random_operation(draft: Draft, operations: list[Operation]) -> None:
     """Choose an account, a client, a stream and an operation that suits the state, and perform the operation."""
-    has_jetstream = draft.has(Option.JETSTREAM)
-    draft.account = clients.OTHER_ACCOUNT if draft.has(Option.ACCOUNTS) and draft.happens(0.25) else ""
-    further = clients.CLIENTS if draft.has(Option.CLIENTS) or not has_jetstream else ()
+    has_jetstream = draft.has_feature(Option.JETSTREAM)
+    draft.account = clients.OTHER_ACCOUNT if draft.has_feature(Option.ACCOUNTS) and draft.happens(0.25) else ""
+    further = clients.CLIENTS if draft.has_feature(Option.CLIENTS) or not has_jetstream else ()
     draft.client = draft.pick(*[""] * has_jetstream, *further)
-    existing = list(draft.streams())
+    existing = list(draft.existing_streams())
     draft.stream_name = draft.pick(existing[0], *existing) if existing and draft.happens(0.99) else "%S"
     operation = draft.chance.choices(operations, [each.weight for each in operations])[0]
     perform = operation.perform
-    lacks_copy = draft.has(Option.COPIES) and streams.COPY not in existing and draft.happens(0.3)
+    lacks_copy = draft.has_feature(Option.COPIES) and streams.COPY not in existing and draft.happens(0.3)
     if has_jetstream and (lacks_copy or ("%S" not in existing and draft.happens(0.9))):
         perform = streams.create_stream
     elif operation.option is Option.CONSUMERS and not consumers.has_consumers(draft) and draft.happens(0.95):
@@ -185,12 +188,12 @@ def _add_random_operation(draft: Draft, operations: list[Operation]) -> None:
 def _request_all_state(draft: Draft) -> None:
     """Request the state of every stream and consumer, so that a difference that no reply has shown comes to light."""
     draft.client = ""
-    for account in ("", clients.OTHER_ACCOUNT) if draft.has(Option.ACCOUNTS) else ("",):
+    for account in ("", clients.OTHER_ACCOUNT) if draft.has_feature(Option.ACCOUNTS) else ("",):
         draft.account = account
         streams.wait_for_source_catch_up(draft)
-        for name in list(draft.streams()):
+        for name in list(draft.existing_streams()):
             draft.stream_name = name
             draft.request_stream_info(name, "info")
             consumers.get_all_consumer_infos(draft)
-            for seq in values.stored(draft)[-1:]:
+            for seq in values.list_stored_seqs(draft)[-1:]:
                 draft.ask(f"STREAM.MSG.GET.{draft.stream_name}", {"seq": seq}, "get")

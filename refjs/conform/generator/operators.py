@@ -206,7 +206,7 @@ class ActionGenerator:
         yield from [self._make_api_request_action(f"STREAM.DELETE.{self._name}")] * 3
         yield self._make_api_request_action(f"ACCOUNT.PURGE.{ACCOUNT}", via=Via.SYSTEM)
 
-    def publish(self) -> Iterator[Action]:
+    def generate_publish_actions(self) -> Iterator[Action]:
         """Publish a few messages."""
         yield Action(do=Verb.PUBLISH, subject=self._name, count=self._random_choice(1, 3, 6))
         if self._has_headers and self._current_stream is not None:
@@ -394,7 +394,7 @@ def _stream_config_to_json(stream: StreamFacts) -> _Object:
 
 KINDS: Final[tuple[tuple[Callable[[ActionGenerator], Iterator[Action]], float, float], ...]] = (
     (ActionGenerator.create_stream, 3, 1),
-    (ActionGenerator.publish, 5, 1),
+    (ActionGenerator.generate_publish_actions, 5, 1),
     (ActionGenerator.start_server, 8, 1),
     (ActionGenerator.create_consumer, 3, 0.8),
     (ActionGenerator.exercise_consumer, 4, 0.8),

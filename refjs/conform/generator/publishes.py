@@ -47,7 +47,7 @@ HEADERS: Final[Mapping[str, Callable[[Draft, str], str]]] = {
     "Nats-Expected-Last-Subject-Sequence": lambda draft, subject: _draw_nearby_seq(
         draft, _last_seq_on_subject(draft, subject)
     ),
-    "Nats-Expected-Last-Subject-Sequence-Subject": lambda draft, _: values.pattern(draft),
+    "Nats-Expected-Last-Subject-Sequence-Subject": lambda draft, _: values.draw_filter_subject(draft),
     "Nats-Expected-Last-Msg-Id": _make_random_chooser("1", "2"),
     "Nats-Rollup": _make_random_chooser("sub", "sub", "sub", "all"),
     "Nats-TTL": lambda draft, _: _draw_ttl(draft),
@@ -62,7 +62,7 @@ HEADERS: Final[Mapping[str, Callable[[Draft, str], str]]] = {
 """The headers of a publish, each with a function that draws its value for a subject."""
 SCHEDULE_HEADERS: Final[Mapping[str, Callable[[Draft, str], str]]] = {
     "Nats-Schedule-Source": lambda draft, _: draft.pick(
-        values.draw_stored_subject, values.draw_stored_subject, values.pattern
+        values.draw_stored_subject, values.draw_stored_subject, values.draw_filter_subject
     )(draft),
     "Nats-Schedule-TTL": lambda draft, _: _draw_ttl(draft),
     "Nats-Schedule-Rollup": _make_random_chooser("sub", "sub", "all"),
@@ -87,10 +87,10 @@ _ENABLED: Final = {
 
 def _draw_headers(draft: Draft, subject: str, table: Mapping[str, Callable[[Draft, str], str]]) -> dict[str, str]:
     headers: dict[str, str] = {}
-    for name, draw in table.items() if draft.has(Option.HEADERS) else ():
+    for name, draw in table.items() if draft.has_feature(Option.HEADERS) else ():
         setting, odds = _ALLOWED_BY.get(name, ("", 0.0))
         if not draft.config.get(setting):
-            odds = 0.05 if setting else 0.8 if draft.has(f"frequent {name}", 0.3) else 0.3
+            odds = 0.05 if setting else 0.8 if draft.has_feature(f"frequent {name}", 0.3) else 0.3
             usual = 0.4 if name in _OF_COUNTERS and "Nats-Incr" in headers else 0.12
             odds *= values.is_field_enabled(draft, name, name, _ENABLED.get(name, usual))
         if odds and draft.happens(odds):
@@ -122,15 +122,20 @@ def _publish_with_random_headers(
     """Publish to the current stream with random headers besides ``extra``, and return all headers."""
     subject = subject or values.draw_literal_subject(draft)
     is_batched = "Nats-Batch-Id" in extra or lane.endswith("$FI")
-    if is_batched and draft.has(Option.HEADERS) and draft.has("conditions in batches", 0.4) and draft.happens(0.45):
+    if (
+        is_batched
+        and draft.has_feature(Option.HEADERS)
+        and draft.has_feature("conditions in batches", 0.4)
+        and draft.happens(0.45)
+    ):
         extra = {**_draw_expected_last_headers(draft, subject), **extra}
-    odds = 0.4 if draft.config.get("allow_msg_schedules") else 0.15 * draft.has("schedules in batches", 0.1)
+    odds = 0.4 if draft.config.get("allow_msg_schedules") else 0.15 * draft.has_feature("schedules in batches", 0.1)
     if is_batched and draft.profile.api_level > 1 and draft.happens(odds):
         extra = {**extra, **_draw_schedule_headers(draft, subject, _DISTANT)}
     headers = {**_draw_headers(draft, subject, HEADERS), **extra}
     text, repeat = "" if "Nats-Incr" in headers and draft.happens(0.95) else draft.pick(*_PAYLOADS), 1
-    text = "x" if draft.has("equal messages", 0.2) and "Nats-Incr" not in headers else text
-    if text and draft.has(Option.LARGE) and draft.happens(0.5):
+    text = "x" if draft.has_feature("equal messages", 0.2) and "Nats-Incr" not in headers else text
+    if text and draft.has_feature(Option.LARGE) and draft.happens(0.5):
         text, repeat = "x", draft.pick(*_SIZES)
     draft.add(
         Request(at=draft.now, lane=lane, subject=subject, headers=headers, text=text, repeat=repeat, copies=copies)
@@ -161,7 +166,7 @@ def publish_atomic_batch(draft: Draft) -> None:
 
 def publish_fast_batch(draft: Draft) -> None:
     """Publish some messages of a fast batch, whose reply subjects control it (STR-FST-001)."""
-    flow, gaps = 1 if draft.has("small flow") else 10, "ok" if draft.has("gaps allowed") else "fail"
+    flow, gaps = 1 if draft.has_feature("small flow") else 10, "ok" if draft.has_feature("gaps allowed") else "fail"
     for name, sequence, is_last in (
         _next_batch_id_and_sequences(draft, "fast batch") if draft.profile.fast_batches else ()
     ):
@@ -202,7 +207,9 @@ def _draw_schedule_headers(draft: Draft, subject: str, times: Sequence[str]) -> 
     """Return headers that schedule a message on ``subject`` for one of ``times``, or that cancel a schedule."""
     scheduled = draft.notes_of_kind("schedules")
     if draft.happens(0.25 if scheduled else 0.05):
-        scheduler = str(draft.pick(*scheduled)) if scheduled and draft.happens(0.7) else values.pattern(draft)
+        scheduler = (
+            str(draft.pick(*scheduled)) if scheduled and draft.happens(0.7) else values.draw_filter_subject(draft)
+        )
         return {
             "Nats-Schedule-Next": draft.pick(*_ODD_VALUES) if draft.happens(0.1) else "purge",
             "Nats-Scheduler": scheduler,
@@ -210,7 +217,7 @@ def _draw_schedule_headers(draft: Draft, subject: str, times: Sequence[str]) -> 
     scheduled.append(subject)
     headers = {"Nats-Schedule": draft.pick(*(("@every 1ms", "@at x", "") if draft.should_use_boundary() else times))}
     headers["Nats-Schedule-Target"] = (
-        values.pattern(draft) if draft.should_use_boundary() else values.draw_literal_subject(draft)
+        values.draw_filter_subject(draft) if draft.should_use_boundary() else values.draw_literal_subject(draft)
     )
     headers |= _draw_headers(draft, subject, SCHEDULE_HEADERS)
     if draft.happens(0.08):

@@ -32,7 +32,7 @@ class Rehearsal:
         link.send(_NAME, self.player.handshake_bytes({}))
         await_pongs(link, self._players, SECOND)
         self._start = link.now()
-        self.player.begin(self._start, 0)
+        self.player.set_start_time(self._start, 0)
 
     def play_step(self, step: Step) -> None:
         """Wait until ``step`` is due, perform it, and record the immediate replies."""
@@ -63,7 +63,7 @@ class Rehearsal:
         due = self._server.broker.next_deadline()
         return None if due is None else -((self._start - due) // MILLISECOND)
 
-    def streams(self, account: str) -> Mapping[str, StreamHost]:
+    def get_account_streams(self, account: str) -> Mapping[str, StreamHost]:
         """Return the streams of an account, by the names that a trace uses for them."""
         jetstream = self._server.broker.jetstream
         found = (

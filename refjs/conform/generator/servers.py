@@ -30,13 +30,15 @@ def set_up_accounts(draft: Draft) -> None:
     first = Account(
         name="A",
         limits=Limits(**limits, max_bytes_required=draft.happens(0.05)),
-        imports=tuple(each for each in imports if draft.has(Option.IMPORTS) and draft.happens(0.7)),
+        imports=tuple(each for each in imports if draft.has_feature(Option.IMPORTS) and draft.happens(0.7)),
         users=tuple(
-            _draw_user_with_permissions(draft, each) for each in (*CLIENTS, RAW) if draft.has(Option.PERMISSIONS)
+            _draw_user_with_permissions(draft, each)
+            for each in (*CLIENTS, RAW)
+            if draft.has_feature(Option.PERMISSIONS)
         ),
     )
     draft.notes_of_kind(IMPORTED_SERVICES).extend(each.subject for each in first.imports if each.kind == "service")
-    if not draft.has(Option.JETSTREAM) and draft.has("limits for clients", 0.3):
+    if not draft.has_feature(Option.JETSTREAM) and draft.has_feature("limits for clients", 0.3):
         first = _set_random_client_limit(draft, first)
     draft.restart(setup=Setup(accounts=(first, Account(name=OTHER_ACCOUNT))))
 
@@ -47,10 +49,10 @@ def _draw_user_with_permissions(draft: Draft, client: str) -> User:
     def draw(probability: float, *choices: str) -> tuple[str, ...]:
         return tuple(draft.chance.sample(sorted({*choices}), draft.pick(1, 1, 2))) if draft.happens(probability) else ()
 
-    if draft.has(Option.JETSTREAM):
+    if draft.has_feature(Option.JETSTREAM):
         subjects = ("%.a", "%.b", "%.x.*", *PATTERNS)
         return User(client=client, deny_publish=draw(0.5, *subjects), deny_subscribe=draw(0.5, *subjects))
-    in_groups = (*PATTERNS, *(f"{each} *" for each in PATTERNS if draft.has("permissions of queue groups")))
+    in_groups = (*PATTERNS, *(f"{each} *" for each in PATTERNS if draft.has_feature("permissions of queue groups")))
     return User(
         client=client,
         allow_publish=draw(0.15, *PATTERNS),
@@ -65,7 +67,7 @@ def _set_random_client_limit(draft: Draft, account: Account) -> Account:
     return draft.pick(
         replace(account, max_subscriptions=draft.pick(2, 4)),
         replace(account, max_payload=draft.pick(5, 20, 512)),
-        *[replace(account, max_connections=draft.pick(2, 3))] * (not draft.has(Option.RESTARTS)),
+        *[replace(account, max_connections=draft.pick(2, 3))] * (not draft.has_feature(Option.RESTARTS)),
     )
 
 

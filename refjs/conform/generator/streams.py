@@ -39,15 +39,15 @@ _PEER: Final[Json] = {"peer": "nobody"}
 
 
 def _draw_subjects(draft: Draft) -> Json:
-    first = "o%" if draft.stream_name == COPY else values.root(draft)
+    first = "o%" if draft.stream_name == COPY else values.stream_subject_prefix(draft)
     if draft.should_use_boundary():
-        return [values.pattern(draft), values.pattern(draft)]
+        return [values.draw_filter_subject(draft), values.draw_filter_subject(draft)]
     tails = draft.pick((">",), (">",), (">",), (">",), ("*", "x.*"), ("a", "b", "x.>"), ("*",))
     return [f"{first}.{tail}" for tail in tails]
 
 
 def _draw_config(draft: Draft) -> Object:
-    is_file = draft.has(Option.FILE) != draft.happens(0.05)
+    is_file = draft.has_feature(Option.FILE) != draft.happens(0.05)
     config: Object = {
         "name": draft.stream_name,
         "subjects": _draw_subjects(draft),
@@ -60,13 +60,13 @@ def _draw_config(draft: Draft) -> Object:
     config |= draw_fields(
         draft, STREAM_CONFIG, _ENABLED, without=_OWN if draft.should_use_boundary() else _NOT_AT_FIRST
     )
-    if draft.has("rollups", 0.15):
+    if draft.has_feature("rollups", 0.15):
         config["allow_rollup_hdrs"] = True
-    if draft.has(Option.COMPRESSION):
+    if draft.has_feature(Option.COMPRESSION):
         config["compression"] = draw_value(draft, "compression", STREAM_CONFIG.fields["compression"])
-    if draft.has("retention", 0.4 if draft.has(Option.CONSUMERS) else 0.12):
+    if draft.has_feature("retention", 0.4 if draft.has_feature(Option.CONSUMERS) else 0.12):
         config["retention"] = draft.pick("interest", "interest", "workqueue")
-    if draft.has("full stream", 0.3 if has_batches else 0.12):
+    if draft.has_feature("full stream", 0.3 if has_batches else 0.12):
         limit = draft.pick("max_msgs", "max_bytes", "max_msgs_per_subject")
         config |= {
             limit: draw_value(draft, limit, STREAM_CONFIG.fields[limit]),
@@ -98,7 +98,7 @@ def _draw_source(draft: Draft, name: str) -> Json:
 
 
 def _add_mirror_or_sources(draft: Draft, config: Object) -> None:
-    if draft.has("mirror"):
+    if draft.has_feature("mirror"):
         config["mirror"] = _draw_source(draft, "%S")
     else:
         # Two sources that both have messages would be interleaved by chance, so an update adds the second one.
@@ -120,7 +120,7 @@ def _send_create_or_update(draft: Draft, endpoint: str, config: Object) -> str:
     lane = draft.ask(f"{endpoint}.{draft.stream_name}", config, UNSETTLED, headers=draw_api_headers(draft))
     if "config" in draft.reply(lane):
         draft.configs[draft.account, draft.stream_name] = config
-        if COPY in draft.streams():
+        if COPY in draft.existing_streams():
             draft.request_info_when_idle(COPY, CONNECTED_MS)
     return lane
 
@@ -133,9 +133,9 @@ def draw_api_headers(draft: Draft) -> dict[str, str]:
 def create_stream(draft: Draft) -> None:
     """Create a stream that does not exist, or repeat the request for one that does."""
     # A stream on the subjects of an imported service would race with that service for the first reply.
-    has_second = draft.has("second stream", 0.25) and not draft.notes_of_kind(IMPORTED_SERVICES)
-    names = ["%S", *[COPY] * draft.has(Option.COPIES), *["%T"] * has_second]
-    missing = [name for name in names if name not in draft.streams()]
+    has_second = draft.has_feature("second stream", 0.25) and not draft.notes_of_kind(IMPORTED_SERVICES)
+    names = ["%S", *[COPY] * draft.has_feature(Option.COPIES), *["%T"] * has_second]
+    missing = [name for name in names if name not in draft.existing_streams()]
     draft.stream_name = missing[0] if missing else draft.stream_name
     is_repeated = not missing and bool(draft.config) and draft.happens(0.6)
     draft.retry_until_accepted(
@@ -183,7 +183,7 @@ def get_stream_info(draft: Draft) -> None:
 def list_streams(draft: Draft) -> None:
     """Request a page of streams or of their names. Other traces share the account, so the request has a subject."""
     body = draw_fields(draft, stream_requests.STREAM_LIST, 0.5, without=("subject",))
-    subject = f"{values.root(draft)}.{draft.pick('>', 'a', 'x.*', 'none')}"
+    subject = f"{values.stream_subject_prefix(draft)}.{draft.pick('>', 'a', 'x.*', 'none')}"
     draft.ask(draft.pick("STREAM.NAMES", "STREAM.LIST"), {**body, "subject": subject}, UNSETTLED)
 
 
@@ -200,11 +200,11 @@ def purge_stream(draft: Draft) -> None:
 
 def delete_message(draft: Draft) -> None:
     """Delete one message, securely or not."""
-    seq = values.sequence(draft)
+    seq = values.draw_stream_seq(draft)
     body = {"seq": seq, **draw_fields(draft, stream_requests.MESSAGE_DELETE, 0.6)}
     subject = values.subject_at(draft, seq)
     draft.ask(f"STREAM.MSG.DELETE.{draft.stream_name}", body, "remove")
-    if subject and draft.has("reads after deletes", 0.3):
+    if subject and draft.has_feature("reads after deletes", 0.3):
         draft.ask(f"STREAM.MSG.GET.{draft.stream_name}", {draft.pick("last_by_subj", "next_by_subj"): subject}, "get")
 
 
@@ -239,7 +239,7 @@ def get_message(draft: Draft) -> None:
 
 def get_directly(draft: Draft) -> None:
     """Request stored messages with a direct get, unless either the stream or its mirror could answer."""
-    copy, subject = draft.streams().get(COPY), f"DIRECT.GET.{draft.stream_name}"
+    copy, subject = draft.existing_streams().get(COPY), f"DIRECT.GET.{draft.stream_name}"
     if draft.stream_name != COPY and copy is not None and copy.replica.stream.config.mirror_direct:
         return
     if draft.happens(0.15):
@@ -273,7 +273,7 @@ def back_up_and_restore(draft: Draft) -> None:
     name, subject = draft.stream_name, f"b%.{len(draft.steps)}"
     archive = draft.subscribe(subject, lane=draft.lane(ARCHIVE))
     body = draw_fields(draft, backup.SNAPSHOT, 0.3, without=("deliver_subject",))
-    body["deliver_subject"] = values.destination(draft, subject)
+    body["deliver_subject"] = values.draw_destination_subject(draft, subject)
     if "state" not in draft.reply(draft.ask(f"STREAM.SNAPSHOT.{name}", body, "backup")):
         return
     draft.request_info_when_idle(name)
@@ -290,7 +290,7 @@ def back_up_and_restore(draft: Draft) -> None:
 
 def wait_for_source_catch_up(draft: Draft) -> None:
     """Wait until a mirror or a stream with sources has copied everything, and its origin has removed what it may."""
-    streams = draft.streams()
+    streams = draft.existing_streams()
     if COPY in streams:
         origins = [
             name for name, host in streams.items() if host.replica.stream.config.retention is not Retention.LIMITS

@@ -38,18 +38,18 @@ _USED: Final = 0.65
 """The probability that a request has a field that its trace enables."""
 
 
-def root(draft: Draft) -> str:
+def stream_subject_prefix(draft: Draft) -> str:
     """Return the first token of the subjects that the current stream usually holds."""
     return "t%" if draft.stream_name == "%T" else "%"
 
 
 def _usual_subject_suffixes(draft: Draft) -> tuple[str, ...]:
-    return ("a", "b") if draft.has("two subjects", 0.4) else _TAILS
+    return ("a", "b") if draft.has_feature("two subjects", 0.4) else _TAILS
 
 
 def _has_odd_subjects(draft: Draft) -> bool:
     """Return whether the trace uses odd subjects throughout. They matter only if a filter meets a stored message."""
-    return draft.has(Option.BOUNDARIES) and draft.has("odd subjects", 0.25)
+    return draft.has_feature(Option.BOUNDARIES) and draft.has_feature("odd subjects", 0.25)
 
 
 def draw_literal_subject(draft: Draft) -> str:
@@ -59,12 +59,14 @@ def draw_literal_subject(draft: Draft) -> str:
     tails = _ODD_TAILS if _has_odd_subjects(draft) and draft.happens(0.6) else _usual_subject_suffixes(draft)
     candidates = [f"{first}.{tail}" for first in ("%", "t%", "o%") for tail in tails]
     found = [each for each in candidates if any(matches(pattern, each.encode()) for pattern in patterns)]
-    return draft.pick(*found) if found and draft.happens(0.98) else f"{root(draft)}.{draft.pick(*_TAILS)}"
+    return (
+        draft.pick(*found) if found and draft.happens(0.98) else f"{stream_subject_prefix(draft)}.{draft.pick(*_TAILS)}"
+    )
 
 
 def draw_stored_subject(draft: Draft) -> str:
     """Return the subject of a stored message, or else any subject."""
-    seqs = stored(draft)
+    seqs = list_stored_seqs(draft)
     return subject_at(draft, draft.pick(*seqs)) if seqs and draft.happens(0.85) else draw_literal_subject(draft)
 
 
@@ -74,25 +76,29 @@ def subject_at(draft: Draft, seq: int) -> str:
     return "" if message is None else message.subject.decode(errors="replace").replace(PREFIX, MARK)
 
 
-def pattern(draft: Draft) -> str:
+def draw_filter_subject(draft: Draft) -> str:
     """Return a filter, which may have wildcards."""
     if draft.should_use_boundary():
         return draft.pick(*_ODD_SUBJECTS)
     if _has_odd_subjects(draft) and draft.happens(0.5):
-        return f"{root(draft)}.{draft.pick(*_ODD_TAILS)}"
-    return draw_stored_subject(draft) if draft.happens(0.4) else f"{root(draft)}.{draft.pick(*_PATTERN_TAILS)}"
+        return f"{stream_subject_prefix(draft)}.{draft.pick(*_ODD_TAILS)}"
+    return (
+        draw_stored_subject(draft)
+        if draft.happens(0.4)
+        else f"{stream_subject_prefix(draft)}.{draft.pick(*_PATTERN_TAILS)}"
+    )
 
 
-def patterns(draft: Draft) -> Json:
+def draw_filter_subjects(draft: Draft) -> Json:
     """Return filters that seldom overlap."""
     if draft.happens(0.2):
-        return [pattern(draft) for _ in range(draft.pick(1, 2, 3))]
+        return [draw_filter_subject(draft) for _ in range(draft.pick(1, 2, 3))]
     tails = draft.chance.sample(("a", "b", "c", draft.pick("x.*", "x.>", "x.a"), "none"), draft.pick(1, 2, 2, 3))
-    tails = ["a", "b"] if draft.has("two subjects", 0.4) and draft.happens(0.6) else tails
-    return [f"{root(draft)}.{tail}" for tail in tails]
+    tails = ["a", "b"] if draft.has_feature("two subjects", 0.4) and draft.happens(0.6) else tails
+    return [f"{stream_subject_prefix(draft)}.{tail}" for tail in tails]
 
 
-def stored(draft: Draft) -> list[int]:
+def list_stored_seqs(draft: Draft) -> list[int]:
     """Return the sequences of the current stream's messages."""
     stream = draft.stream
     return [] if stream is None else [message.seq for message in stream.replica.stream.store.messages()]
@@ -104,9 +110,9 @@ def last_seq(draft: Draft) -> int:
     return 0 if stream is None else stream.replica.stream.store.last_seq
 
 
-def sequence(draft: Draft) -> int:
+def draw_stream_seq(draft: Draft) -> int:
     """Return the sequence of a stored message, or one at or beside an end of the stream."""
-    seqs, last = stored(draft), last_seq(draft)
+    seqs, last = list_stored_seqs(draft), last_seq(draft)
     if seqs and draft.happens(0.75):
         return draft.pick(seqs[0], seqs[-1], draft.pick(*seqs), draft.pick(*seqs))
     first = seqs[0] if seqs else last + 1
@@ -115,17 +121,17 @@ def sequence(draft: Draft) -> int:
     )
 
 
-def count(draft: Draft) -> int:
+def draw_count(draft: Draft) -> int:
     """Return a small count, or one beside the number of stored messages."""
-    return draft.pick(1, 1, 2, 2, 3, 5, max(len(stored(draft)) + draft.pick(-1, 0, 1), 1))
+    return draft.pick(1, 1, 2, 2, 3, 5, max(len(list_stored_seqs(draft)) + draft.pick(-1, 0, 1), 1))
 
 
-def size(draft: Draft) -> int:
+def draw_byte_size(draft: Draft) -> int:
     """Return a number of bytes that a few messages reach, or one beside the stream's current size."""
     stream = draft.stream
     used = 0 if stream is None else stream.replica.stream.store.bytes
-    if draft.has("equal messages", 0.2):
-        return draft.pick(1, 2, 3) * (_RECORD[draft.has(Option.FILE)] + len(f"{PREFIX}.a") + 1) + draft.pick(
+    if draft.has_feature("equal messages", 0.2):
+        return draft.pick(1, 2, 3) * (_RECORD[draft.has_feature(Option.FILE)] + len(f"{PREFIX}.a") + 1) + draft.pick(
             -1, 0, 0, 1
         )
     return used + draft.pick(-1, 0, 1) if used and draft.happens(0.3) else draft.pick(60, 100, 160, 250, 400, 1000)
@@ -133,15 +139,15 @@ def size(draft: Draft) -> int:
 
 def _limit_scale_factor(draft: Draft) -> int:
     """Return the factor for a limit. A long trace can fill a stream that holds many messages."""
-    return 10 if draft.has(Option.LONG) and draft.has("high limits", 0.7) else 1
+    return 10 if draft.has_feature(Option.LONG) and draft.has_feature("high limits", 0.7) else 1
 
 
-def duration(draft: Draft) -> int:
+def draw_duration(draft: Draft) -> int:
     """Return a duration that ends within the trace if the trace depends on time, and otherwise long after it."""
     return draft.pick(*_SHORT_MS) * MILLISECOND if draft.is_timed and draft.happens(0.85) else draft.pick(1, 2) * HOUR
 
 
-def moment(draft: Draft) -> str:
+def draw_timestamp(draft: Draft) -> str:
     """Return the time between two earlier steps, the timestamp of a stored message, or a distant time."""
     read = notes_as_strings(draft.notes_of_kind(f"read messages {draft.stream_name}"))
     if read and draft.happens(0.4):
@@ -157,12 +163,12 @@ def _draw_deadline(draft: Draft) -> str:
     return draft.pick(LONG_AGO, *[f"{{@{HOUR // MILLISECOND}}}"] * 2)
 
 
-def destination(draft: Draft, usual: str) -> str:
+def draw_destination_subject(draft: Draft, usual: str) -> str:
     """Return ``usual``, or rarely a subject to which the server should refuse to send."""
     return draft.pick(*_ODD_DESTINATIONS) if draft.should_use_boundary(0.2) else usual
 
 
-def transform(draft: Draft, first: str = "d%") -> Object:
+def draw_subject_transform(draft: Draft, first: str = "d%") -> Object:
     """Return a subject transform whose destinations start with the token ``first``."""
     source, target = draft.pick(
         (">", ">"),
@@ -178,7 +184,10 @@ def transform(draft: Draft, first: str = "d%") -> Object:
             else "{{split(1,y)}}.{{slicefromleft(2,1)}}",
         ),
     )
-    return {"src": f"{root(draft)}.{source}", "dest": destination(draft, f"{first}.{target}")}
+    return {
+        "src": f"{stream_subject_prefix(draft)}.{source}",
+        "dest": draw_destination_subject(draft, f"{first}.{target}"),
+    }
 
 
 def _make_random_chooser(*choices: Json) -> Callable[[Draft], Json]:
@@ -186,21 +195,21 @@ def _make_random_chooser(*choices: Json) -> Callable[[Draft], Json]:
 
 
 _MEANINGS: Final[Mapping[str, Callable[[Draft], Json]]] = {
-    **dict.fromkeys(("seq", "opt_start_seq", "up_to_seq"), sequence),
+    **dict.fromkeys(("seq", "opt_start_seq", "up_to_seq"), draw_stream_seq),
     **dict.fromkeys(
-        ("filter", "filter_subject", "subject", "subjects_filter", "next_by_subj", "last_by_subj"), pattern
+        ("filter", "filter_subject", "subject", "subjects_filter", "next_by_subj", "last_by_subj"), draw_filter_subject
     ),
-    **dict.fromkeys(("filter_subjects", "multi_last"), patterns),
-    "max_msgs": lambda draft: count(draft) * _limit_scale_factor(draft),
-    "max_bytes": lambda draft: size(draft) * _limit_scale_factor(draft),
+    **dict.fromkeys(("filter_subjects", "multi_last"), draw_filter_subjects),
+    "max_msgs": lambda draft: draw_count(draft) * _limit_scale_factor(draft),
+    "max_bytes": lambda draft: draw_byte_size(draft) * _limit_scale_factor(draft),
     "max_msgs_per_subject": lambda draft: draft.pick(1, 1, 2, 2, 3) * _limit_scale_factor(draft),
     "max_msg_size": _make_random_chooser(4, 30, 90),
     "first_seq": _make_random_chooser(1, 2, 10, 1000),
     "offset": _make_random_chooser(0, 1, 2, 9, -1),
     "num_replicas": _make_random_chooser(0, 1, 1, 3),
-    "subject_transform": lambda draft: transform(draft, draft.pick(root(draft), "d%")),
-    "subject_transforms": lambda draft: [transform(draft) for _ in range(draft.pick(1, 1, 2))],
-    "republish": lambda draft: {**transform(draft, "r%"), "headers_only": draft.happens(0.3)},
+    "subject_transform": lambda draft: draw_subject_transform(draft, draft.pick(stream_subject_prefix(draft), "d%")),
+    "subject_transforms": lambda draft: [draw_subject_transform(draft) for _ in range(draft.pick(1, 1, 2))],
+    "republish": lambda draft: {**draw_subject_transform(draft, "r%"), "headers_only": draft.happens(0.3)},
     "subject_delete_marker_ttl": lambda draft: SECOND if draft.is_timed and draft.happens(0.7) else HOUR,
     "compression": _make_random_chooser("s2", "s2", "none"),
     "metadata": _make_random_chooser({"k": "v"}, {"k": "w", "l": ""}, {"_nats.ver": "x"}),
@@ -238,13 +247,13 @@ def draw_value(draft: Draft, name: str, kind: Kind) -> Json:
 def _draw_scalar(draft: Draft, kind: Kind) -> Json:
     drawers: Mapping[Kind, Callable[[Draft], Json]] = {
         fields.FLAG: lambda _: draft.happens(0.9),
-        fields.DURATION: duration,
-        fields.DURATIONS: lambda _: sorted(duration(draft) for _ in range(draft.pick(1, 2, 3))),
-        fields.TIME: moment,
+        fields.DURATION: draw_duration,
+        fields.DURATIONS: lambda _: sorted(draw_duration(draft) for _ in range(draft.pick(1, 2, 3))),
+        fields.TIME: draw_timestamp,
         fields.TEXT: _make_random_chooser("d", "e"),
         fields.TEXTS: _make_random_chooser(["d"], ["d", "e"]),
     }
-    return drawers.get(kind, count)(draft)
+    return drawers.get(kind, draw_count)(draft)
 
 
 def draw_boundary(draft: Draft, name: str, kind: Kind) -> Json:
@@ -280,7 +289,7 @@ def draw_fields(draft: Draft, table: Struct, probability: float, *, without: Col
 
 def is_field_enabled(draft: Draft, feature: str, name: str, probability: float) -> bool:
     """Return whether the trace uses the field or header ``name``, which the release must have."""
-    return api_level_of_field_or_header(name) <= draft.profile.api_level and draft.has(
+    return api_level_of_field_or_header(name) <= draft.profile.api_level and draft.has_feature(
         feature, max(probability * draft.density, int(probability))
     )
 
@@ -294,7 +303,7 @@ def change_fields(draft: Draft, table: Struct, old: Object, probability: float, 
         if name not in without and api_level_of_field_or_header(name) <= draft.profile.api_level
     ]
     names = [name for name in names if not draft.is_feature_forbidden(f"{table.go_type} {name}")]
-    enabled = [name for name in names if draft.has(f"{table.go_type} {name}", probability)] or names
+    enabled = [name for name in names if draft.has_feature(f"{table.go_type} {name}", probability)] or names
     for _ in range(draft.pick(1, 1, 2)):
         name = draft.pick(*(enabled if draft.happens(0.7) else names))
         if name in new and draft.happens(0.4):

@@ -65,7 +65,7 @@ class CampaignState(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
             self.different.append(number)
 
 
-def load(path: Path, seed: int) -> CampaignState:
+def load_state(path: Path, seed: int) -> CampaignState:
     """Load the state in ``path``, or return a new state if the file does not exist.
 
     Raises ``TraceError`` if the file is invalid or belongs to a different seed.
@@ -81,7 +81,7 @@ def load(path: Path, seed: int) -> CampaignState:
     return state
 
 
-def save(path: Path, state: CampaignState) -> None:
+def save_state(path: Path, state: CampaignState) -> None:
     """Write the state to ``path`` atomically. Raise ``TraceError`` if the file cannot be written."""
     fresh = path.with_name(f"{path.name}.new")
     try:
@@ -101,7 +101,7 @@ class Campaign:
 
     def __init__(self, source: Source, seed: int, path: Path | None = None, *, recognises: bool = True) -> None:
         self._recognises = recognises
-        self.state = state = CampaignState(seed=seed) if path is None else load(path, seed)
+        self.state = state = CampaignState(seed=seed) if path is None else load_state(path, seed)
         # The state file does not hold the details of differences, so the traces that differed earlier are played again.
         state.doubtful, state.different = sorted({*state.different, *state.doubtful}), []
         self.findings: list[Finding] = []
@@ -143,7 +143,7 @@ class Campaign:
     def _save_progress(self) -> None:
         self._saved = time.monotonic()
         if self._path is not None:
-            save(self._path, self.state)
+            save_state(self._path, self.state)
 
 
 def _install_worker_signal_handlers() -> None:

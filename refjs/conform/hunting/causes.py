@@ -38,7 +38,7 @@ class Cause:
         self.minimal = minimal
         self.explains = 1
         self.symptom = difference_signature(finding)
-        self.bug = known_bugs.match(finding, is_shrunk=minimal)
+        self.bug = known_bugs.find_matching_bug(finding, is_shrunk=minimal)
         # No setting affects a creation time, so one trace explains all others with that symptom.
         self.parts = (
             frozenset[str]() if is_creation_time_mismatch(finding.mismatch) else features_of_steps(finding.trace.steps)
@@ -71,7 +71,7 @@ class Causes:
         causes = (*self._all, *self._of_others)
         return next((cause for cause in causes if cause.symptom == symptom and cause.parts <= parts), None)
 
-    def explain(self, finding: Finding) -> Cause | None:
+    def match_and_count_cause(self, finding: Finding) -> Cause | None:
         """Return the same as ``find_matching_cause``, and count the repetition."""
         known = self.find_matching_cause(finding)
         if known is not None:
@@ -92,7 +92,7 @@ class Causes:
 
     def add_if_new(self, finding: Finding, *, minimal: bool) -> Cause | None:
         """Record a confirmed difference. Return None if it repeats a known one."""
-        if self.explain(finding) is not None:
+        if self.match_and_count_cause(finding) is not None:
             return None
         self._all.append(Cause(finding, minimal=minimal))
         return self._all[-1]

@@ -43,10 +43,10 @@ def check(
 
     def task(key: _Key) -> Task[None]:
         finding = yield from confirm_difference(traces[key], _SPEEDS)
-        if recognises and finding is not None and not finding.inconclusive and known_bugs.match(finding):
+        if recognises and finding is not None and not finding.inconclusive and known_bugs.find_matching_bug(finding):
             small = yield from shrink_finding_trace(truncate_after_difference(finding))
             finding = finding._replace(inconclusive=True) if small is None else small
-            bug = None if small is None else known_bugs.match(small, is_shrunk=True)
+            bug = None if small is None else known_bugs.find_matching_bug(small, is_shrunk=True)
             finding = finding if bug is None else finding._replace(known=bug.id)
         if finding is not None and not finding.known:
             findings[key] = finding

@@ -98,7 +98,7 @@ class ClusterPlayer:
                 comparison.is_nats_server and self._record_if_known_bug(each, harmless=True)
             )
             try:
-                found = comparison.begin() or next(filter(None, plays(comparison)), [])
+                found = comparison.compare_initial_state() or next(filter(None, plays(comparison)), [])
             except TargetError:
                 if self.is_over.is_set() or (log := servers.crash_log()) is None:
                     raise

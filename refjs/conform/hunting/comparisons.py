@@ -25,7 +25,7 @@ from refjs.conform.traces.lockstep import Pace, Patience
 from refjs.conform.traces.normalize import said
 from refjs.conform.traces.play import Restarter, play
 from refjs.conform.traces.player import LOST, TIMEOUTS, Player, Recording
-from refjs.conform.traces.replay import find
+from refjs.conform.traces.replay import replay_and_find_mismatch
 from refjs.conform.traces.run import Finding, refjs_replies_or_error
 from refjs.conform.traces.stage import Performer, Stage
 from refjs.conform.traces.stretch import scale_trace_times
@@ -227,7 +227,7 @@ class _Concurrent(Comparison):
     def _start_trace(self, first: str, trace: Trace, speed: int, number: int) -> str:
         self._begun += 1
         performer, evaluate = self._make_player_and_comparator(trace, speed)
-        name = self._stage.begin(performer)
+        name = self._stage.open_trace_connection(performer)
         self._tries[name] = _Try(first or name, trace, speed, evaluate, number)
         return name
 
@@ -314,7 +314,7 @@ def _compare_slowed_trace(
     """Compare the recording of a slowed-down trace with refjs. The returned finding holds the original trace."""
     factor = target.factors[speed]
     jitter = jitter and speed != FAST
-    finding = find(
+    finding = replay_and_find_mismatch(
         scale_trace_times(trace, factor),
         recording,
         factor,

@@ -152,7 +152,7 @@ class Hunt:
                 self._search_sequentially(searches, operated, end)
         finally:
             self._stop_searches(searches)
-            self._record_outcomes(operated.close())
+            self._record_outcomes(operated.close_and_skip_remaining())
             self.results.untried += [
                 f"The search {kind} was stopped before it finished." for kind in self._running.values()
             ]
@@ -179,7 +179,7 @@ class Hunt:
     def _detect_server_levels(self) -> list[Entry]:
         """Detect the server's levels, and return the vectors that remain to be run."""
         survey = detect_server_levels(self.url or None, self.command or None, self.release or None, self.levels)
-        entries, decided = survey.split(corpus.load_vectors())
+        entries, decided = survey.split_pending_and_decided(corpus.load_vectors())
         self._selection, self.release = survey.tests_worth_running, survey.profile.checked_as
         self.results.verdicts = survey.merge_outcomes(
             Report(redacted_target_name(self.url, self.command), survey.profile, []), ()
@@ -206,7 +206,7 @@ class Hunt:
         """Run the searches one after another, because the start command can run only one server at a time."""
         while len(operated) and time.monotonic() < end:
             self._run_restart_vector_batch(operated)
-        self._record_outcomes(operated.close())
+        self._record_outcomes(operated.close_and_skip_remaining())
         for left, need in zip((3, 2, 1), Need, strict=True):
             now = time.monotonic()
             share = now + max((end - now) / left, _LEAST)
@@ -233,7 +233,7 @@ class Hunt:
             report = operated.run_next_batch_with_retry()
         except TargetError as error:
             self.results.untried.append(f"Some vectors that restart the server did not run. {error}")
-            self._record_outcomes(operated.close())
+            self._record_outcomes(operated.close_and_skip_remaining())
         else:
             self.results.errors += report.errors
             self._record_outcomes(report.outcomes)
@@ -380,7 +380,7 @@ class Hunt:
             self._regroup_and_report_findings()
 
     def _record_difference(self, finding: Finding, found: Sequence[Deviation]) -> None:
-        bug = known_bugs.match(finding, is_shrunk=found[0].minimal)
+        bug = known_bugs.find_matching_bug(finding, is_shrunk=found[0].minimal)
         if bug is None:
             self._of_traces += found
             self._regroup_and_report_findings()

@@ -68,7 +68,7 @@ class KnownBug(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 @cache
-def read(path: Path = FILE) -> list[KnownBug]:
+def load_known_bugs(path: Path = FILE) -> list[KnownBug]:
     """Return the bugs in a file, in the order in which they are tried."""
     return msgspec.toml.decode(path.read_bytes(), type=dict[str, list[KnownBug]])["bug"]
 
@@ -77,11 +77,13 @@ def read(path: Path = FILE) -> list[KnownBug]:
 def bugs_fixed_after(release: str) -> list[KnownBug]:
     """Return the bugs that ``release`` has and that a later release has fixed."""
     return [
-        bug for bug in read(FIXED_FILE) if any(releases.last_failing_releases(each, release) for each in bug.vectors)
+        bug
+        for bug in load_known_bugs(FIXED_FILE)
+        if any(releases.last_failing_releases(each, release) for each in bug.vectors)
     ]
 
 
-def match(finding: Finding, *, is_shrunk: bool = False) -> KnownBug | None:
+def find_matching_bug(finding: Finding, *, is_shrunk: bool = False) -> KnownBug | None:
     """Return the first known bug that explains a difference, or None if the server is not nats-server.
 
     The bugs that later releases have fixed are tried only for a shrunk trace. They are so many that one of them would
@@ -91,7 +93,7 @@ def match(finding: Finding, *, is_shrunk: bool = False) -> KnownBug | None:
     if not finding.nats_release:
         return None
     bugs, symptom = (
-        [*bugs_fixed_after(finding.nats_release) * is_shrunk, *read()],
+        [*bugs_fixed_after(finding.nats_release) * is_shrunk, *load_known_bugs()],
         " ".join(difference_signature(finding)),
     )
     symptoms = (symptom, *_CONTENTS) if is_shrunk and _OF_CONTENTS.search(symptom) else (symptom,)
@@ -101,7 +103,9 @@ def match(finding: Finding, *, is_shrunk: bool = False) -> KnownBug | None:
 def find_known_cluster_bug(difference: Difference) -> KnownBug | None:
     """Return the first known bug of a nats-server cluster that explains a difference."""
     steps = [each.replace('"', "") for each in describe_trace_actions(difference.trace)]
-    return next((bug for bug in read(CLUSTER_FILE) if bug.matches_steps_and_symptom(steps, difference.symptom)), None)
+    return next(
+        (bug for bug in load_known_bugs(CLUSTER_FILE) if bug.matches_steps_and_symptom(steps, difference.symptom)), None
+    )
 
 
 def step_text_for_matching(step: Step) -> str:

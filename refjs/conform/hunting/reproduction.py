@@ -32,7 +32,7 @@ from refjs.conform.owned import OwnedServer, setups
 from refjs.conform.redaction import Secrets
 from refjs.conform.reports import failures
 from refjs.conform.reports.identity import symptom_of
-from refjs.conform.reports.summary import sentence
+from refjs.conform.reports.summary import describe_failure
 from refjs.conform.run import Outcome, Verdict, derive_unique_name_prefix, probe_version_and_features
 from refjs.conform.traces import trace
 from refjs.conform.traces.builder import Case
@@ -98,15 +98,15 @@ def run_reproduction_once(test: Mapping[str, Any], url: str | None, start: str |
 def _classify_reproduction_result(test: Mapping[str, Any], found: Sequence[Deviation], *, is_complete: bool) -> Attempt:
     for failure in found:
         if list(symptom_of(failure)) == test["symptom"]:
-            return Attempt(Result.SHOWN, sentence(failure))
+            return Attempt(Result.SHOWN, describe_failure(failure))
     harmful = [each for each in found if each.imitation is None]
     if is_complete or not harmful:
         return _CORRECT
-    return Attempt(Result.UNDECIDED, f"The server differs in another way. {sentence(harmful[-1])}")
+    return Attempt(Result.UNDECIDED, f"The server differs in another way. {describe_failure(harmful[-1])}")
 
 
 def _reproduce_vector(test: Mapping[str, Any], url: str | None, start: str | None) -> Attempt:
-    script = vector.build(dict(test["vector"]))
+    script = vector.build_vector_from_json(dict(test["vector"]))
     with open_target_server(url, start) as (connect, pool):
         if reason := reason_to_skip(script, probe_version_and_features(connect, test.get("release"))):
             result = Result.CORRECT if reason.startswith(OTHER_RELEASE) else Result.UNDECIDED
@@ -139,7 +139,7 @@ def _reproduce_in_cluster(test: Mapping[str, Any], url: str | None, start: str |
     player = ClusterPlayer(start, profile(release), strict=bool(test.get("strict")))
     found = player.replay(actions.cluster_trace_from_json(test["cluster"]))
     if found is not None and found.fatal:
-        return Attempt(Result.SHOWN, sentence(found), found.log)
+        return Attempt(Result.SHOWN, describe_failure(found), found.log)
     return _classify_reproduction_result(test, [] if found is None else [found], is_complete=False)
 
 

@@ -65,7 +65,7 @@ def restart_or_timing_requirement(trace: Trace) -> Need:
     return Need.TIME if has_pause(trace) or has_message_or_id_expiry(trace) else Need.NOTHING
 
 
-def generated(need: Need, profile: Profile, seed: int, part: Part = Part.ALL) -> Iterator[Case]:
+def select_generated_cases(need: Need, profile: Profile, seed: int, part: Part = Part.ALL) -> Iterator[Case]:
     """Yield the generated test cases that require ``need`` and apply to the given release, shuffled by ``seed``.
 
     Cases for different rules alternate, so that even a short search covers every rule. The cases with unusual inputs

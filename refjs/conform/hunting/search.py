@@ -18,7 +18,7 @@ from refjs.conform.hunting.causes import Cause, Causes
 from refjs.conform.hunting.comparisons import RESTARTING, Target, is_accepting_connections
 from refjs.conform.hunting.fatal import CulpritShrinker, find_fatal_trace
 from refjs.conform.hunting.scheduler import Scheduler
-from refjs.conform.hunting.scripts import BATCH, Need, Part, RandomCases, generated
+from refjs.conform.hunting.scripts import BATCH, Need, Part, RandomCases, select_generated_cases
 from refjs.conform.hunting.triage import Dropped, Triage
 from refjs.conform.internal_error import InternalError
 from refjs.conform.link import TargetError
@@ -197,7 +197,7 @@ class Searcher:
         if server is not None and task.need is Need.RESTARTS:
             target = target.with_owned_server(server)._replace(factors=RESTARTING)
         if not task.random_only:
-            chosen = generated(task.need, target.profile, task.seed, task.part)
+            chosen = select_generated_cases(task.need, target.profile, task.seed, task.part)
             self._generated += self._supported_cases(server, task.selection.select_generated_cases(chosen))
         drawn = RandomCases(task.need, task.seed, target.profile, task.part, task.selection.fixed_trace_options())
         target = target._replace(expect=drawn.expect, at_first=_TIMED_AT_FIRST, passed=self._causes.passed)

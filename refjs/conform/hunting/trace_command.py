@@ -179,7 +179,7 @@ def _report_findings(
 def describe_finding(finding: Finding) -> str:
     """Describe the first difference in a finding, and include the trace as JSON that can be saved and replayed."""
     lane, location, ours, theirs = finding.mismatch
-    bug = known_bugs.match(finding)
+    bug = known_bugs.find_matching_bug(finding)
     return "\n".join(
         [
             "The server differs from refjs in this trace (replay it with: refjs conform trace FILE --against URL):",

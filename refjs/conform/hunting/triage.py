@@ -118,7 +118,7 @@ class Triage:
             case, finding, features_of_steps(truncate_after_difference(finding).trace.steps), turns
         )
         symptom = difference_signature(finding)
-        cause = self._causes.explain(truncate_after_difference(finding))
+        cause = self._causes.match_and_count_cause(truncate_after_difference(finding))
         if cause is not None:
             self._replay_without_cause(difference, cause)
         elif self._causes.is_symptom_limit_reached(finding):
@@ -147,10 +147,10 @@ class Triage:
         if not has_symptom(finding, group.symptom):
             self.dropped[Dropped.GONE if finding is None else Dropped.CHANGED] += 1
         else:
-            cause = self._causes.explain(truncate_after_difference(finding))
+            cause = self._causes.match_and_count_cause(truncate_after_difference(finding))
             if cause is None:
                 group.confirmed = difference._replace(finding=finding)
-                group.resembles_known_bug = known_bugs.match(truncate_after_difference(finding)) is not None
+                group.resembles_known_bug = known_bugs.find_matching_bug(truncate_after_difference(finding)) is not None
             else:
                 self._replay_without_cause(difference, cause)
         self._confirm_shortest_in_group(group)
@@ -174,7 +174,9 @@ class Triage:
     def _shrink_difference(self, group: _Group, difference: _Difference) -> Task[None]:
         finding = truncate_after_difference(difference.finding)
         # Urgent shrinking ends sooner but uses more CPU time, so use it only if the difference matches no known bug.
-        found = yield from shrink_finding_trace(finding, is_urgent=known_bugs.match(finding, is_shrunk=True) is None)
+        found = yield from shrink_finding_trace(
+            finding, is_urgent=known_bugs.find_matching_bug(finding, is_shrunk=True) is None
+        )
         del self._shrinking[group.symptom]
         group.confirmed = None
         self.dropped[Dropped.UNSTABLE] += found is None

@@ -97,7 +97,7 @@ class Operated:
         connect, salt = link_factory(pool.url), secrets.token_hex(8)
         return run(self._command, connect, entries, salt=salt, pool=pool, release=self._release)
 
-    def close(self) -> list[Outcome]:
+    def close_and_skip_remaining(self) -> list[Outcome]:
         """Stop the servers and return a skipped outcome for each vector that has not run."""
         if self._bench is not None:
             self._bench.close()

@@ -27,7 +27,7 @@ class UnsupportedError(TargetError):
     """The adapter cannot express the requested settings."""
 
 
-def complete(
+def build_server_settings(
     name: str, address: tuple[str, int], store: Path, cluster: Mapping[str, Json], settings: Mapping[str, Json]
 ) -> dict[str, Json]:
     """Return all settings of a server, with nats-server's names.

@@ -287,7 +287,7 @@ class OwnedServer:
         self._config_path.write_bytes(self._render_config(self._settings, action))
 
     def _render_config(self, settings: Mapping[str, Json], action: str) -> bytes:
-        ours = configuration.complete(self.name, self._address, self._store_dir, self._cluster, settings)
+        ours = configuration.build_server_settings(self.name, self._address, self._store_dir, self._cluster, settings)
         try:
             return configuration.render_config_file(ours, self._adapter, action)
         except TargetError as error:

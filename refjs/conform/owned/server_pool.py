@@ -128,7 +128,7 @@ class ServerPool:
         """Return the output of the first server that has crashed, or None if none has."""
         return next(filter(None, (group.crash_log() for group in self._racks)), None)
 
-    def restore(self) -> None:
+    def ensure_shared_server_running(self) -> None:
         """Start the shared server again if a vector that had to borrow it has left it stopped."""
         if not self.apart:
             self._racks[0].start_stopped_servers()

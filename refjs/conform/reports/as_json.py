@@ -11,7 +11,7 @@ from refjs.conform.matching import Json
 from refjs.conform.reports import rules
 from refjs.conform.reports.scripts import Scripts
 from refjs.conform.reports.steps import describe_shared_settings, describe_steps_to_failure
-from refjs.conform.reports.summary import sentence
+from refjs.conform.reports.summary import describe_failure
 from refjs.conform.traces import trace
 
 
@@ -19,7 +19,7 @@ def finding_json(finding: Deviation, scripts: Scripts | None) -> dict[str, Json]
     """Return a finding as a JSON object."""
     return {
         "id": finding.id,
-        "sentence": sentence(finding),
+        "sentence": describe_failure(finding),
         "title": finding.title,
         "level": level_of_deviation(finding).value,
         "severity": finding.severity.value,
@@ -56,7 +56,7 @@ def _failure_json(failure: Deviation) -> dict[str, Json]:
     return {
         "id": failure.id,
         "vector": failure.vector,
-        "sentence": sentence(failure),
+        "sentence": describe_failure(failure),
         "evidence": failure.evidence,
         "excused": failure.excused,
     }

@@ -112,7 +112,7 @@ def convert_to_vector(
     recording = raw_refjs_recording(trace, PREFIX, profile)
     if recording.errors:
         raise NoVectorError(f"The server sends an error that closes the connection: {recording.errors[0]}.")
-    steps = _Writer(trace, recording, checked).write()
+    steps = _Writer(trace, recording, checked).build_vector_steps()
     return {
         "id": stable_vector_id(described),
         "title": described.title if isinstance(described, Case) else "Every response matches the reference",
@@ -165,7 +165,7 @@ class _Writer:
         self._targets = self._reply_subjects_by_step()
         self._pace = 0 if self._is_time_dependent() else _PACE
 
-    def write(self) -> Sequence[Json]:
+    def build_vector_steps(self) -> Sequence[Json]:
         """Return the steps of the vector."""
         times = [*self._recording.times, self._recording.ended]
         for number, step in enumerate(self._trace.steps):
@@ -407,7 +407,7 @@ class _Writer:
             self._add_step("wait", time=f"{time}ms")
 
     def _message_pattern(self, lane: str, heard: Heard) -> Object:
-        pattern = self._patterns.message(heard.message)
+        pattern = self._patterns.build_message_pattern(heard.message)
         if heard.message.reply in self._replies:
             reply = pattern["reply"]
             assert isinstance(reply, dict | str)

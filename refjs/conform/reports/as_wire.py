@@ -33,7 +33,7 @@ def render_wire_transcript(script: dict[str, Json], profile: Profile = DEFAULT) 
     Raises ``NoVectorError`` if the vector needs a cluster or a configuration file.
     """
     link = _RecordingLink(in_process(profile.release)())
-    described = vector.build({**script, "cleanup": []})
+    described = vector.build_vector_from_json({**script, "cleanup": []})
     if described.required_server_control is not None and not link.grants(described.required_server_control):
         raise NoVectorError(f"The in-process server does not support {described.required_server_control}.")
     VectorRun(link, {"u": SAMPLE}).run(described)

@@ -25,7 +25,7 @@ from refjs.conform.reports import old_baselines
 from refjs.conform.reports.grouping import group_into_findings
 from refjs.conform.reports.passes import Passes
 from refjs.conform.reports.severity import ORDER
-from refjs.conform.reports.summary import sentence
+from refjs.conform.reports.summary import describe_failure
 from refjs.conform.run import Report
 
 HELP: Final = 'excuse the vectors and deviations listed in FILE, a JSON object such as {"STR-DUP-001/1": "the reason"}'
@@ -129,7 +129,7 @@ def write(path: Path, findings: Iterable[Deviation]) -> None:
     """Write every failure of ``findings`` to ``path``. A failure that is already excused keeps its reason."""
     entries: dict[str, str] = {}
     for finding in findings:
-        summary = sentence(finding)
+        summary = describe_failure(finding)
         entries |= {
             _baseline_entry_name(each): summary if each.excused is None else each.excused for each in finding.failures
         }

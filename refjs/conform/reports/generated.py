@@ -72,12 +72,12 @@ def _build_vector_entries(
         if described is not None:
             area, _, name = case.name.partition("/")
             with suppress(PatternError):
-                entry = Entry(area, name, vector.build(described))
+                entry = Entry(area, name, vector.build_vector_from_json(described))
                 by_id[entry.vector.id] = case
                 yield entry
 
 
-def export(folder: Path, wanted: Profile, progress: Progress) -> int:
+def export_vectors(folder: Path, wanted: Profile, progress: Progress) -> int:
     """Write the built-in and generated vectors to ``folder``, and return the number of vectors written."""
     count = 0
     for path in sorted(corpus.VECTORS.glob("*/*.json")):

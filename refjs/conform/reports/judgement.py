@@ -56,7 +56,7 @@ class Judgement(NamedTuple):
         return int(bool(self.new) or lacks_level or any(each.vectors for each in self.unconfirmed))
 
 
-def judge(
+def evaluate_results(
     results: Results, accepted: Mapping[str, str], wanted: Collection[Level], confirm: Confirm, *, strict: bool
 ) -> Judgement:
     """Group the failures, apply the baseline ``accepted``, and run the reproduction of each new finding.

@@ -67,10 +67,10 @@ def rank_rules(keywords: Keywords) -> Sequence[str]:
     """Return the rules that match ``keywords``, with the best match first."""
     scores: defaultdict[str, float] = defaultdict(float)
     indexes = _load_keyword_indexes()
-    for rule, score in indexes.rules.search(keywords):
+    for rule, score in indexes.rules.score_matching_texts(keywords):
         scores[rule] += _RULE_WORDS * score
     nearest: defaultdict[str, list[float]] = defaultdict(list)
-    for name, score in indexes.vectors.search(keywords):
+    for name, score in indexes.vectors.score_matching_texts(keywords):
         for index, rule in enumerate(indexes.requirements[name]):
             nearest[rule].append(score * (_ALSO if index else _OWN))
     for rule, found in nearest.items():
@@ -174,7 +174,7 @@ class _Index:
             for word, weight in keywords.items():
                 self._found[word].append((name, weight * self._rarity[word] / length))
 
-    def search(self, keywords: Keywords) -> Iterable[tuple[str, float]]:
+    def score_matching_texts(self, keywords: Keywords) -> Iterable[tuple[str, float]]:
         """Return each text that shares a word with ``keywords``, together with its cosine similarity."""
         scores: defaultdict[str, float] = defaultdict(float)
         length = math.sqrt(sum((weight * self._rarity.get(word, 0.0)) ** 2 for word, weight in keywords.items())) or 1.0

@@ -18,11 +18,11 @@ from refjs.conform.internal_error import catch_and_record_errors
 from refjs.conform.matching import Json
 from refjs.conform.reports import baseline
 from refjs.conform.reports.as_json import finding_json
-from refjs.conform.reports.judgement import Confirm, Judgement, judge, unique_internal_errors_json
+from refjs.conform.reports.judgement import Confirm, Judgement, evaluate_results, unique_internal_errors_json
 from refjs.conform.reports.page import render_html_report
 from refjs.conform.reports.results import Results
 from refjs.conform.reports.scripts import Scripts, other_forms, reproduction_script
-from refjs.conform.reports.summary import sentence
+from refjs.conform.reports.summary import describe_failure
 from refjs.conform.reports.terminal import print_findings
 from refjs.terminal import Progress, escape_control_chars
 from refjs.types.profile import DEFAULT, profile
@@ -52,7 +52,7 @@ def print_summary_and_write_files(
     """
     accepted = baseline.read(args.baseline)
     with Progress("Running the reproductions"):
-        judged = judge(results, accepted, args.level, confirm, strict=args.strict)
+        judged = evaluate_results(results, accepted, args.level, confirm, strict=args.strict)
     with catch_and_record_errors(results.errors, "printing the report"):
         if judged.verdicts is not None and judged.card is not None:
             report.print_scorecard_and_skips(console, judged.verdicts, judged.card, verbose=args.verbose)
@@ -132,7 +132,7 @@ def _as_json(judged: Judgement, scripts: Mapping[str, Scripts]) -> str:
 
 def _as_junit(judged: Judgement, _scripts: Mapping[str, Scripts]) -> str:
     """Return JUnit XML, with an extra suite for the findings that no vector shows and for internal errors."""
-    cases = [("failure", each.id, sentence(each)) for each in judged.new if not each.vectors]
+    cases = [("failure", each.id, describe_failure(each)) for each in judged.new if not each.vectors]
     cases += [("skipped", each.id, str(each.excused)) for each in judged.excused if not each.vectors]
     cases += [("skipped", each.id, each.known) for each in judged.known]
     cases += [("error", "internal error", each["sentence"]) for each in judged.errors]

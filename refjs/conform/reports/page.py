@@ -28,7 +28,7 @@ from refjs.conform.reports.steps import (
     describe_steps_to_failure,
     plain,
 )
-from refjs.conform.reports.summary import failed_test_title, sentence
+from refjs.conform.reports.summary import describe_failure, failed_test_title
 from refjs.conform.run import Verdict
 from refjs.conform.scorecard import Scorecard
 
@@ -152,7 +152,7 @@ def _render_finding(finding: Deviation, scripts: Scripts | None, *, is_open: boo
     label = f'<span class="tag {finding.severity.value}">{MEANINGS[finding.severity]}</span>'
     parts = [
         f'<details class="finding {classes}" id="{_escape_html(finding.id)}"{" open" if is_open else ""}>',
-        f"<summary>{label} {_render_inline_code(sentence(finding))}</summary>",
+        f"<summary>{label} {_render_inline_code(describe_failure(finding))}</summary>",
     ]
     parts += ["<dl>", *(f"<dt>{name}<dd>{value}" for name, value in _render_details(finding)), "</dl>"]
     for rule in finding.rules[:1]:
@@ -190,7 +190,7 @@ def _render_additional_failures(finding: Deviation) -> Iterator[str]:
     for each in others[:_FAILURES_SHOWN]:
         known = "" if each.excused is None else "; in the baseline"
         why = _escape_html(f"{each.vector or 'trace'}: {each.evidence}{known}")
-        yield f"<li>{_render_inline_code(sentence(each))} <small>{why}</small>"
+        yield f"<li>{_render_inline_code(describe_failure(each))} <small>{why}</small>"
     if len(others) > _FAILURES_SHOWN:
         yield f"<li>The JSON report lists the other {len(others) - _FAILURES_SHOWN:,}."
     yield "</ul></details>"

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from functools import cached_property
 from typing import final
 
-from refjs.conform.matching import Json, show
+from refjs.conform.matching import Json, format_for_report
 from refjs.conform.reports.settings import Setting, settings_used_by_steps
 from refjs.conform.reports.vector_steps import as_trace_steps
 from refjs.conform.run import IMITATION, Report, Verdict
@@ -46,8 +46,8 @@ class Passes:
 def _tokens_checked_by_vector(vector: Vector) -> Iterator[str]:
     for step in vector.flat_steps:
         if isinstance(step, Recv):
-            yield show(step.line if step.text is None else step.text)
-            yield show((step.text or "").removesuffix("\r\n"))
+            yield format_for_report(step.line if step.text is None else step.text)
+            yield format_for_report((step.text or "").removesuffix("\r\n"))
         messages = step.messages if isinstance(step, Expect) else [step.expect] if isinstance(step, Request) else []
         for message in messages:
             for name in ("subject", "reply", "status", "headers", "text", "json"):

@@ -83,19 +83,19 @@ class Patterns:
                 text = text.replace(f"{{{lane}}}", self._variable_reference(name))
         return text.replace("{pin}", self._variable_reference(self._pin)) if self._pin else text
 
-    def message(self, message: MsgReceived) -> Object:
+    def build_message_pattern(self, message: MsgReceived) -> Object:
         """Return the pattern for a complete message."""
         subject = decode_utf8_lossless(message.subject)
         pattern: Object = {}
         if not subject.startswith("_INBOX."):
-            pattern["subject"] = self.text(subject)
+            pattern["subject"] = self.build_string_pattern(subject)
         if message.reply:
             pattern["reply"] = self._reply_subject_pattern(decode_utf8_lossless(message.reply))
         if message.headers:
             pattern |= self._headers_pattern(message.headers)
         return {**pattern, **self._payload_pattern(message, subject)}
 
-    def text(self, text: str) -> Json:
+    def build_string_pattern(self, text: str) -> Json:
         """Return the pattern for a string, which is a literal unless the string has variable parts."""
         found = self._open.fullmatch(text)
         if found is not None and found[3]:
@@ -143,8 +143,10 @@ class Patterns:
         if reply.startswith("_INBOX."):
             return {"$type": "nonempty"}
         if not reply.startswith("$JS.ACK."):
-            return self.text(reply)
-        tokens = [int(each) if _DECIMAL.fullmatch(each) else self.text(each) for each in reply.split(".")]
+            return self.build_string_pattern(reply)
+        tokens = [
+            int(each) if _DECIMAL.fullmatch(each) else self.build_string_pattern(each) for each in reply.split(".")
+        ]
         tokens[_ACK_TIME] = {"$type": "int"}
         return {"$tokens": tokens}
 
@@ -157,7 +159,10 @@ class Patterns:
         if not values:
             return pattern
         if any(len(each) > 1 for each in values.values()):
-            return {**pattern, "headers": {name: [self.text(one) for one in each] for name, each in values.items()}}
+            return {
+                **pattern,
+                "headers": {name: [self.build_string_pattern(one) for one in each] for name, each in values.items()},
+            }
         described = {name: self._header_value_pattern(name, each[0]) for name, each in values.items()}
         return {**pattern, "headers": {"$exact": described}}
 
@@ -166,9 +171,11 @@ class Patterns:
             self._pin = value
         if name == "Nats-Stream-Source":  # The header value ends with an ID that is different for each source.
             return (
-                {"$regex": self._build_regex(value).rpartition(" ")[0] + r" \S+"} if " " in value else self.text(value)
+                {"$regex": self._build_regex(value).rpartition(" ")[0] + r" \S+"}
+                if " " in value
+                else self.build_string_pattern(value)
             )
-        return self.text(value)
+        return self.build_string_pattern(value)
 
     def _payload_pattern(self, message: MsgReceived, subject: str) -> Object:
         text = decode_utf8_lossless(message.payload)
@@ -178,7 +185,7 @@ class Patterns:
             return {"json": self._response_pattern(value)}
         if not _is_utf8(message.payload):
             return {"base64": base64.b64encode(message.payload).decode()}
-        return {"text": self.text(text)}
+        return {"text": self.build_string_pattern(text)}
 
     def _response_pattern(self, value: Object) -> Json:
         """Return an exact pattern for a JSON response, with wildcards for the fields that ``compare`` ignores."""
@@ -218,7 +225,7 @@ class Patterns:
         for beginning in _LEFT_OPEN:
             if value.startswith(beginning):
                 return {"$regex": f"{beginning}.*"}
-        return self._base64_pattern(value) if name in {"hdrs", "data"} else self.text(value)
+        return self._base64_pattern(value) if name in {"hdrs", "data"} else self.build_string_pattern(value)
 
     def _object_pattern(self, value: Object, name: str) -> Json:
         described = {key.replace(self._prefix, "{{u}}"): self._value_pattern(each, key) for key, each in value.items()}
@@ -233,7 +240,7 @@ class Patterns:
         text = decode_utf8_lossless(data)
         if _SOURCE.search(text):
             return {"$base64": {"$regex": _SOURCE.sub(lambda found: found[1] + r"\S+", self._build_regex(text))}}
-        return {"$base64": self.text(text)}
+        return {"$base64": self.build_string_pattern(text)}
 
 
 def _parse_json_object(text: str) -> Object | None:

@@ -28,7 +28,7 @@ _JETSTREAM: Final = ("STR-", "CON-", "EVT-")
 def all_rules() -> Mapping[str, Requirement]:
     """Return all rules by ID, or an empty dict if the catalogue is not installed."""
     try:
-        return catalogue.load(catalogue.INSTALLED)
+        return catalogue.load_rules(catalogue.INSTALLED)
     except CatalogueError:
         return {}
 

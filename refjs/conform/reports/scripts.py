@@ -19,7 +19,7 @@ from refjs.conform.reports.as_vector import NoVectorError, Object, convert_to_ve
 from refjs.conform.reports.as_wire import render_wire_transcript
 from refjs.conform.reports.identity import symptom_of
 from refjs.conform.reports.steps import describe_steps_to_failure
-from refjs.conform.reports.summary import sentence
+from refjs.conform.reports.summary import describe_failure
 from refjs.conform.traces import trace
 from refjs.terminal import escape_control_chars
 from refjs.types.profile import Profile
@@ -87,7 +87,7 @@ def reproduction_script(finding: Deviation, release: str | None) -> str:
     if test is None:
         return ""
     steps = (f"{number}. {step}" for number, step in enumerate(describe_steps_to_failure(finding), 1))
-    lines = [line for text in (sentence(finding), *steps) for line in wrap(escape_control_chars(text), _WIDTH)]
+    lines = [line for text in (describe_failure(finding), *steps) for line in wrap(escape_control_chars(text), _WIDTH)]
     traces = finding.suspects if finding.trace is None else [finding.trace]
     restarts = (
         finding.test.required_server_control is not None if finding.test else any(map(trace.has_restarts, traces))

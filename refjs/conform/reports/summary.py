@@ -55,7 +55,7 @@ _LAYOUTS: Final = {
 _SECOND: Final = 1000
 
 
-def sentence(failure: Deviation) -> str:
+def describe_failure(failure: Deviation) -> str:
     """Describe what the server did and what it should have done."""
     if failure.missing:
         return f"The server does not support {failure.title}."

@@ -17,7 +17,7 @@ from refjs.conform.reports import rules
 from refjs.conform.reports.judgement import Judgement
 from refjs.conform.reports.severity import MEANINGS
 from refjs.conform.reports.steps import describe_shared_settings, describe_steps_to_failure, plain
-from refjs.conform.reports.summary import failed_test_title, sentence
+from refjs.conform.reports.summary import describe_failure, failed_test_title
 from refjs.terminal import escape_control_chars
 
 _LINES_IN_FULL: Final = 36
@@ -32,7 +32,7 @@ _LONGEST: Final = 300
 def print_finding_line(console: Console, finding: Deviation) -> None:
     """Print a finding in one line."""
     console.print(
-        Text.assemble(escape_control_chars(sentence(finding)), " ", (escape_control_chars(finding.id), "dim")),
+        Text.assemble(escape_control_chars(describe_failure(finding)), " ", (escape_control_chars(finding.id), "dim")),
         soft_wrap=True,
     )
 
@@ -64,7 +64,7 @@ def print_findings(console: Console, judged: Judgement, *, verbose: bool) -> Non
             _print_line(console, finding.known)
     if judged.new or judged.excused:
         excused = f", and {len(judged.excused):,} excused by the baseline" if judged.excused else ""
-        first = f" Fix this one first: {sentence(judged.new[0])}" if len(judged.new) > 1 else ""
+        first = f" Fix this one first: {describe_failure(judged.new[0])}" if len(judged.new) > 1 else ""
         _print_line(console, f"{format_count_with_noun(len(judged.new), 'deviation')}{excused}.{first}")
     for text in judged.untried:
         _print_line(console, text, "dim")
@@ -88,7 +88,7 @@ def _print_finding_details(console: Console, finding: Deviation, *, verbose: boo
     labels = f" ({level_of_deviation(finding).value}; {MEANINGS[finding.severity]})"
     heading = Text.assemble(("DEVIATION ", "bold red"), (escape_control_chars(finding.id), "bold"), labels)
     console.print(heading, soft_wrap=True)
-    _print_line(console, sentence(finding), "bold")
+    _print_line(console, describe_failure(finding), "bold")
     lines = [
         f"  {'' if number else label:9} {line}"
         for label, values in _format_details(finding, verbose=verbose)

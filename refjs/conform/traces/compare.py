@@ -124,7 +124,9 @@ def arrival_time_ms(message: Json) -> int | None:
     return None if found is None else int(found[1])
 
 
-def compare(ours: Observations, theirs: Observations, tolerance: int, *, strict: bool = True) -> Mismatch | None:
+def compare_observations(
+    ours: Observations, theirs: Observations, tolerance: int, *, strict: bool = True
+) -> Mismatch | None:
     """Return the first difference between two servers' recorded messages, or None if they match.
 
     ``tolerance`` is the largest allowed difference between two times, in milliseconds. Unless ``strict`` is set,
@@ -146,7 +148,7 @@ def compare(ours: Observations, theirs: Observations, tolerance: int, *, strict:
 
 
 def is_creation_time_mismatch(mismatch: Mismatch) -> bool:
-    """Return whether a difference is in a creation time. ``compare`` returns one only if nothing else differs."""
+    """Return whether a difference is in a creation time. It is reported only if nothing else differs."""
     return mismatch.place.endswith(f".{_CREATED}")
 
 
@@ -196,10 +198,10 @@ def compare_for_profile(
     If ``profile`` belongs to an older nats-server release line, error descriptions are ignored, because older releases
     word them differently.
     """
-    mismatch = compare(ours, theirs, tolerance, strict=strict)
+    mismatch = compare_observations(ours, theirs, tolerance, strict=strict)
     if mismatch is None or profile.api_level == DEFAULT.api_level:
         return mismatch
-    return compare(_strip_error_texts(ours), _strip_error_texts(theirs), tolerance, strict=strict)
+    return compare_observations(_strip_error_texts(ours), _strip_error_texts(theirs), tolerance, strict=strict)
 
 
 def _strip_error_texts(lanes: Observations) -> Observations:

@@ -67,7 +67,7 @@ def play(  # noqa: PLR0913 (independent options)
     await_pongs(link, players, _GREETING_TIMEOUT)
     start = link.now() + _LEAD
     for index, player in enumerate(players.values()):
-        player.begin(start + index * _STAGGER, ahead)
+        player.set_start_time(start + index * _STAGGER, ahead)
     _PlayerGroup(link, players, restart, login).play_until_finished()
     for name, player in players.items():
         if not player.setup.accounts:  # Nothing can reach the streams of a trace's own accounts again.

@@ -200,7 +200,7 @@ class Player:
         """The number of PINGs that are still waiting for a PONG."""
         return 0 if self._lost else sum([each.pings for each in self._connections.values()])
 
-    def begin(self, start: Nanos, ahead: Nanos) -> None:
+    def set_start_time(self, start: Nanos, ahead: Nanos) -> None:
         """Set the start time of the trace."""
         self._start = start
         self.recording.began = start + ahead
@@ -252,7 +252,7 @@ class Player:
             self._sent.append(now - self._start)
         self.key = f"{step.account}/{step.client}" if step.client else step.account
         if isinstance(step, Connect | Disconnect) or self.key not in self._connections:
-            self._reconnect(step)
+            self._replace_connection(step)
         connection = self._connections[self.key]
         data = self._encode_step(step) if connection.is_open else b""
         if data and self._pings:
@@ -260,7 +260,7 @@ class Player:
             data += client.PING
         return data
 
-    def _reconnect(self, step: Step) -> None:
+    def _replace_connection(self, step: Step) -> None:
         """Replace the connection of a step's client."""
         old = self._connections.get(self.key)
         self.must_close, self.must_open = old is not None and old.is_open, not isinstance(step, Disconnect)
@@ -346,14 +346,14 @@ class Player:
             return {}
         return body if isinstance(body, dict) else {}
 
-    def deliveries(self, account: str, consumer: str) -> list[bytes]:
+    def list_ack_subjects(self, account: str, consumer: str) -> list[bytes]:
         """Return the ack subjects of a consumer's deliveries, in the order in which ``Ack.nth`` counts them."""
         return sorted(
             self._deliveries.get((account, self._expand_placeholders(consumer)), {}), key=_consumer_seq_from_reply
         )
 
     def _encode_ack(self, step: Ack) -> bytes:
-        delivered = self.deliveries(step.account, step.consumer)
+        delivered = self.list_ack_subjects(step.account, step.consumer)
         if not delivered:
             return b""
         if self._is_patient and step.lane and step.text in {"+ACK", "+TERM"}:

@@ -32,7 +32,7 @@ _LATE_TIMERS: Final = (350, 700, 1100)
 """The rates of nats-server timer drift to simulate, each given as the number of ms after which a timer is 1 ms late."""
 
 
-def find(  # noqa: PLR0913 (independent options)
+def replay_and_find_mismatch(  # noqa: PLR0913 (independent options)
     trace: Trace,
     recording: Recording,
     factor: int,

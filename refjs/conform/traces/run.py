@@ -11,7 +11,7 @@ import msgspec
 from refjs.broker.broker import Broker
 from refjs.conform.inprocess import EPOCH, BrokerLink
 from refjs.conform.link import TargetError
-from refjs.conform.traces.compare import Mismatch, Observations, compare, normalize_recording
+from refjs.conform.traces.compare import Mismatch, Observations, compare_observations, normalize_recording
 from refjs.conform.traces.play import play
 from refjs.conform.traces.player import Recording
 from refjs.conform.traces.setup import Setup, jetstream_server_limits, security_config_of
@@ -115,7 +115,7 @@ def steady(trace: Trace) -> bool:
     """Return whether refjs sends the same replies if the trace's steps are slightly early or late."""
     punctual = normalized_refjs_replies(trace)
     others = (normalized_refjs_replies(with_jitter(trace, number, _EARLINESS, LATENESS)) for number in range(_SHIFTS))
-    return all(compare(punctual, each, TOLERANCE) is None for each in others)
+    return all(compare_observations(punctual, each, TOLERANCE) is None for each in others)
 
 
 def with_jitter(trace: Trace, number: int, early: int, late: int) -> Trace:

@@ -57,7 +57,7 @@ class Stage:
     def __len__(self) -> int:
         return len(self._parts)
 
-    def begin(self, performer: Performer) -> str:
+    def open_trace_connection(self, performer: Performer) -> str:
         """Open a connection for a trace and return its name. Raise ``TargetError`` if the server is unreachable."""
         name = str(next(self._names))
         self.link.open(name)
@@ -97,7 +97,7 @@ class Stage:
                     raise TargetError("The server does not respond to PING.")
                 return False
             part.begun = True
-            player.begin(now, self.ahead)
+            player.set_start_time(now, self.ahead)
         if not player.finished:
             send_step(self.link, name, player, part.performer.next_bytes_to_send(now))
         return player.finished

@@ -58,7 +58,7 @@ class BackupApi:
         info = host.info()
         request.answer(answers.encode_stream_snapshot_response(info.config, info.state))
         host.advisories.snapshot_create(info.state, client)
-        BackupSender(self._engine, host, asked, client).start()
+        BackupSender(self._engine, host, asked, client).start_when_client_subscribes()
 
     def restore(self, request: ApiRequest) -> None:
         """Start restoring a backup into a new stream (STR-RST-001)."""
@@ -86,7 +86,7 @@ class BackupApi:
         )
         request.answer(answers.encode_stream_restore_response(subject))
         Advisories(self._engine, request.account, config.name).restore_create(client)
-        restore.start()
+        restore.start_receiving_chunks()
 
     def _assign_stream_for_restore(self, request: ApiRequest, config: StreamConfig, upload: Upload) -> None:
         """Assign the stream to a new Raft group, whose leader receives the backup from the client (STR-RST-004)."""

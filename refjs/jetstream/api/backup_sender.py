@@ -64,7 +64,7 @@ class BackupSender(Worker):
         self._prefix = b"$JS.SNAPSHOT.ACK.%b.%b.%d." % (host.name.encode(), engine.rng.token(_ID_SIZE), self._chunk)
         self._acks = Subscription(self._prefix + b"*", sink=self._on_chunk_ack)
 
-    def start(self) -> None:
+    def start_when_client_subscribes(self) -> None:
         """Wait briefly for the client to subscribe to the backup's deliver subject, and then start sending the backup.
 
         The subscription must name the deliver subject exactly, without wildcards. Many clients subscribe to the deliver
@@ -132,7 +132,7 @@ class BackupSender(Worker):
         """Read backup data until the buffer holds a full chunk or the byte limit for one event loop turn is reached."""
         left = self._per_turn
         while not self._read_all and len(self._buffer) < self._chunk and left > 0:
-            piece = self._content.read()
+            piece = self._content.encode_next_chunk()
             left -= len(piece)
             while self._content.losses:
                 self._lose(self._content.losses.pop())

@@ -61,9 +61,9 @@ class ClusterApi:
         elif self._cluster_view.find(peer) not in known.peers:
             request.reply_with_error(table.CLUSTER_PEER_NOT_MEMBER)
         else:
-            self._replace(request, known, self._cluster_view.find(peer))
+            self._propose_peer_replacement(request, known, self._cluster_view.find(peer))
 
-    def _replace(self, request: ApiRequest, known: AssignStream, gone: str) -> None:
+    def _propose_peer_replacement(self, request: ApiRequest, known: AssignStream, gone: str) -> None:
         config = decode_stream_config(known.config)
         left = [peer for peer in known.peers if peer != gone]
         chosen = self._engine.logs.choose(config, left, without=(gone,))
@@ -88,10 +88,10 @@ class ClusterApi:
         else:
             size = replica_count(consumer.config, host.replica.stream.config)
             _reply_success_or_error(
-                request, self._choose_leader_to_exclude_peer(host.assignment, size, self._cluster_view.find(peer))
+                request, self._move_leader_to_exclude_peer(host.assignment, size, self._cluster_view.find(peer))
             )
 
-    def _choose_leader_to_exclude_peer(self, assignment: AssignStream, size: int, gone: str) -> ApiError | None:
+    def _move_leader_to_exclude_peer(self, assignment: AssignStream, size: int, gone: str) -> ApiError | None:
         """Choose a stream leader under which a consumer with ``size`` replicas is not served by the server ``gone``.
 
         A consumer's peers are the stream leader and the servers whose names follow the leader's name.

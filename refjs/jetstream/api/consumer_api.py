@@ -254,7 +254,7 @@ class ConsumerApi:
             else:
                 stream.propose(create, answer)
 
-        stream.pending_changes.begin(name)
+        stream.pending_changes.record_proposed_change(name)
         if known is None:
             count_pending_incrementally(stream, config, propose)
         else:
@@ -345,7 +345,7 @@ class ConsumerApi:
         if config.pause_until == host.consumer.config.pause_until:
             request.answer(answers.consumer_pause(until, self._engine.now))
         else:
-            stream.pending_changes.begin(name)
+            stream.pending_changes.record_proposed_change(name)
             stream.propose(CreateConsumer(name, encode_config(config), stream.timestamp()), answer)
 
     # -- lookup ---------------------------------------------------------------------------------------------------

@@ -555,7 +555,9 @@ class JetStream(AccountWatcher):
     def free_space(self) -> dict[StorageKind, int]:
         """Return the bytes available for new streams in each storage type, using ``NO_LIMIT`` for unlimited storage."""
         hosted = [streams.hosted.reserved for streams in self.streams.values()]
-        return self._quota.unreserved_bytes({kind: sum(each.total(kind) for each in hosted) for kind in StorageKind})
+        return self._quota.unreserved_bytes(
+            {kind: sum(each.total_for_storage_type(kind) for each in hosted) for kind in StorageKind}
+        )
 
     def answer_meta_leader_query(self, account: str, about: str) -> list[tuple[str, bytes]]:
         """Answer the metadata leader's query ``about`` for ``account``'s streams that have no other leader."""

@@ -29,7 +29,7 @@ _BEYOND: Final = "beyond"
 """The prefix of the query that asks a stream leader which consumers exceed the given limits (STR-CFG-028)."""
 
 
-def beyond(limits: ConsumerLimits) -> str:
+def consumers_over_limits_query(limits: ConsumerLimits) -> str:
     """Build the query for the names of the consumers whose configuration exceeds ``limits``."""
     return f"{_BEYOND} {limits.max_ack_pending} {limits.inactive_threshold}"
 

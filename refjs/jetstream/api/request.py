@@ -38,7 +38,7 @@ class ApiRequest:
     def answer(self, text: bytes, block: bytes = b"") -> None:
         """Send a response with optional headers, and count the request in the API statistics (STR-API-016)."""
         self._streams.api_total += 1
-        self._send(text, block)
+        self._send_reply_and_audit(text, block)
 
     def drop_without_reply(self) -> None:
         """Drop the request without a reply, because the stream or consumer that would reply does not exist."""
@@ -50,13 +50,13 @@ class ApiRequest:
         Only a successful STREAM.MSG.GET response is exempt from statistics and auditing (STR-API-016, EVT-ADV-001).
         """
         self._audit.discard_request(self.account, self.reply)
-        self._send(text)
+        self._send_reply_and_audit(text)
 
     def reply_with_error(self, error: ApiError) -> None:
         """Send an error response of the type that matches the request (ERR-GEN-001)."""
         self._streams.api_total += 1
         self._streams.api_errors += 1
-        self._send(answers.encode_error_response(self.kind, error))
+        self._send_reply_and_audit(answers.encode_error_response(self.kind, error))
 
     def require_stream(self) -> StreamHost | None:
         """Return the stream named in the request subject, or reply with "stream not found" and return None."""
@@ -65,7 +65,7 @@ class ApiRequest:
             self.reply_with_error(STREAM_NOT_FOUND)
         return host
 
-    def _send(self, text: bytes, block: bytes = b"") -> None:
+    def _send_reply_and_audit(self, text: bytes, block: bytes = b"") -> None:
         if self.reply:
             self._router.post(self.account, self.reply, b"", len(block), block + text)
         self._audit.publish_advisory(self.account, self.reply, text)

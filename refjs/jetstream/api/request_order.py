@@ -44,7 +44,7 @@ class RequestOrder:
         self._waiting[message.origin].append(ask)
         return True
 
-    def release(self, client: Client | None) -> None:
+    def process_queued_requests(self, client: Client | None) -> None:
         """Process a client's queued API requests in order, stopping at a request whose response takes several steps."""
         waiting = self._waiting.pop(client, None)
         while waiting and client not in self._waiting:

@@ -22,14 +22,14 @@ from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.jetstream.api.account_streams import AccountStreams
 from refjs.jetstream.api.info_details import InfoDetails
-from refjs.jetstream.api.leader_info import ITEM, beyond, query_stream_leaders
+from refjs.jetstream.api.leader_info import ITEM, consumers_over_limits_query, query_stream_leaders
 from refjs.jetstream.api.metadata_log import MetadataLog
 from refjs.jetstream.api.paging import LIST_PAGE, NAMES_PAGE, page_of
 from refjs.jetstream.api.request import ApiRequest
 from refjs.jetstream.api.stream_moves import check_move_or_scale
 from refjs.jetstream.api.subject_counts import SubjectCounts
 from refjs.jetstream.disk_space import has_room_for_secure_delete
-from refjs.jetstream.streams.incremental import purge
+from refjs.jetstream.streams.incremental import purge_stream
 from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.replica.metadata_entries import AssignStream, MetaEntry, ReassignStream, RemoveStream
 from refjs.replica.outcomes import GroupOutcome
@@ -132,7 +132,11 @@ class StreamApi:
             self.update(request, known.get(config.name, b""))
 
         query_stream_leaders(
-            self._engine, self._streams, beyond(config.consumer_limits), [config.name], on_leader_reply
+            self._engine,
+            self._streams,
+            consumers_over_limits_query(config.consumer_limits),
+            [config.name],
+            on_leader_reply,
         )
 
     def _read_create(self, request: ApiRequest) -> StreamConfig | ApiError:
@@ -302,7 +306,7 @@ class StreamApi:
             request.answer(
                 answers.stream_info(info, page, options.profile, leader=options.server_name, domain=options.domain)
             )
-            order.release(client)
+            order.process_queued_requests(client)
 
         if subjects is None and not asked.deleted_details:
             reply_with_info("", "")
@@ -330,7 +334,7 @@ class StreamApi:
             elif isinstance(outcome, Removed):
                 request.answer(answers.encode_stream_purge_response(outcome.count))
 
-        purge(host, Purge(asked.filter.encode(), asked.seq, asked.keep, host.timestamp()), answer)
+        purge_stream(host, Purge(asked.filter.encode(), asked.seq, asked.keep, host.timestamp()), answer)
 
     def get_message(self, request: ApiRequest) -> None:
         """Reply with one stored message (STR-MGET)."""

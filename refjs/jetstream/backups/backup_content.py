@@ -56,14 +56,14 @@ class BackupWriter:
         self._pending = head
         self._marked = False
         self.piece = _PIECE
-        """The approximate number of bytes that each call to ``read`` returns.
+        """The approximate number of bytes that each call to ``encode_next_chunk`` returns.
 
         The result can be larger by one message.
         """
         self.losses: list[LostMessage] = []
         """The messages that were omitted from the backup because they could not be read from disk."""
 
-    def read(self) -> bytes:
+    def encode_next_chunk(self) -> bytes:
         """Return the next piece of the backup, or empty bytes after the last piece."""
         if self._ended:
             return b""
@@ -89,7 +89,9 @@ class BackupWriter:
     def _encode_s2_blocks(self, data: bytes) -> bytes:
         mark = b"" if self._marked else s2.MARK
         self._marked = True
-        blocks = [s2.block(data[at : at + s2.BLOCK_MAX]) for at in range(0, len(data), s2.BLOCK_MAX)]
+        blocks = [
+            s2.encode_uncompressed_frame(data[at : at + s2.BLOCK_MAX]) for at in range(0, len(data), s2.BLOCK_MAX)
+        ]
         return mark + b"".join(blocks)
 
 

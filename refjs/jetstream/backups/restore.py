@@ -121,14 +121,14 @@ class Restore:
         self._timer = Timer(self._abort_and_discard_stream)
         self._chunks = Subscription(subject.encode(), sink=self._receive_chunk)
 
-    def start(self) -> None:
+    def start_receiving_chunks(self) -> None:
         """Subscribe to the upload subject and wait for the first chunk."""
         self._engine.log(Level.INFO, f"Starting restore for stream {self._label}")
         self._listening = True
         self._account.subscribe(self._chunks)
         self._engine.timers.set(self._timer, self._engine.now + _TIMEOUT)
 
-    def close(self) -> None:
+    def stop_receiving_chunks(self) -> None:
         """Unsubscribe from the upload subject and cancel the timeout."""
         if self._listening:
             self._listening = False
@@ -147,7 +147,7 @@ class Restore:
             self._store_chunk(body)
             self._ack_chunks_and_continue()
         else:
-            self.close()
+            self.stop_receiving_chunks()
             self._end = reply
             self._ack_chunks_and_continue()
         return True
@@ -219,7 +219,7 @@ class Restore:
 
     def _abort_and_discard_stream(self, _now: Nanos) -> None:
         """Abort the restore, discard the partially restored stream and publish the advisory."""
-        self.close()
+        self.stop_receiving_chunks()
         self._restore_target.discard_partial_stream(lambda: None)
         self._report_end(done=False)
 

@@ -94,7 +94,7 @@ class Advisories:
         members: list[Member] = [("stream", self._stream), ("batch", batch), ("reason", reason)]
         self._publish_advisory(f"STREAM.BATCH_ABANDONED.{self._stream}", "stream_batch_abandoned", members)
 
-    def pause(self, consumer: str, until: Nanos | None, *, paused: bool) -> None:
+    def publish_pause_state(self, consumer: str, until: Nanos | None, *, paused: bool) -> None:
         """Announce that a consumer was paused or resumed (EVT-ADV-004)."""
         members: list[Member] = [
             ("stream", self._stream),
@@ -104,7 +104,7 @@ class Advisories:
         ]
         self._publish_advisory(f"CONSUMER.PAUSE.{self._stream}.{consumer}", "consumer_pause", members)
 
-    def pinned(self, consumer: str, group: str, pin: str) -> None:
+    def publish_pinned(self, consumer: str, group: str, pin: str) -> None:
         """Announce that a client was pinned with the ID ``pin`` (EVT-ADV-008)."""
         members = [*self._priority_group_fields(consumer, group), ("pinned_id", pin)]
         self._publish_advisory(f"CONSUMER.PINNED.{self._stream}.{consumer}", "consumer_group_pinned", members)

@@ -95,7 +95,7 @@ class PendingChanges:
         """Queue an API request to run after all proposed consumer changes have been applied."""
         self._waiting.append(request)
 
-    def begin(self, name: str) -> None:
+    def record_proposed_change(self, name: str) -> None:
         """Record that a change to the consumer ``name`` was proposed."""
         self._in_flight[name] = self._in_flight.get(name, 0) + 1
 
@@ -108,7 +108,7 @@ class PendingChanges:
         while self._waiting and not self._in_flight:
             self._waiting.popleft()()
 
-    def clear(self) -> None:
+    def clear_and_run_queued_requests(self) -> None:
         """Drop all changes because this server is no longer the leader, and let the queued requests be refused."""
         self._in_flight.clear()
         while self._waiting:
@@ -270,7 +270,7 @@ class ConsumerHost(Worker):
                 answer(outcome)
             pending.end(name)
 
-        pending.begin(name)
+        pending.record_proposed_change(name)
         self.group.delete_consumer(name, gone)
 
     # -- receiving acks and requests ----------------------------------------------------------------------------

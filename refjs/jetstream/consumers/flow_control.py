@@ -28,12 +28,12 @@ class FlowControl:
         """Return the number of bytes that can be sent before the window is full."""
         return self._window - self._unconfirmed
 
-    def sent(self, size: int) -> bool:
+    def add_sent_and_check_request_due(self, size: int) -> bool:
         """Record that ``size`` bytes were sent, and return whether a flow control request is due."""
         self._unconfirmed += size
         return not self.asked and self._unconfirmed > self._window // 2
 
-    def ask(self) -> Subject:
+    def start_request(self) -> Subject:
         """Start a flow control request, and return the subject on which the client must respond."""
         self.asked = self.prefix + self._rng.token(4)
         self._asked_bytes = self._unconfirmed

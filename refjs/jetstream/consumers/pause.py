@@ -31,7 +31,7 @@ class ConsumerPause:
         self._until = self._pause_until()
         was_on, self._is_on = self._is_on, self._consumer.is_paused(now)
         if self._is_on or was_on or changed:
-            self._advisories.pause(self._consumer.name, self._until, paused=self._is_on)
+            self._advisories.publish_pause_state(self._consumer.name, self._until, paused=self._is_on)
         return changed
 
     def end_if_expired(self, now: Nanos) -> bool:
@@ -39,7 +39,7 @@ class ConsumerPause:
         if not self._is_on or self._consumer.is_paused(now):
             return False
         self._is_on = False
-        self._advisories.pause(self._consumer.name, self._until, paused=False)
+        self._advisories.publish_pause_state(self._consumer.name, self._until, paused=False)
         return True
 
     def deadline(self) -> Nanos | None:

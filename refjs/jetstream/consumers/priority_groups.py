@@ -125,7 +125,7 @@ class PriorityGroups:
     def release(self) -> None:
         """Unpin the pinned client."""
         if self._pinned is not None:
-            self._pinned.release()
+            self._pinned.unpin_client()
 
     def state(self) -> PinnedClient:
         """Return the state of the priority group for consumer info (CON-PRI-006)."""

@@ -188,7 +188,7 @@ class PullRequests(DeliveryService):
         decision = plan(order, self._waiting, self._changes)
         for said in decision.before:
             if isinstance(said, PinnedClient):
-                self._advisories.pinned(self._consumer.name, said.group, said.pin)
+                self._advisories.publish_pinned(self._consumer.name, said.group, said.pin)
             else:
                 self._send_status(*said)
         if decision.messages:

@@ -164,7 +164,7 @@ class PushDelivery(DeliveryService):
         config = self._consumer.config
         if config.ack_policy is AckPolicy.FLOW_CONTROL and config.idle_heartbeat > _BURST_ENDS_AFTER:
             self._burst_ends_at = self._engine.now + _BURST_ENDS_AFTER
-        if self._flow_control.sent(delivered_size(message)):
+        if self._flow_control.add_sent_and_check_request_due(delivered_size(message)):
             self._send_flow_request()
 
     def on_batch_sent(self) -> None:
@@ -182,7 +182,7 @@ class PushDelivery(DeliveryService):
         """Send a flow control request to the client, unless one is already outstanding."""
         if self._flow_control is not None and not self._flow_control.asked:
             block = headers.build(b"100 FlowControl Request", [])
-            self._engine.router.post(self._account, self.target, self._flow_control.ask(), len(block), block)
+            self._engine.router.post(self._account, self.target, self._flow_control.start_request(), len(block), block)
 
     def is_stalled_by_flow_control(self) -> bool:
         """Return whether delivery has stopped because the client has not answered a flow control request."""

@@ -86,7 +86,7 @@ class GroupRestore(RestoreTarget):
 
     def _send_upload_subject(self) -> None:
         """Send the client the subject on which to upload the backup."""
-        self._restore.start()
+        self._restore.start_receiving_chunks()
         text, reply = answers.encode_stream_restore_response(self._upload.subject), self._upload.reply
         if reply:
             self._engine.router.post(self._account, reply, b"", 0, text)
@@ -95,7 +95,7 @@ class GroupRestore(RestoreTarget):
 
     def stop(self) -> None:
         """Stop the restore because it has completed, the stream was deleted, or this server is no longer the leader."""
-        self._restore.close()
+        self._restore.stop_receiving_chunks()
         self._engine.timers.cancel_and_release(self._timer)
         if self._dropped is not None:
             self._dropped()

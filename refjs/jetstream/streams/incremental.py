@@ -123,7 +123,7 @@ class Sweep:
             self._finish(self._count)
 
 
-def purge(stream: SweptStream, entry: Purge, answer: Answer) -> None:
+def purge_stream(stream: SweptStream, entry: Purge, answer: Answer) -> None:
     """Purge a stream, incrementally if the purge removes many messages.
 
     The ``answer`` callback receives the total number of removed messages.

@@ -31,7 +31,7 @@ class PendingAnswers:
         self._info = info
         self._pending_answers: list[_Say] = []
 
-    def created(self, reply: Subject) -> None:
+    def queue_create_response(self, reply: Subject) -> None:
         """Queue the "create" advisory and the response to the request that created the stream."""
 
         def say() -> None:
@@ -59,7 +59,7 @@ class PendingAnswers:
 
         self._pending_answers.append(say)
 
-    def flush(self, *, leading: bool) -> None:
+    def send_or_discard_queued(self, *, leading: bool) -> None:
         """Send all queued responses and advisories if this replica is the leader, and otherwise discard them."""
         pending_answers, self._pending_answers = self._pending_answers, []
         if leading:

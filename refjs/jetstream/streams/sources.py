@@ -268,7 +268,7 @@ class SourceReader(Worker):
             # the start position of an existing consumer.
             if not request.knows_sourcing:
                 request.name += f"-{self._engine.rng.token(_TOKEN).decode()}"
-            self._send_api_request(request.subject(), inbox, block, request.body())
+            self._send_api_request(request.subject(), inbox, block, request.encode_body())
         is_first = self._heard is None and not self._failures and self.source.external is None
         may_be_electing = is_first and not self._engine.cluster_view.is_standalone
         self._enter_phase_with_timeout(_Phase.ANSWER, _FIRST_ANSWER_MAX if may_be_electing else _ANSWER_MAX)

@@ -126,13 +126,19 @@ class StreamHost(SweptStream):
         self._buffer = PublishBuffer(engine.router, self._propose_messages, self._publish_batch_boundaries)
         self._answers: dict[int, Answer] = {}
         self.pending_changes = PendingChanges()
-        self._batches = AtomicBatches(engine, config.name, self.advisories, self._propose_atomic_batch, self._acks.post)
+        self._batches = AtomicBatches(
+            engine, config.name, self.advisories, self._propose_atomic_batch, self._acks.send_raw_reply
+        )
         self.fast_batches = FastBatches(
-            engine, config.name, self._propose_fast_batch_message, self._acks.post, self._acks.acknowledge_batch
+            engine,
+            config.name,
+            self._propose_fast_batch_message,
+            self._acks.send_raw_reply,
+            self._acks.acknowledge_batch,
         )
         self._sources = Sources(engine, account, self)
         self._pending_answers = PendingAnswers(engine, account, self.advisories, self.info)
-        self._pending_answers.created(assignment.reply)
+        self._pending_answers.queue_create_response(assignment.reply)
         self.log: Log[GroupEntry]
         self.log, self.replica = engine.logs.open_group(assignment, config, engine.profile)
         engine.free_discarded_messages(self.replica.stream.store.discarded)  # The replay may have purged the stream.
@@ -155,7 +161,7 @@ class StreamHost(SweptStream):
             self.replica = self.engine.logs.restore(self.assignment, snapshot, self.engine.profile)
             # The server that created the snapshot has already replied to the pending create and update requests.
             if self.replica.revision >= self.assignment.revision:
-                self._pending_answers.flush(leading=False)
+                self._pending_answers.send_or_discard_queued(leading=False)
         if self._background.is_count_stuck:
             self._background.is_count_stuck = False
             self.replica.finish_pending_counts()
@@ -201,7 +207,7 @@ class StreamHost(SweptStream):
         if self.replica.revision < self.assignment.revision:
             trim_before_update(self, decode_stream_config(self.assignment.config), self._propose_config)
         else:
-            self._pending_answers.flush(leading=self.leading)
+            self._pending_answers.send_or_discard_queued(leading=self.leading)
 
     def _propose_config(self) -> None:
         self.propose(make_adopt_entry(self.engine, self.assignment, self.timestamp()))
@@ -222,7 +228,7 @@ class StreamHost(SweptStream):
         self.consumers = {}
         self._buffer.forget()
         self._answers.clear()
-        self.pending_changes.clear()
+        self.pending_changes.clear_and_run_queued_requests()
         self._batches.close()
         self.fast_batches.close()
         self._sources.stop()
@@ -276,7 +282,9 @@ class StreamHost(SweptStream):
         if self.leading and self.restoring is None:
             self._propose_config_if_stale()
         elif self.replica.revision >= assignment.revision:
-            self._pending_answers.flush(leading=self.leading or self.engine.cluster_view.leaderless(assignment))
+            self._pending_answers.send_or_discard_queued(
+                leading=self.leading or self.engine.cluster_view.leaderless(assignment)
+            )
 
     # -- proposing ----------------------------------------------------------------------------------------------
 
@@ -306,7 +314,7 @@ class StreamHost(SweptStream):
             self._receive_unbatched(message, is_due=is_due)
         else:
             subject = self.transformed_subject(message.subject)
-            self._buffer.add(Publish(subject, 0, message.body, self.timestamp()), reply)
+            self._buffer.buffer_for_proposal(Publish(subject, 0, message.body, self.timestamp()), reply)
         return True
 
     def _publish_batch_boundaries(self, messages: list[Publish]) -> list[int]:
@@ -483,7 +491,9 @@ class StreamHost(SweptStream):
                     self._on_entry_applied(index, entry, outcome)
                 else:
                     self.replica.terminated.clear()  # Only the leader publishes advisories for terminated deliveries.
-                    self._acks.resolve(index, outcome, is_counter=self.replica.stream.config.allow_msg_counter)
+                    self._acks.send_acks_after_stepdown(
+                        index, outcome, is_counter=self.replica.stream.config.allow_msg_counter
+                    )
                 if isinstance(entry, Adopt):
                     self._on_config_applied(entry)
                 elif isinstance(entry, (Purge, PurgeRange, DeleteConsumer, ReleaseForConsumer)):
@@ -521,7 +531,7 @@ class StreamHost(SweptStream):
             self.quota.mark_usage_stale(self.name)
             self._start_serving()
         elif entry.revision >= self.assignment.revision:
-            self._pending_answers.flush(leading=self.leading)
+            self._pending_answers.send_or_discard_queued(leading=self.leading)
 
     def _on_entry_applied(self, index: int, entry: GroupEntry, outcome: GroupOutcome) -> None:
         if isinstance(entry, Publish):
@@ -693,7 +703,7 @@ class PublishBuffer:
         self._publishers: list[Subject] = []
         """The reply subject of each buffered message."""
 
-    def add(self, message: Publish, publisher: Subject) -> None:
+    def buffer_for_proposal(self, message: Publish, publisher: Subject) -> None:
         """Buffer a message so that it is proposed together with the messages that immediately follow it."""
         if not self._messages:
             self._router.defer_proposal(self._propose_buffered_messages)
@@ -743,7 +753,7 @@ class PubAcks:
             del self._awaited[index]
         return publishers
 
-    def resolve(self, index: int, outcome: GroupOutcome, *, is_counter: bool) -> None:
+    def send_acks_after_stepdown(self, index: int, outcome: GroupOutcome, *, is_counter: bool) -> None:
         """Send any pending publish acks for the log entry at ``index`` after this replica has lost leadership."""
         if not self._awaited:
             return
@@ -757,17 +767,17 @@ class PubAcks:
         if isinstance(outcome, Stored):
             message = outcome.message
             total = b',"val":"%b"' % (counter.value_from_message(message) or b"") if is_counter else b""
-            self.post(reply, b"%b%d%b}" % (self._prefix, message.seq, total))
+            self.send_raw_reply(reply, b"%b%d%b}" % (self._prefix, message.seq, total))
         elif isinstance(outcome, Refused):
             self.send_error(reply, outcome.error)
         elif isinstance(outcome, Duplicate):
-            self.post(reply, b'%b%d,"duplicate": true}' % (self._prefix, outcome.seq))
+            self.send_raw_reply(reply, b'%b%d,"duplicate": true}' % (self._prefix, outcome.seq))
         elif isinstance(outcome, Skipped):
-            self.post(reply, b"%b%d}" % (self._prefix, outcome.seq))
+            self.send_raw_reply(reply, b"%b%d}" % (self._prefix, outcome.seq))
 
     def send_error(self, reply: Subject, error: ApiError) -> None:
         """Send a publisher the error that explains why its message was not stored."""
-        self.post(reply, answers.encode_pub_ack_error(self._name, error))
+        self.send_raw_reply(reply, answers.encode_pub_ack_error(self._name, error))
 
     def reply_to_batch_commit(self, reply: Subject, batch_id: bytes, outcome: GroupOutcome) -> None:
         """Reply to the publisher that committed an atomic batch (STR-BAT-003)."""
@@ -787,8 +797,8 @@ class PubAcks:
         """Send the final ack for a whole batch."""
         marked = b',"duplicate": true' if is_duplicate else b""
         shown = quote(batch_id.decode(errors="replace")).encode()
-        self.post(reply, b'%b%d%b,"batch":%b,"count":%d}' % (self._prefix, last_seq, marked, shown, count))
+        self.send_raw_reply(reply, b'%b%d%b,"batch":%b,"count":%d}' % (self._prefix, last_seq, marked, shown, count))
 
-    def post(self, reply: Subject, body: bytes) -> None:
+    def send_raw_reply(self, reply: Subject, body: bytes) -> None:
         """Send ``body`` to a publisher."""
         self._router.post(self._account, reply, b"", 0, body)

@@ -49,10 +49,10 @@ class EarlyPorts:
             from refjs.server.conf.parser import parse_file
 
             parsed = parse_file(flags.texts["config"], os.environ)
-        self.sockets(expected_listen_addresses(flags, parsed))
+        self.reuse_or_open_sockets(expected_listen_addresses(flags, parsed))
         return parsed
 
-    def sockets(self, addresses: Iterable[HostPort]) -> Sockets:
+    def reuse_or_open_sockets(self, addresses: Iterable[HostPort]) -> Sockets:
         """Return listening sockets for ``addresses``. The open sockets are reused if they have the same addresses."""
         from refjs.server.listen import Sockets
 

@@ -48,7 +48,7 @@ def main(arguments: list[str], testing: Callable[[ServerOptions, Values], int]) 
                 sys.stderr.write(verdict.options.config_warnings + "\n")
             if verdict.flags.is_any_enabled("testing"):
                 return testing(verdict.options, verdict.flags)
-            return _run_server(verdict.options, verdict.flags, early.sockets(verdict.options.addresses()))
+            return _run_server(verdict.options, verdict.flags, early.reuse_or_open_sockets(verdict.options.addresses()))
         case ShowUsage():
             from refjs.server.commands.flags import usage
 
@@ -87,9 +87,9 @@ def _run_server(options: ServerOptions, flags: Values, sockets: Sockets) -> int:
     if not options.monitor.tls_port:
         with suppress_openssl_import():
             import refjs.server.machine.loop  # noqa: F401 - later imports reuse this module
-    from refjs.server.commands.running import serve
+    from refjs.server.commands.running import run_server_until_signal
 
-    return serve(options, flags, sockets)
+    return run_server_until_signal(options, flags, sockets)
 
 
 def _send_signal(wanted: str) -> int:

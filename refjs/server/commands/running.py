@@ -61,7 +61,7 @@ _TRAPPED: Final = {
 }
 
 
-def serve(options: ServerOptions, flags: Values, sockets: Sockets) -> int:
+def run_server_until_signal(options: ServerOptions, flags: Values, sockets: Sockets) -> int:
     """Run a server until a signal stops it, and return the exit code.
 
     After each configuration reload, ``flags`` still override the settings in the configuration file.
@@ -163,8 +163,8 @@ def _tune_memory_on_first_client(server: Server) -> None:
 
 def _start_memory_trimmer(server: Server) -> None:
     trimmer = memory.MemoryTrimmer(asyncio.get_running_loop())
-    server.set_disconnect_callback(trimmer.left)
-    trimmer.left()  # Many clients may already have connected and disconnected.
+    server.set_disconnect_callback(trimmer.schedule_trim_on_disconnect)
+    trimmer.schedule_trim_on_disconnect()  # Many clients may already have connected and disconnected.
 
 
 def _log_fatal_error(failure: asyncio.Future[None], log: Log) -> int:

@@ -17,7 +17,7 @@ _LARGE: Final = 1e21
 _SMALL: Final = 1e-6
 
 
-def digest(values: dict[str, Value]) -> str:
+def compute_config_digest(values: dict[str, Value]) -> str:
     """Return the hexadecimal digest of ``values``, prefixed with ``sha256:``."""
     hashed = hashlib.sha256()
     for piece in _iter_json_chunks(values):
@@ -57,7 +57,7 @@ def _scalar_to_json(content: Content) -> str:
         case int():
             return str(content)
         case float():
-            return _number(content)
+            return _format_float(content)
         case str():
             return _string_to_json(content)
         case Date():
@@ -72,7 +72,7 @@ def _string_to_json(text: str) -> str:
     return json.dumps(text, ensure_ascii=False).translate(_ESCAPED)
 
 
-def _number(number: float) -> str:
+def _format_float(number: float) -> str:
     """Format ``number`` with as few digits as possible. Only very large or small numbers get an exponent."""
     if number == 0 or _SMALL <= abs(number) < _LARGE:
         from decimal import Decimal  # noqa: PLC0415 - few configuration files contain floats

@@ -14,9 +14,9 @@ from typing import Final, final
 from refjs.server.conf.scalars import (
     EndError,
     FaultError,
-    quoted,
     read_block_string,
     read_number_or_date,
+    read_single_quoted_string,
     read_string_value,
     reject_unterminated_string,
 )
@@ -57,7 +57,7 @@ _ENDS_OF_VALUE: Final = {
 
 def tokenize(text: str) -> list[Token]:
     """Return the tokens of ``text``. The last token is ``END``, or ``FAULT`` after a syntax error."""
-    return _Lexer(text).run()
+    return _Lexer(text).read_all_tokens()
 
 
 @final
@@ -72,31 +72,31 @@ class _Lexer:
         self._stack = [_In.TOP]
         self._tokens: list[Token] = []
 
-    def run(self) -> list[Token]:
+    def read_all_tokens(self) -> list[Token]:
         """Return all tokens."""
         try:
             more = True
             while more:
                 more = self._read_array_item() if self._stack[-1] is _In.ARRAY else self._read_map_item()
         except EndError as end:
-            begun = self._text.token(Kind.END, "")
+            begun = self._text.make_token(Kind.END, "")
             self._tokens.append(begun._replace(column=begun.column + end.escaped))
         except FaultError as fault:
-            self._text.begin()
+            self._text.mark_token_start()
             self._emit_token(Kind.FAULT, str(fault))
         return self._tokens
 
     def _emit_token(self, kind: Kind, text: str = "") -> None:
-        self._tokens.append(self._text.token(kind, text))
+        self._tokens.append(self._text.make_token(kind, text))
 
     # -- items ----------------------------------------------------------------------------------------------------
 
     def _read_map_item(self) -> bool:
         """Read a key and its value, or the end of the map. Return False at the end of the file."""
         text, inside = self._text, self._stack[-1]
-        text.skip(SPACES)
-        text.begin()
-        first = text.peek()
+        text.skip_chars(SPACES)
+        text.mark_token_start()
+        first = text.peek_char()
         if first == END:
             self._handle_eof()
             return False
@@ -105,7 +105,7 @@ class _Lexer:
         if first in _SEPARATORS:
             raise FaultError(f"Unexpected key separator '{first}'{'.' if inside is _In.MAP else ''}")
         if first == "}" and inside is not _In.TOP:
-            text.next()
+            text.consume_char()
             if inside is _In.MAP:
                 self._close_map_or_array()
             else:
@@ -114,15 +114,15 @@ class _Lexer:
         if first == "]" and inside is _In.MAP:
             raise FaultError("Unexpected array end ']' processing map.")
         if first == "{" and inside is not _In.MAP:
-            text.next()
+            text.consume_char()
             self._stack.append(_In.BRACES)
             return True
         if first == "/":
             if inside is not _In.MAP:
                 raise FaultError("Unexpected EOF.")
-            text.next()
-            text.begin()
-            text.next()  # After a stray slash, the next character always starts a key.
+            text.consume_char()
+            text.mark_token_start()
+            text.consume_char()  # After a stray slash, the next character always starts a key.
             self._read_bare_key()
             return True
         self._read_key()
@@ -137,15 +137,15 @@ class _Lexer:
 
     def _read_array_item(self) -> bool:
         text = self._text
-        text.skip(SPACES)
-        text.begin()
+        text.skip_chars(SPACES)
+        text.mark_token_start()
         if self._skip_comment():
             return True
-        first = text.peek()
+        first = text.peek_char()
         if first in ",/":
             raise FaultError("Unexpected array value terminator ','.")
         if first == "]":
-            text.next()
+            text.consume_char()
             self._close_map_or_array()
             return True
         self._read_value()
@@ -154,7 +154,7 @@ class _Lexer:
     def _skip_comment(self) -> bool:
         """Skip a comment if one starts at the current position. Return whether a comment was skipped."""
         text = self._text
-        if text.peek() == "#" or text.starts_with("//"):
+        if text.peek_char() == "#" or text.starts_with("//"):
             text.skip_line()
             return True
         return False
@@ -163,19 +163,19 @@ class _Lexer:
 
     def _read_key(self) -> None:
         text = self._text
-        first = text.peek()
+        first = text.peek_char()
         if first in "\"'":
-            text.next()
-            text.begin()
+            text.consume_char()
+            text.mark_token_start()
             since = text.position
-            while text.peek() != first:
-                if text.peek() == END and self._stack[-1] is _In.MAP:
+            while text.peek_char() != first:
+                if text.peek_char() == END and self._stack[-1] is _In.MAP:
                     kind = "double quoted" if first == '"' else "quoted"
                     raise FaultError(f"Unexpected EOF processing {kind} map key.")
                 reject_unterminated_string(text, since)
-                text.next()
+                text.consume_char()
             self._emit_token(Kind.KEY, text.current_token_text())
-            text.next()
+            text.consume_char()
             self._read_separator_and_value()
         else:
             self._read_bare_key()
@@ -183,10 +183,10 @@ class _Lexer:
     def _read_bare_key(self) -> None:
         text = self._text
         text.consume_match(_PLAIN_KEY)
-        if text.current_token_text().lower() == "include" and not text.is_at_end and text.peek() in SPACES:
+        if text.current_token_text().lower() == "include" and not text.is_at_end and text.peek_char() in SPACES:
             self._read_include()
             return
-        if text.peek() == END and self._stack[-1] is _In.MAP:
+        if text.peek_char() == END and self._stack[-1] is _In.MAP:
             raise FaultError("Unexpected EOF processing map key.")
         self._emit_token(Kind.KEY, text.current_token_text())
         self._read_separator_and_value()
@@ -194,55 +194,55 @@ class _Lexer:
     def _read_separator_and_value(self) -> None:
         """Skip the separator after a key, then read the value."""
         text = self._text
-        text.skip(SPACES)
-        if text.peek() in _SEPARATORS:
-            text.next()
-            text.skip(SPACES if self._stack[-1] is _In.MAP else BLANKS)
-        elif text.peek() == END and self._stack[-1] is not _In.MAP:
+        text.skip_chars(SPACES)
+        if text.peek_char() in _SEPARATORS:
+            text.consume_char()
+            text.skip_chars(SPACES if self._stack[-1] is _In.MAP else BLANKS)
+        elif text.peek_char() == END and self._stack[-1] is not _In.MAP:
             return
-        text.begin()
+        text.mark_token_start()
         self._read_value()
 
     def _read_include(self) -> None:
         text = self._text
-        text.skip(BLANKS)
-        text.begin()
-        first = text.peek()
+        text.skip_chars(BLANKS)
+        text.mark_token_start()
+        first = text.peek_char()
         if first in _NO_INCLUDE:
-            text.next()
+            text.consume_char()
             raise FaultError(f"Expected include value but found {_NO_INCLUDE[first]}")
         if first in "\"'":
-            text.next()
-            text.begin()
-            while text.peek() != first:
-                if text.next() == END:
+            text.consume_char()
+            text.mark_token_start()
+            while text.peek_char() != first:
+                if text.consume_char() == END:
                     kind = "double quoted" if first == '"' else "quoted"
                     raise FaultError(f"Unexpected EOF in {kind} include")
             self._emit_token(Kind.INCLUDE, text.current_token_text())
-            text.next()
+            text.consume_char()
         else:
-            while text.peek() not in _END_OF_INCLUDE:
-                text.next()
+            while text.peek_char() not in _END_OF_INCLUDE:
+                text.consume_char()
             self._emit_token(Kind.INCLUDE, text.current_token_text())
-            if text.peek() == "'":
-                text.next()
+            if text.peek_char() == "'":
+                text.consume_char()
         self._read_delimiter()
 
     # -- values ---------------------------------------------------------------------------------------------------
 
     def _read_value(self) -> None:
         text = self._text
-        first = text.peek()
+        first = text.peek_char()
         if first in "{[":
             self._emit_token(Kind.MAP_START if first == "{" else Kind.ARRAY_START)
-            text.next()
+            text.consume_char()
             self._stack.append(_In.MAP if first == "{" else _In.ARRAY)
             return
         if first in NEWLINES:
-            text.next()
+            text.consume_char()
             raise FaultError("Expected value but found new line")
         if first == "'":
-            self._tokens.append(quoted(text))
+            self._tokens.append(read_single_quoted_string(text))
         elif first == "(":
             self._tokens.append(read_block_string(text))
         elif first == "," and self._stack[-1] is _In.MAP:
@@ -263,11 +263,11 @@ class _Lexer:
         text = self._text
         self._stack.pop()
         while self._stack[-1] is _In.BRACES:
-            text.skip(SPACES)
-            text.begin()
+            text.skip_chars(SPACES)
+            text.mark_token_start()
             if self._skip_comment():
                 continue
-            character = text.next()
+            character = text.consume_char()
             if character == ",":
                 return
             if character != "}":
@@ -282,7 +282,7 @@ class _Lexer:
         self._read_delimiter()
 
     def _emit_map_or_array_end(self) -> None:
-        self._text.begin()
+        self._text.mark_token_start()
         self._emit_token(Kind.MAP_END if self._stack.pop() is _In.MAP else Kind.ARRAY_END)
 
     def _read_delimiter(self) -> None:
@@ -290,14 +290,14 @@ class _Lexer:
         text = self._text
         while True:
             inside = self._stack[-1]
-            text.skip(BLANKS)
-            text.begin()
+            text.skip_chars(BLANKS)
+            text.mark_token_start()
             if self._skip_comment():
                 continue
-            character = text.peek()
+            character = text.peek_char()
             if character == END and inside is _In.TOP:
                 return
-            text.next()
+            text.consume_char()
             if character == _CLOSING.get(inside):
                 self._emit_map_or_array_end()
             elif character == "}" and inside is _In.BRACES:

@@ -45,43 +45,43 @@ def reject_unterminated_string(text: Text, since: int, escaped: int = 0) -> None
 
     ``since`` is the position just after the opening quote or the last escape sequence.
     """
-    if text.peek() == END:
+    if text.peek_char() == END:
         if text.is_at_end and text.position == since:
             raise EndError(escaped)
         raise FaultError("Unexpected EOF.")
 
 
-def quoted(text: Text) -> Token:
+def read_single_quoted_string(text: Text) -> Token:
     """Read a single-quoted string. Single-quoted strings have no escape sequences."""
-    text.next()
-    text.begin()
+    text.consume_char()
+    text.mark_token_start()
     since = text.position
-    while text.peek() != "'":
+    while text.peek_char() != "'":
         reject_unterminated_string(text, since)
-        text.next()
-    token = text.token(Kind.STRING, text.current_token_text())
-    text.next()
+        text.consume_char()
+    token = text.make_token(Kind.STRING, text.current_token_text())
+    text.consume_char()
     return token
 
 
 def read_block_string(text: Text) -> Token:
     """Read a block string in parentheses. The closing parenthesis must be on a line of its own."""
-    text.next()
-    text.begin()
+    text.consume_char()
+    text.mark_token_start()
     while True:
-        character = text.next()
+        character = text.consume_char()
         if character == END:
             raise FaultError("Unexpected EOF processing block.")
-        if character == ")" and text.current_token_text().endswith("\n)") and text.peek() in ("\n", END):
-            return text.token(Kind.STRING, text.current_token_text()[:-1])
+        if character == ")" and text.current_token_text().endswith("\n)") and text.peek_char() in ("\n", END):
+            return text.make_token(Kind.STRING, text.current_token_text()[:-1])
 
 
 def read_string_value(text: Text) -> Token:
     """Read a double-quoted or unquoted string. An unquoted string may turn out to be a boolean or a variable."""
-    in_quotes = text.peek() == '"'
+    in_quotes = text.peek_char() == '"'
     if in_quotes:
-        text.next()
-    text.begin()
+        text.consume_char()
+    text.mark_token_start()
     return _read_rest_of_string(text, in_quotes=in_quotes)
 
 
@@ -92,14 +92,14 @@ def _read_rest_of_string(text: Text, *, in_quotes: bool) -> Token:
     plain = _PLAIN_IN_QUOTES if in_quotes else _PLAIN
     while True:
         parts.append(text.consume_match(plain))
-        character = text.peek()
+        character = text.peek_char()
         if in_quotes:
             if character == '"':
                 break
             reject_unterminated_string(text, since, escaped)
         elif character in _END_OF_STRING:
             break
-        text.next()
+        text.consume_char()
         if character == "\\":
             after = text.position
             character = _read_escape(text)
@@ -107,10 +107,10 @@ def _read_rest_of_string(text: Text, *, in_quotes: bool) -> Token:
             escaped += since - after
         parts.append(character)
     taken = "".join(parts)
-    may_mean_more = not in_quotes and not escaped and text.peek() != "'"
-    token = text.token(_classify_bare_word(taken) if may_mean_more else Kind.STRING, taken)
-    if text.peek() in "\"'":
-        text.next()
+    may_mean_more = not in_quotes and not escaped and text.peek_char() != "'"
+    token = text.make_token(_classify_bare_word(taken) if may_mean_more else Kind.STRING, taken)
+    if text.peek_char() in "\"'":
+        text.consume_char()
     return token
 
 
@@ -123,7 +123,7 @@ def _classify_bare_word(bare: str) -> Kind:
 
 
 def _read_escape(text: Text) -> str:
-    character = text.next()
+    character = text.consume_char()
     if character == "x":
         return _read_hex_escape(text)
     if character not in _ESCAPES:
@@ -132,7 +132,7 @@ def _read_escape(text: Text) -> str:
 
 
 def _read_hex_escape(text: Text) -> str:
-    if text.next() in NEWLINES or text.next() in NEWLINES:
+    if text.consume_char() in NEWLINES or text.consume_char() in NEWLINES:
         raise FaultError("Expected two hexadecimal digits after '\\x', but hit end of line")
     digits = text.last_consumed_chars(2)
     if _HEX.fullmatch(digits) is None:
@@ -142,25 +142,25 @@ def _read_hex_escape(text: Text) -> str:
 
 def read_number_or_date(text: Text) -> Token:
     """Read a number, a date, or a string that begins with a digit."""
-    text.begin()
-    negative = text.peek() == "-"
+    text.mark_token_start()
+    negative = text.peek_char() == "-"
     if negative:
-        text.next()
-        if text.peek() == ".":
+        text.consume_char()
+        if text.peek_char() == ".":
             raise FaultError("Floats must start with a digit, not '.'.")
-        if text.peek() not in _DIGITS:
-            raise FaultError(f"Expected a digit but got '{format_char_for_error(text.next())}'.")
+        if text.peek_char() not in _DIGITS:
+            raise FaultError(f"Expected a digit but got '{format_char_for_error(text.consume_char())}'.")
     _skip_digits(text)
-    character = text.peek()
+    character = text.peek_char()
     if character == ".":
         return _read_fraction(text)
     if character == "-" and not negative:
         return _read_date(text)
     scaled = _read_size_suffix(text)
-    if text.peek() in _END_OF_NUMBER or (negative and not scaled):
-        return text.token(Kind.INTEGER, text.current_token_text())
+    if text.peek_char() in _END_OF_NUMBER or (negative and not scaled):
+        return text.make_token(Kind.INTEGER, text.current_token_text())
     if not scaled:
-        text.next()
+        text.consume_char()
     return _finish_as_string(text)
 
 
@@ -171,43 +171,43 @@ def _finish_as_string(text: Text) -> Token:
 
 
 def _skip_digits(text: Text) -> None:
-    while text.peek() in _DIGITS:
-        text.next()
+    while text.peek_char() in _DIGITS:
+        text.consume_char()
 
 
 def _read_size_suffix(text: Text) -> bool:
-    if not _SUFFIX.fullmatch(text.peek()):
+    if not _SUFFIX.fullmatch(text.peek_char()):
         return False
-    text.next()
-    if text.peek() in "iI":
-        text.next()
-    if text.peek() in "bB":
-        text.next()
+    text.consume_char()
+    if text.peek_char() in "iI":
+        text.consume_char()
+    if text.peek_char() in "bB":
+        text.consume_char()
     return True
 
 
 def _read_fraction(text: Text) -> Token:
-    text.next()
-    if text.peek() not in _DIGITS:
+    text.consume_char()
+    if text.peek_char() not in _DIGITS:
         raise FaultError(
-            f"Floats must have a digit after the '.', but got '{format_char_for_error(text.next())}' instead."
+            f"Floats must have a digit after the '.', but got '{format_char_for_error(text.consume_char())}' instead."
         )
     _skip_digits(text)
-    if text.peek() != ".":
-        return text.token(Kind.FLOAT, text.current_token_text())
-    while text.peek() in _ADDRESS:
-        text.next()
-    return text.token(Kind.STRING, text.current_token_text())
+    if text.peek_char() != ".":
+        return text.make_token(Kind.FLOAT, text.current_token_text())
+    while text.peek_char() in _ADDRESS:
+        text.consume_char()
+    return text.make_token(Kind.STRING, text.current_token_text())
 
 
 def _read_date(text: Text) -> Token:
     if len(text.current_token_text()) != len("YYYY"):
         raise FaultError("All ISO8601 dates must be in full Zulu form.")
     for wanted in _DATE[len("YYYY") :]:
-        found = text.next()
+        found = text.consume_char()
         if found not in (_DIGITS if wanted == "0" else wanted):
             name = "digit" if wanted == "0" else f"'{wanted}'"
             raise FaultError(
                 f"Expected {name} in ISO8601 datetime, but found '{format_char_for_error(found)}' instead."
             )
-    return text.token(Kind.DATE, text.current_token_text())
+    return text.make_token(Kind.DATE, text.current_token_text())

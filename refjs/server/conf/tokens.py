@@ -69,11 +69,11 @@ class Text:
         self._start = 0
         self._start_of_its_line = 0
 
-    def peek(self) -> str:
+    def peek_char(self) -> str:
         """Return the next character without consuming it, or ``END`` at the end of the file."""
         return self._text[self.position] if self.position < len(self._text) else END
 
-    def next(self) -> str:
+    def consume_char(self) -> str:
         """Consume and return the next character, or return ``END`` at the end of the file."""
         if self.position >= len(self._text):
             return END
@@ -97,7 +97,7 @@ class Text:
         """Whether the cursor is at the end of the file."""
         return self.position >= len(self._text)
 
-    def begin(self) -> None:
+    def mark_token_start(self) -> None:
         """Start a new token at the current position."""
         self._start = self.position
         self._start_of_its_line = self._line_start
@@ -110,10 +110,10 @@ class Text:
         self.position = found.end()
         return found[0]
 
-    def skip(self, characters: str) -> None:
+    def skip_chars(self, characters: str) -> None:
         """Skip characters as long as they are in ``characters``."""
         while self.position < len(self._text) and self._text[self.position] in characters:
-            self.next()
+            self.consume_char()
 
     def skip_line(self) -> None:
         """Skip to the end of the current line without consuming the newline."""
@@ -123,8 +123,8 @@ class Text:
         """Return the characters that have been consumed since the start of the current token."""
         return self._text[self._start : self.position]
 
-    def token(self, kind: Kind, text: str) -> Token:
-        """Return a token that starts at the position recorded by the last call to ``begin``."""
+    def make_token(self, kind: Kind, text: str) -> Token:
+        """Return a token that starts at the position recorded by the last call to ``mark_token_start``."""
         if self._plain:
             column = self._start - self._start_of_its_line
         else:

@@ -33,7 +33,7 @@ class RequestReader:
         self.body: list[bytes] | None = [] if keeps_body else None
         self.is_whole = False
 
-    def receive(self, data: bytes) -> None:
+    def parse_received_bytes(self, data: bytes) -> None:
         """Parse more bytes of the request. Raise ``h11.RemoteProtocolError`` if the request is malformed."""
         if not data:
             return  # h11 would treat empty data as the end of the connection.
@@ -66,7 +66,7 @@ class RequestReader:
         return self._connection.trailing_data[0]
 
 
-def values(request: h11.Request, name: bytes) -> list[bytes]:
+def split_header_values(request: h11.Request, name: bytes) -> list[bytes]:
     """Return the comma-separated values of all headers named ``name``, in lower case."""
     found = [value for each, value in request.headers if each == name]
     return [part.strip().lower() for value in found for part in value.split(b",")]

@@ -76,10 +76,10 @@ class Frames:
         self._in_frame = False
         self._in_message = False
 
-    def receive(self, data: bytes) -> ReceivedFrames:
+    def decode_received_bytes(self, data: bytes) -> ReceivedFrames:
         """Decode bytes that were received on the WebSocket.
 
-        Do not call ``receive`` again after it has reported that the connection must close.
+        Do not call ``decode_received_bytes`` again after it has reported that the connection must close.
         """
         stream: list[bytes] = []
         answers: list[bytes] = []

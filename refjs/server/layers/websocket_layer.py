@@ -136,7 +136,7 @@ class WebSocketLayer(Layer):
 
     def _read_frames(self, frames: Frames, data: bytes) -> None:
         assert self._upper is not None, "frames are read only after the upgrade has completed"
-        received = frames.receive(data)
+        received = frames.decode_received_bytes(data)
         if received.answer:
             self.write_raw(received.answer)
         if received.data:
@@ -158,7 +158,7 @@ class WebSocketLayer(Layer):
         while data:
             reader = self._http
             try:
-                reader.receive(data)
+                reader.parse_received_bytes(data)
             except h11.RemoteProtocolError as error:
                 self._refuse_malformed(error)
                 return

@@ -106,17 +106,17 @@ class _Headers:
     def __init__(self, request: h11.Request) -> None:
         self._pairs = [(name.decode("latin-1"), value.decode("latin-1")) for name, value in request.headers]
 
-    def all(self, name: str) -> Iterator[str]:
+    def iter_values(self, name: str) -> Iterator[str]:
         """Yield the value of every header named ``name``."""
         return (value for each, value in self._pairs if each == name)
 
     def first(self, name: str) -> str:
         """Return the value of the first header named ``name``, or an empty string if the header is missing."""
-        return next(self.all(name), "")
+        return next(self.iter_values(name), "")
 
     def contains_token(self, name: str, word: str) -> bool:
         """Return whether ``word`` is one of the comma-separated values of the header ``name``."""
-        return any(word == part.strip().lower() for value in self.all(name) for part in value.split(","))
+        return any(word == part.strip().lower() for value in self.iter_values(name) for part in value.split(","))
 
 
 def _upgrade_header_error(headers: _Headers) -> str:
@@ -175,7 +175,7 @@ def _split_origin(url: str) -> tuple[str, str, int] | None:
 
 
 def _asks_for_compression(headers: _Headers) -> bool:
-    offers = (offer for value in headers.all("sec-websocket-extensions") for offer in value.split(","))
+    offers = (offer for value in headers.iter_values("sec-websocket-extensions") for offer in value.split(","))
     return any(offer.partition(";")[0].strip().lower() == _DEFLATE for offer in offers)
 
 
@@ -189,7 +189,7 @@ def _read_auth_cookies(headers: _Headers, config: WebSocketConfig) -> Cookies | 
     if not any(names):
         return None
     jar: dict[str, str] = {}
-    for header in headers.all("cookie"):
+    for header in headers.iter_values("cookie"):
         for pair in header.split(";"):
             name, _, value = pair.strip(" \t").partition("=")
             if len(value) > 1 and value[0] == value[-1] == '"':

@@ -117,7 +117,7 @@ class Urls:
         self._ignores_discovered = remote.ignore_discovered_servers
         self._last = -1
 
-    def next(self) -> Url:
+    def rotate_to_next_url(self) -> Url:
         """Return the next URL to try."""
         self._last = (self._last + 1) % len(self._known)
         return self._known[self._last]
@@ -204,7 +204,7 @@ class HubRemote:
     async def _reconnect_forever(self) -> None:
         """Connect to the hub in an endless loop, waiting after each failure or disconnect."""
         while True:
-            url = self._urls.next()
+            url = self._urls.rotate_to_next_url()
             self._node.log.write(
                 Level.DEBUG, f'Trying to connect as leafnode to remote server on "{host_port_of(url)}"'
             )

@@ -27,8 +27,8 @@ UNCOMPRESSED: Final = ("", "off", "disabled", "accept")
 class LeafNodes:
     """A server's listener for inbound leaf nodes and its outbound connections to hubs.
 
-    The constructor binds the listening socket, so that the server knows the actual port before advertising it. ``open``
-    starts accepting connections after the broker has been created.
+    The constructor binds the listening socket, so that the server knows the actual port before advertising it.
+    ``start_accepting_and_dialing`` starts accepting connections after the broker has been created.
     """
 
     def __init__(self, config: LeafConfig, server: ServerOptions, sockets: Sockets) -> None:
@@ -80,7 +80,7 @@ class LeafNodes:
             ping_max=max(config.ping_max, 0),
         )
 
-    async def open(self, node: EventLoop, log: Log) -> None:
+    async def start_accepting_and_dialing(self, node: EventLoop, log: Log) -> None:
         """Start accepting leaf nodes and connecting to the configured hubs."""
         for wanted in {self._config.compression, *(remote.compression for remote in self._config.remotes)}:
             if wanted not in UNCOMPRESSED:
@@ -104,7 +104,7 @@ class LeafNodes:
             log.write_info(f"Listening for leafnode connections on {at(self._config.host, self.port)}")
         self._reconcile_remotes(node)
 
-    def reload(self, config: LeafConfig, node: EventLoop) -> None:
+    def reload_tls_and_remotes(self, config: LeafConfig, node: EventLoop) -> None:
         """Load the certificates again, and start or stop connecting to changed remotes (CFG-RLD-004)."""
         self._config, self._tls = config, _load_tls_settings(config)
         self._reconcile_remotes(node)
@@ -124,7 +124,7 @@ class LeafNodes:
         """Return the monitoring data for the leaf node remotes."""
         return [remote.monitoring_view() for remote in self._running.values()]
 
-    def close(self) -> None:
+    def stop_accepting_and_dialing(self) -> None:
         """Stop accepting and dialing connections. Existing connections stay open."""
         for remote in self._running.values():
             remote.stop_reconnecting()

@@ -296,7 +296,7 @@ class DialedRoute(RouteConnection):
     def answer(self, ours: Hello, theirs: Hello) -> None:
         """Record the peer's ``Hello`` and reply with this server's ``Hello``."""
         self.theirs = theirs
-        self.send(frames.answer(ours))
+        self.send(frames.encode_connect_line(ours))
 
     def on_rejected(self, reason: str) -> None:
         if not self.welcome.done():

@@ -81,11 +81,11 @@ class RouteRemote:
         peer = "" if self.theirs is None else self.theirs.server_id
         return self._attempts > 0 or peer == self._keeper.hello().server_id or self._keeper.has_route_to(peer)
 
-    def start(self) -> None:
+    def start_connecting(self) -> None:
         """Start connecting to the address."""
         self._task = asyncio.create_task(self._reconnect_forever())
 
-    def stop(self) -> None:
+    def stop_reconnecting(self) -> None:
         """Stop reconnecting, but keep the current connection open."""
         if self._task is not None:
             self._task.cancel()

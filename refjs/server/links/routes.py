@@ -208,9 +208,9 @@ class Routes:
                 known.configured = True
                 continue
             if known is not None:
-                known.stop()
+                known.stop_reconnecting()
             self._remotes[host_port_of(url)] = remote = RouteRemote(url, self._config, self, configured=True)
-            remote.start()
+            remote.start_connecting()
 
     def _accept_connection(self) -> asyncio.Protocol:
         if not self._node.can_accept_connection():
@@ -226,7 +226,7 @@ class Routes:
         if self._watch is not None:
             self._watch.cancel()
         for remote in self._remotes.values():
-            remote.stop()
+            remote.stop_reconnecting()
         if self._server is not None:
             self._server.close()
         elif self._socket is not None:
@@ -242,7 +242,7 @@ class Routes:
         All messages for one peer are sent in a single socket write. A message is dropped if this server has no route to
         the recipient.
         """
-        here, batch = frames.split(effects)
+        here, batch = frames.split_local_and_peer_effects(effects)
         for peer, outgoing in batch.items():
             route = self._links.get(peer)
             if route is not None:
@@ -253,7 +253,7 @@ class Routes:
         """Stop advertising this server and creating routes, and return the remaining URLs. Routes stay open."""
         self._hello = replace(self._hello, connect_urls=(), ws_connect_urls=(), leafnode_urls=())
         for remote in self._remotes.values():
-            remote.stop()
+            remote.stop_reconnecting()
         if self._server is not None:
             self._server.close()
         for route in self._links.values():
@@ -460,7 +460,7 @@ class Routes:
             if address == theirs.route:
                 remote.theirs = theirs
             self._remotes[address] = remote
-            remote.start()
+            remote.start_connecting()
 
     def _bootstrap_and_notify_peers(self) -> None:
         """Bootstrap the JetStream cluster if it is ready, and notify all peers if this server's details changed."""

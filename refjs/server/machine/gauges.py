@@ -23,7 +23,7 @@ def runtime_version() -> str:
     return f"{sys.implementation.name}{sys.version.split()[0]}"
 
 
-def build() -> str:
+def format_build_version() -> str:
     """Return the refjs version, which monitoring reports instead of nats-server's Git commit."""
     return f"refjs-{refjs.__version__}"
 
@@ -54,7 +54,7 @@ class Gauges:
         """Replace the configuration that the monitoring endpoints report, for example after a reload."""
         self._facts = facts
 
-    def count(self, path: str) -> None:
+    def count_monitoring_request(self, path: str) -> None:
         """Count a request for a monitoring page."""
         self._requests[path] = self._requests.get(path, 0) + 1
 

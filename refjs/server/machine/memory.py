@@ -92,7 +92,7 @@ class MemoryTrimmer:
         self._first = self._last = self._next = 0.0
         """The times of the first and last recent disconnects, and the earliest time to release memory again."""
 
-    def left(self) -> None:
+    def schedule_trim_on_disconnect(self) -> None:
         """Record a client disconnect, and schedule the release of free memory to the OS."""
         self._last = self._loop.time()
         if not self._waiting:

@@ -7,11 +7,11 @@ from typing import Final
 from refjs.account.claims.nkey import Role, is_public_key
 from refjs.account.config import NO_LIMIT, AccountConfig, AccountLimits, JetStreamLimits
 from refjs.server.conf.values import Value
-from refjs.server.settings.block import Block, Notes, entries, format_value_like_go, go_type_name
-from refjs.server.settings.mappings import mappings
-from refjs.server.settings.rights import permissions
-from refjs.server.settings.sharing import exports, imports
-from refjs.server.settings.users import users, with_defaults
+from refjs.server.settings.block import Block, Notes, format_value_like_go, go_type_name, iter_map_entries
+from refjs.server.settings.mappings import parse_subject_mappings
+from refjs.server.settings.rights import parse_permissions
+from refjs.server.settings.sharing import parse_exports, parse_imports
+from refjs.server.settings.users import parse_users, with_defaults
 from refjs.subject.grammar import is_valid_literal
 from refjs.types.quoting import go_quote
 
@@ -27,7 +27,7 @@ def accounts(value: Value | None, notes: Notes) -> tuple[AccountConfig, ...]:
     if isinstance(value.content, list):
         return _parse_account_names(value.content, notes)
     found: list[AccountConfig] = []
-    for name, entry in entries(value):
+    for name, entry in iter_map_entries(value):
         if entry.used:
             continue  # The entry defines a variable, not an account.
         if not isinstance(entry.content, dict):
@@ -57,8 +57,11 @@ def _parse_account_names(items: list[Value], notes: Notes) -> tuple[AccountConfi
 def _parse_account(name: str, value: Value, notes: Notes) -> AccountConfig:
     block = Block(value, notes)
     listed, rights = block.take_field("users"), block.take_field("default_permissions")
-    default = None if rights is None else permissions(rights, notes)
-    offered, wanted = exports(block.take_field("exports"), notes), imports(block.take_field("imports"), notes)
+    default = None if rights is None else parse_permissions(rights, notes)
+    offered, wanted = (
+        parse_exports(block.take_field("exports"), notes),
+        parse_imports(block.take_field("imports"), notes),
+    )
     key = block.take_field("nkey")
     nkey = key.content if key is not None and isinstance(key.content, str) else ""
     if key is not None and not is_public_key(nkey, Role.ACCOUNT):
@@ -67,12 +70,12 @@ def _parse_account(name: str, value: Value, notes: Notes) -> AccountConfig:
     account = AccountConfig(
         name,
         nkey,
-        () if listed is None else with_defaults(users(listed, notes, bare=True), default),
+        () if listed is None else with_defaults(parse_users(listed, notes, bare=True), default),
         tuple(offered.streams),
         tuple(offered.services),
         tuple(wanted.streams),
         tuple(wanted.services),
-        mappings(block.take_field("mappings", "maps"), notes, name),
+        parse_subject_mappings(block.take_field("mappings", "maps"), notes, name),
         _parse_account_limits(block.take_field("limits"), notes),
         read_jetstream_limits(block.take_field("jetstream"), notes),
         (),
@@ -128,13 +131,13 @@ def read_jetstream_limits(value: Value | None, notes: Notes) -> JetStreamLimits 
 def _parse_jetstream_limits(value: Value, notes: Notes) -> JetStreamLimits:
     block = Block(value, notes)
     limits = JetStreamLimits(
-        size(block, "max_memory", "max_mem", "mem", "memory"),
-        size(block, "max_store", "max_file", "max_disk", "store", "disk"),
-        size(block, "max_streams", "streams"),
-        size(block, "max_consumers", "consumers"),
-        size(block, "max_ack_pending"),
-        size(block, "memory_max_stream_bytes", "mem_max_stream_bytes"),
-        size(block, "disk_max_stream_bytes", "store_max_stream_bytes"),
+        parse_size_or_count_field(block, "max_memory", "max_mem", "mem", "memory"),
+        parse_size_or_count_field(block, "max_store", "max_file", "max_disk", "store", "disk"),
+        parse_size_or_count_field(block, "max_streams", "streams"),
+        parse_size_or_count_field(block, "max_consumers", "consumers"),
+        parse_size_or_count_field(block, "max_ack_pending"),
+        parse_size_or_count_field(block, "memory_max_stream_bytes", "mem_max_stream_bytes"),
+        parse_size_or_count_field(block, "disk_max_stream_bytes", "store_max_stream_bytes"),
         _parse_bool(block, "max_bytes_required", "max_stream_bytes", "max_bytes"),
     )
     _check_cluster_traffic(block)
@@ -152,7 +155,7 @@ def _check_cluster_traffic(block: Block) -> None:
     block.add_error(value, f"Expected {either}{wanted}, got {format_value_like_go(value.content)}")
 
 
-def size(block: Block, *names: str, default: int = NO_LIMIT) -> int:
+def parse_size_or_count_field(block: Block, *names: str, default: int = NO_LIMIT) -> int:
     """Parse an integer field that holds a size or a count."""
     found = block.pop_field_with_name(*names)
     if found is None:
@@ -189,7 +192,7 @@ def _parse_msg_trace(block: Block) -> tuple[str, int]:
             inner = Block(
                 value, block.notes, f"Unknown field {{}} parsing account message trace map/struct {go_quote(name)}"
             )
-            destination = inner.text("dest")
+            destination = inner.take_string("dest")
             asked = inner.take_field("sampling")
             sampling = _ALWAYS if asked is None else _parse_trace_sampling(block, asked)
             inner.report_unknown_fields()

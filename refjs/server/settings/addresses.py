@@ -23,7 +23,7 @@ class Address(NamedTuple):
     port: int
 
 
-def address(block: Block, name: str) -> Address | None:
+def parse_address_field(block: Block, name: str) -> Address | None:
     """Parse a field that holds a port or ``host:port``. Return ``None`` if the field is missing or invalid."""
     value = block.take_field(name)
     if value is None:
@@ -51,8 +51,8 @@ def address(block: Block, name: str) -> Address | None:
 
 def read_listen_address(block: Block) -> Address:
     """Parse the ``host``, ``port`` and ``listen`` fields. ``listen`` overrides ``host`` and ``port``."""
-    host, port = block.text("host", "net"), block.take_integer("port")
-    listen = address(block, "listen")
+    host, port = block.take_string("host", "net"), block.take_integer("port")
+    listen = parse_address_field(block, "listen")
     if listen is None:
         return Address(host or None, port)
     return Address(listen.host if listen.host is not None else host or None, listen.port)
@@ -68,4 +68,6 @@ def read_leafnode_address(block: Block) -> Address:
 def read_monitor_addresses(block: Block) -> tuple[Address, Address]:
     """Parse the addresses of the HTTP and HTTPS monitoring listeners. A disabled listener has port 0."""
     port, tls_port = block.take_integer("http_port", "monitor_port"), block.take_integer("https_port")
-    return address(block, "http") or Address(None, port), address(block, "https") or Address(None, tls_port)
+    return parse_address_field(block, "http") or Address(None, port), parse_address_field(block, "https") or Address(
+        None, tls_port
+    )

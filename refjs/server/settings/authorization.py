@@ -9,8 +9,8 @@ from refjs.account.config import CalloutConfig, Permissions, UserConfig
 from refjs.lazy_dataclass import dataclass
 from refjs.server.conf.values import Value
 from refjs.server.settings.block import MAP, Block, Notes, format_value_like_go, wrong_type_message
-from refjs.server.settings.rights import permissions
-from refjs.server.settings.users import users
+from refjs.server.settings.rights import parse_permissions
+from refjs.server.settings.users import parse_users
 from refjs.types.quoting import go_quote
 from refjs.types.units import SECOND, Nanos
 
@@ -37,7 +37,7 @@ class Authorization:
     callout: CalloutConfig | None = None
 
 
-def authorization(value: Value | None, notes: Notes) -> Authorization:
+def parse_authorization_block(value: Value | None, notes: Notes) -> Authorization:
     """Parse the ``authorization`` block."""
     if value is None:
         return Authorization()
@@ -45,20 +45,20 @@ def authorization(value: Value | None, notes: Notes) -> Authorization:
         notes.add_error(value.location, wrong_type_message(value, MAP))
         return Authorization()
     block = Block(value, notes)
-    limit, timeout_said = timeout(block, "authorization")
+    limit, timeout_said = parse_auth_timeout(block, "authorization")
     listed, rights = (
         block.take_field("users"),
         block.take_field("default_permissions", "default_permission", "permissions"),
     )
     callout = block.take_field("auth_callout", "auth_hook")
     found = Authorization(
-        block.text("user", "username"),
-        block.text("pass", "password"),
-        block.text("token"),
+        block.take_string("user", "username"),
+        block.take_string("pass", "password"),
+        block.take_string("token"),
         limit,
         timeout_said,
-        () if listed is None else users(listed, notes),
-        None if rights is None else permissions(rights, notes),
+        () if listed is None else parse_users(listed, notes),
+        None if rights is None else parse_permissions(rights, notes),
         None if callout is None else _parse_callout(callout, notes),
     )
     if block.take_bool("proxy_required"):
@@ -67,9 +67,9 @@ def authorization(value: Value | None, notes: Notes) -> Authorization:
     return found
 
 
-def timeout(block: Block, where: str) -> tuple[Nanos, bool]:
+def parse_auth_timeout(block: Block, where: str) -> tuple[Nanos, bool]:
     """Return the authentication timeout and whether it is configured. More than one minute causes a warning."""
-    limit, value = block.timeout("timeout", DEFAULT_TIMEOUT, where=where)
+    limit, value = block.take_timeout("timeout", DEFAULT_TIMEOUT, where=where)
     if value is not None and limit > _TIMEOUT_HIGH:
         shown = format_value_like_go(value.content)
         seconds = f"{limit // SECOND}.{limit % SECOND // 1_000:06d}"
@@ -100,7 +100,7 @@ def _parse_callout(value: Value, notes: Notes) -> CalloutConfig | None:
         return None
     block = Block(value, notes, "Unknown field {} parsing authorization callout")
     anywhere = block.first_unparsed_location()
-    account = block.text("account", "acc")
+    account = block.take_string("account", "acc")
     issuer = _parse_public_key(block, ("issuer",), Role.ACCOUNT, "user to be a valid public account nkey")
     xkey = _parse_public_key(block, ("key", "xkey"), Role.CURVE, "xkey to be a valid public xkey")
     auth_users = _parse_name_list(block, ("auth_users", "users"), "auth_users")

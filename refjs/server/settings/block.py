@@ -153,7 +153,7 @@ class Block:
 
     # -- typed fields ---------------------------------------------------------------------------------------------
 
-    def text(self, *names: str, default: str = "") -> str:
+    def take_string(self, *names: str, default: str = "") -> str:
         """Return the value of a string field."""
         value = self.take_field(*names)
         if value is None or isinstance(value.content, str):
@@ -161,10 +161,10 @@ class Block:
         self.add_wrong_type_error(value, "string")
         return default
 
-    def path(self, *names: str) -> str:
+    def take_file_path(self, *names: str) -> str:
         """Return the value of a string field that holds a file path."""
         location = self.field_location(*names)
-        path = self.text(*names)
+        path = self.take_string(*names)
         if "\0" in path:
             self.notes.add_error(location, f"open {path}: invalid argument")
         return path
@@ -213,11 +213,11 @@ class Block:
         self.add_wrong_type_error(value, "int64")
         return default
 
-    def interval(self, *names: str, default: Nanos, called: str = "") -> Nanos:
+    def take_positive_duration(self, *names: str, default: Nanos, called: str = "") -> Nanos:
         """Return the value of a duration field in which 0 or a negative duration selects the default."""
         return max(self.take_duration(*names, called=called), 0) or default
 
-    def timeout(self, name: str, default: Nanos, *, where: str) -> tuple[Nanos, Value | None]:
+    def take_timeout(self, name: str, default: Nanos, *, where: str) -> tuple[Nanos, Value | None]:
         """Parse a timeout that is given in seconds or as a duration string. A timeout of 0 selects the default.
 
         Return the timeout together with the configuration field that set it, if there is such a field.
@@ -301,7 +301,7 @@ class Block:
         return tuple(found)
 
 
-def entries(value: Value) -> Iterator[tuple[str, Value]]:
+def iter_map_entries(value: Value) -> Iterator[tuple[str, Value]]:
     """Yield the keys and values of a map."""
     if isinstance(value.content, dict):
         yield from value.content.items()

@@ -9,17 +9,17 @@ from refjs.server.conf.values import Value
 from refjs.server.options import ClusterConfig
 from refjs.server.ports import ANY_HOST
 from refjs.server.settings.addresses import read_listen_address
-from refjs.server.settings.authorization import Authorization, authorization
-from refjs.server.settings.block import Block, Notes, entries, go_type_name
-from refjs.server.settings.rights import permissions
-from refjs.server.settings.tls import tls
+from refjs.server.settings.authorization import Authorization, parse_authorization_block
+from refjs.server.settings.block import Block, Notes, go_type_name, iter_map_entries
+from refjs.server.settings.rights import parse_permissions
+from refjs.server.settings.tls import parse_tls_config
 from refjs.server.settings.urls import parse_url, redact_url
 
 _POOL_SIZE: Final = 3
 _WRITE_TIMEOUTS: Final = ("default", "close", "retry")
 
 
-def cluster(value: Value | None, notes: Notes) -> ClusterConfig | None:
+def parse_cluster_block(value: Value | None, notes: Notes) -> ClusterConfig | None:
     """Parse the ``cluster`` block."""
     if value is None:
         return None
@@ -42,8 +42,8 @@ def cluster(value: Value | None, notes: Notes) -> ClusterConfig | None:
         user=auth.user,
         password=auth.password,
         auth_timeout=auth.timeout,
-        tls=tls(block.take_field("tls"), notes, of_routes=True),
-        advertise=block.text("cluster_advertise", "advertise"),
+        tls=parse_tls_config(block.take_field("tls"), notes, of_routes=True),
+        advertise=block.take_string("cluster_advertise", "advertise"),
         no_advertise=block.take_bool("no_advertise"),
         connect_retries=block.take_integer("connect_retries"),
         connect_backoff=block.take_bool("connect_backoff"),
@@ -61,12 +61,12 @@ def cluster(value: Value | None, notes: Notes) -> ClusterConfig | None:
 
 def _parse_route_permissions(value: Value | None, notes: Notes) -> Permissions | None:
     """Parse the route permissions. An empty block restricts nothing, so it counts as absent."""
-    return None if value is None or value.content == {} else permissions(value, notes, bare=True)
+    return None if value is None or value.content == {} else parse_permissions(value, notes, bare=True)
 
 
 def _parse_cluster_name(block: Block) -> str:
     location = block.field_location("name")
-    name = block.text("name")
+    name = block.take_string("name")
     if " " in name:
         block.notes.add_error(location, "cluster name cannot contain spaces")
     return name
@@ -74,15 +74,15 @@ def _parse_cluster_name(block: Block) -> str:
 
 def _parse_authorization(block: Block) -> Authorization:
     value = block.take_field("authorization")
-    auth = authorization(value, block.notes)
+    auth = parse_authorization_block(value, block.notes)
     if value is None or not isinstance(value.content, dict):
         return auth
-    listed = next((entry.content for key, entry in entries(value) if key.lower() == "users"), None)
+    listed = next((entry.content for key, entry in iter_map_entries(value) if key.lower() == "users"), None)
     if isinstance(listed, list) and (auth.users or not any(isinstance(entry.content, dict) for entry in listed)):
         block.add_error(value, "Cluster authorization does not allow multiple users")
     if auth.token:
         block.add_error(value, "Cluster authorization does not support tokens")
-    rights = next((entry.content for key, entry in entries(value) if key.lower() == "permissions"), None)
+    rights = next((entry.content for key, entry in iter_map_entries(value) if key.lower() == "permissions"), None)
     if isinstance(rights, dict):
         deprecated = 'setting "permissions" within cluster authorization block is deprecated'
         block.add_error(value, f'invalid use of field "authorization": {deprecated}')
@@ -101,7 +101,7 @@ def compression(block: Block) -> str:
             return value.content.lower()
         case dict():
             inner = Block(value, block.notes)
-            mode = inner.text("mode").lower()
+            mode = inner.take_string("mode").lower()
             inner.take_field("rtt_thresholds", "thresholds", "rtts", "rtt")
             inner.report_unknown_fields()
             return mode
@@ -118,5 +118,5 @@ def write_timeout(block: Block) -> None:
     refjs always closes a connection that misses its write deadline.
     """
     location = block.field_location("write_timeout")
-    if block.text("write_timeout", default="default") not in _WRITE_TIMEOUTS:
+    if block.take_string("write_timeout", default="default") not in _WRITE_TIMEOUTS:
         block.notes.add_error(location, "write_timeout must be 'default', 'close' or 'retry'")

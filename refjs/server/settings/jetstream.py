@@ -9,7 +9,7 @@ from refjs.engine.server_quota import BatchLimits
 from refjs.lazy_dataclass import dataclass
 from refjs.server.conf.values import Location, Value
 from refjs.server.options import JetStreamConfig
-from refjs.server.settings.accounts import size
+from refjs.server.settings.accounts import parse_size_or_count_field
 from refjs.server.settings.block import Block, Notes, format_value_like_go, go_type_name, invalid_duration_message
 from refjs.subject.functions import parse_integer
 from refjs.types.quoting import go_quote
@@ -33,7 +33,7 @@ class JetStreamBlock:
     config: JetStreamConfig = field(default_factory=JetStreamConfig)
 
 
-def jetstream(value: Value | None, notes: Notes) -> JetStreamBlock:
+def parse_jetstream_block(value: Value | None, notes: Notes) -> JetStreamBlock:
     """Parse the ``jetstream`` setting, which is a block, a boolean or a word such as ``enabled``."""
     if value is None:
         return JetStreamBlock()
@@ -64,20 +64,20 @@ def _parse_jetstream_block(block: Block) -> JetStreamBlock:
     config = JetStreamConfig(
         max_memory=_parse_size(block, "max_mem_store", ("max_memory_store", "max_mem_store", "max_mem"), -1),
         max_storage=_parse_size(block, "max_file_store", ("max_file_store", "max_file"), -1),
-        domain=block.text("domain"),
-        extension_hint=block.text("extension_hint"),
+        domain=block.take_string("domain"),
+        extension_hint=block.take_string("extension_hint"),
         strict=_parse_strict(block),
         sync_interval=interval,
         sync_always=always,
-        unique_tag=block.text("unique_tag").strip(),
-        request_queue_limit=max(size(block, "request_queue_limit"), 0),
-        info_queue_limit=max(size(block, "info_queue_limit"), 0),
+        unique_tag=block.take_string("unique_tag").strip(),
+        request_queue_limit=max(parse_size_or_count_field(block, "request_queue_limit"), 0),
+        info_queue_limit=max(parse_size_or_count_field(block, "info_queue_limit"), 0),
         by_block=True,
     )
     config = _parse_limits(block, _parse_encryption(block, config))
     found = JetStreamBlock(
         block.take_bool("enabled", "enable", default=True),
-        block.path("store_dir", "storedir", "store"),
+        block.take_file_path("store_dir", "storedir", "store"),
         store_at,
         config,
     )
@@ -87,9 +87,12 @@ def _parse_jetstream_block(block: Block) -> JetStreamBlock:
 
 def _parse_encryption(block: Block, config: JetStreamConfig) -> JetStreamConfig:
     """Parse the settings for encryption at rest (CFG-JS-005)."""
-    key, prev_key = block.text("encryption_key", "key", "ek"), block.text("prev_key", "prev_ek", "prev_encryption_key")
+    key, prev_key = (
+        block.take_string("encryption_key", "key", "ek"),
+        block.take_string("prev_key", "prev_ek", "prev_encryption_key"),
+    )
     at = block.field_location("cipher")
-    cipher = block.text("cipher", default="chacha")
+    cipher = block.take_string("cipher", default="chacha")
     if cipher.lower() not in _CIPHERS:
         block.notes.add_error(at, f"Unknown cipher type: {go_quote(cipher)}")
     tpm = block.take_field("tpm")
@@ -108,7 +111,7 @@ def _skip_tuning_settings(block: Block) -> None:
             block.add_error(
                 value, f"Expected an absolute size for {go_quote(name)}, got {format_value_like_go(value.content)}"
             )
-    size(block, "max_buffered_msgs")
+    parse_size_or_count_field(block, "max_buffered_msgs")
     _check_integer_range(block, "meta_compact", "", (0, 1 << 63))
     _check_integer_range(block, "max_concurrent_io", f" between {_IO[0]} and {_IO[1]}", _IO)
     block.take_bool("meta_compact_sync")
@@ -170,7 +173,7 @@ def _parse_sync_interval(block: Block) -> tuple[Nanos, bool]:
     if value is not None and isinstance(value.content, str) and value.content.lower() == "always":
         block.take_field(*names)
         return _SYNC_INTERVAL, True
-    return block.interval(*names, default=_SYNC_INTERVAL), False
+    return block.take_positive_duration(*names, default=_SYNC_INTERVAL), False
 
 
 def _parse_limits(outer: Block, config: JetStreamConfig) -> JetStreamConfig:
@@ -214,7 +217,7 @@ def _parse_batch_limits(outer: Block) -> BatchLimits:
 
 def _parse_duration_field(block: Block, name: str) -> Nanos:
     location = block.field_location(name)
-    text = block.text(name)
+    text = block.take_string(name)
     if not text:
         return 0
     duration = parse_duration(text)

@@ -12,11 +12,11 @@ from refjs.server.conf.values import Location, Value
 from refjs.server.options import LeafConfig, LeafRemote, LeafUser
 from refjs.server.ports import ANY_HOST
 from refjs.server.settings.addresses import read_leafnode_address
-from refjs.server.settings.authorization import timeout
+from refjs.server.settings.authorization import parse_auth_timeout
 from refjs.server.settings.block import MAP, Block, Notes, format_value_like_go, go_type_name, wrong_type_message
 from refjs.server.settings.cluster import compression, write_timeout
-from refjs.server.settings.rights import subjects
-from refjs.server.settings.tls import tls
+from refjs.server.settings.rights import parse_subjects
+from refjs.server.settings.tls import parse_tls_config
 from refjs.server.settings.urls import parse_url, redact_url
 from refjs.types.quoting import go_quote
 from refjs.types.units import SECOND, Nanos
@@ -25,7 +25,7 @@ _VERSION: Final = re.compile("([0-9]+)[.]([0-9]+)[.]([0-9]+)(-[0-9A-Za-z.-]+)?")
 _OLDEST: Final = (2, 8)
 
 
-def leafnodes(value: Value | None, notes: Notes) -> LeafConfig | None:
+def parse_leafnodes_block(value: Value | None, notes: Notes) -> LeafConfig | None:
     """Parse the ``leafnodes`` block."""
     if value is None:
         return None
@@ -36,12 +36,12 @@ def leafnodes(value: Value | None, notes: Notes) -> LeafConfig | None:
     where = read_leafnode_address(block)
     auth = _parse_authorization(block.take_field("authorization"), notes)
     remotes = block.take_field("remotes")
-    dial_timeout = block.interval("dial_timeout", default=0)
+    dial_timeout = block.take_positive_duration("dial_timeout", default=0)
     write_timeout(block)
     config = LeafConfig(
         host=where.host or ANY_HOST,
         port=where.port,
-        advertise=block.text("advertise", "leafnode_advertise"),
+        advertise=block.take_string("advertise", "leafnode_advertise"),
         no_advertise=block.take_bool("no_advertise"),
         user=auth.user,
         password=auth.password,
@@ -49,9 +49,9 @@ def leafnodes(value: Value | None, notes: Notes) -> LeafConfig | None:
         account=auth.account,
         users=auth.users,
         auth_timeout=auth.auth_timeout,
-        tls=tls(block.take_field("tls"), notes),
+        tls=parse_tls_config(block.take_field("tls"), notes),
         remotes=() if remotes is None else _parse_remotes(remotes, notes, dial_timeout),
-        reconnect=block.interval(
+        reconnect=block.take_positive_duration(
             "reconnect", "reconnect_delay", "reconnect_interval", default=SECOND, called="reconnect"
         ),
         min_version=_parse_min_version(block),
@@ -67,7 +67,7 @@ def leafnodes(value: Value | None, notes: Notes) -> LeafConfig | None:
 
 def _parse_min_version(block: Block) -> str:
     location = block.field_location("min_version", "minimum_version")
-    version = block.text("min_version", "minimum_version")
+    version = block.take_string("min_version", "minimum_version")
     if not version:
         return ""
     parts = _VERSION.fullmatch(version)
@@ -90,12 +90,12 @@ def _parse_authorization(value: Value | None, notes: Notes) -> LeafConfig:
     block = Block(value, notes)
     listed, key_at = block.take_field("users"), block.field_location("nkey")
     auth = LeafConfig(
-        user=block.text("user", "username"),
-        password=block.text("pass", "password"),
-        nkey=block.text("nkey"),
-        account=block.text("account"),
+        user=block.take_string("user", "username"),
+        password=block.take_string("pass", "password"),
+        nkey=block.take_string("nkey"),
+        account=block.take_string("account"),
         users=() if listed is None else _parse_users(listed, notes),
-        auth_timeout=timeout(block, "leafnode authorization")[0],
+        auth_timeout=parse_auth_timeout(block, "leafnode authorization")[0],
     )
     if block.take_bool("proxy_required"):
         notes.add_error(value.location, "proxy_required is not supported by refjs")
@@ -126,8 +126,8 @@ def _parse_users(value: Value, notes: Notes) -> tuple[LeafUser, ...]:
             )
             continue
         block = Block(entry, notes)
-        user = UserConfig(block.text("user", "username"), block.text("pass", "password"))
-        found.append(LeafUser(user.name, user.password, "", block.text("account")))
+        user = UserConfig(block.take_string("user", "username"), block.take_string("pass", "password"))
+        found.append(LeafUser(user.name, user.password, "", block.take_string("account")))
         if block.take_bool("proxy_required"):
             notes.add_error(entry.location, "proxy_required is not supported by refjs")
         block.report_unknown_fields()
@@ -159,25 +159,25 @@ def _parse_remote(value: Value, notes: Notes, dial_timeout: Nanos) -> LeafRemote
     needs_proxy = _needs_proxy(block)
     remote = LeafRemote(
         urls=_parse_urls(block),
-        account=block.text("account", "local"),
+        account=block.take_string("account", "local"),
         credentials=_credentials_path(block),
         nkey=_parse_nkey_seed(block),
-        tls=tls(block.take_field("tls"), notes, outgoing=True),
+        tls=parse_tls_config(block.take_field("tls"), notes, outgoing=True),
         hub=block.take_bool("hub"),
-        deny_imports=() if denied_imports is None else subjects(denied_imports, notes),
-        deny_exports=() if denied_exports is None else subjects(denied_exports, notes),
+        deny_imports=() if denied_imports is None else parse_subjects(denied_imports, notes),
+        deny_exports=() if denied_exports is None else parse_subjects(denied_exports, notes),
         no_randomize=block.take_bool("no_randomize", "dont_randomize"),
         compression=compression(block),
         websocket_compression=block.take_bool(
             "ws_compress", "ws_compression", "websocket_compress", "websocket_compression"
         ),
         websocket_no_masking=block.take_bool("ws_no_masking", "websocket_no_masking"),
-        first_info_timeout=block.interval("first_info_timeout", default=SECOND),
+        first_info_timeout=block.take_positive_duration("first_info_timeout", default=SECOND),
         disabled=block.take_bool("disabled") or needs_proxy,
         isolate=block.take_bool("isolate_leafnode_interest", "isolate"),
         request_isolation=block.take_bool("request_isolation"),
         ignore_discovered_servers=block.take_bool("ignore_discovered_servers"),
-        dial_timeout=block.interval("dial_timeout", default=dial_timeout),
+        dial_timeout=block.take_positive_duration("dial_timeout", default=dial_timeout),
     )
     block.report_unknown_fields()
     return remote
@@ -185,7 +185,7 @@ def _parse_remote(value: Value, notes: Notes, dial_timeout: Nanos) -> LeafRemote
 
 def _credentials_path(block: Block) -> str:
     """Return the path of the credentials file, with a leading ``~`` and environment variables expanded."""
-    path = block.path("credentials", "creds")
+    path = block.take_file_path("credentials", "creds")
     return path if "\0" in path else os.path.expanduser(os.path.expandvars(path))  # noqa: PTH111 - works without a home directory
 
 

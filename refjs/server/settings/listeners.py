@@ -12,12 +12,12 @@ from refjs.server.settings.block import (
     MAP,
     Block,
     Notes,
-    entries,
     go_type_name,
     invalid_duration_message,
+    iter_map_entries,
     wrong_type_message,
 )
-from refjs.server.settings.tls import tls
+from refjs.server.settings.tls import parse_tls_config
 from refjs.types.time_text import parse_duration
 from refjs.types.units import SECOND, Nanos
 
@@ -25,10 +25,10 @@ _HANDSHAKE_TIMEOUT: Final = 2 * SECOND
 _ORIGINS: Final = ("allowed_origins", "allowed_origin", "allow_origins", "allow_origin", "origins", "origin")
 
 
-def monitor(block: Block) -> MonitorConfig:
+def parse_monitor_config(block: Block) -> MonitorConfig:
     """Parse the settings of the monitoring listeners."""
     plain, secured = read_monitor_addresses(block)
-    base_path = _normalize_base_path(block.text("http_base_path"))
+    base_path = _normalize_base_path(block.take_string("http_base_path"))
     return MonitorConfig(plain.host or "", plain.port, secured.host or "", secured.port, base_path)
 
 
@@ -36,7 +36,7 @@ def _normalize_base_path(path: str) -> str:
     return "/" + path.strip("/") if path.strip("/") else ""
 
 
-def websocket(value: Value | None, notes: Notes) -> tuple[WebSocketConfig | None, bool]:
+def parse_websocket_config(value: Value | None, notes: Notes) -> tuple[WebSocketConfig | None, bool]:
     """Parse the ``websocket`` block. Return the settings and whether ``no_tls`` is set."""
     if value is None:
         return None, False
@@ -50,22 +50,22 @@ def websocket(value: Value | None, notes: Notes) -> tuple[WebSocketConfig | None
     config = WebSocketConfig(
         host=where.host or ANY_HOST,
         port=where.port,
-        advertise=block.text("advertise"),
-        tls=tls(block.take_field("tls"), notes),
+        advertise=block.take_string("advertise"),
+        tls=parse_tls_config(block.take_field("tls"), notes),
         same_origin=block.take_bool("same_origin"),
         allowed_origins=block.take_strings(*_ORIGINS, of="allowed origins") or (),
         compression=block.take_bool("compression", "compress"),
         handshake_timeout=_parse_handshake_timeout(block),
         headers=_parse_headers(block),
-        jwt_cookie=block.text("jwt_cookie"),
-        user_cookie=block.text("user_cookie"),
-        password_cookie=block.text("pass_cookie"),
-        token_cookie=block.text("token_cookie"),
+        jwt_cookie=block.take_string("jwt_cookie"),
+        user_cookie=block.take_string("user_cookie"),
+        password_cookie=block.take_string("pass_cookie"),
+        token_cookie=block.take_string("token_cookie"),
         user=credentials.user,
         password=credentials.password,
         token=credentials.token,
         auth_timeout=credentials.timeout,
-        no_auth_user=block.text("no_auth_user"),
+        no_auth_user=block.take_string("no_auth_user"),
         ping_interval=block.take_duration("ping_interval"),
     )
     block.report_unknown_fields()
@@ -91,7 +91,12 @@ def _parse_credentials(outer: Block) -> _Credentials:
     seconds: Nanos = 0
     if limit is not None and isinstance(limit.content, int | float) and not isinstance(limit.content, bool):
         seconds = int(limit.content * SECOND)
-    found = _Credentials(block.text("user", "username"), block.text("pass", "password"), block.text("token"), seconds)
+    found = _Credentials(
+        block.take_string("user", "username"),
+        block.take_string("pass", "password"),
+        block.take_string("token"),
+        seconds,
+    )
     block.report_unknown_fields()
     return found
 
@@ -124,7 +129,7 @@ def _parse_headers(block: Block) -> tuple[tuple[str, str], ...]:
         block.add_error(value, f"error parsing headers: unsupported type {go_type_name(value.content)}")
         return ()
     found: list[tuple[str, str]] = []
-    for name, entry in entries(value):
+    for name, entry in iter_map_entries(value):
         if isinstance(entry.content, str):
             found.append((name, entry.content))
         else:

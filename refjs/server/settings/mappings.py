@@ -7,7 +7,7 @@ from typing import Final
 from refjs.account.config import GLOBAL, MappingConfig, MapTarget
 from refjs.account.mapping import find_mapping_error
 from refjs.server.conf.values import Value
-from refjs.server.settings.block import MAP, Block, Notes, entries, format_value_like_go, wrong_type_message
+from refjs.server.settings.block import MAP, Block, Notes, format_value_like_go, iter_map_entries, wrong_type_message
 from refjs.subject.account_hash import OWN, AccountHashError, expand_hash_placeholders
 from refjs.subject.functions import parse_integer
 from refjs.subject.grammar import is_valid_pattern
@@ -18,7 +18,7 @@ _ALL: Final = 100
 _NO_ENTRY: Final = "Expected an entry for the mapping destination"
 
 
-def mappings(value: Value | None, notes: Notes, account: str = GLOBAL) -> tuple[MappingConfig, ...]:
+def parse_subject_mappings(value: Value | None, notes: Notes, account: str = GLOBAL) -> tuple[MappingConfig, ...]:
     """Parse the subject mappings of ``account``."""
     if value is None:
         return ()
@@ -26,7 +26,7 @@ def mappings(value: Value | None, notes: Notes, account: str = GLOBAL) -> tuple[
         notes.add_error(value.location, wrong_type_message(value, MAP))
         return ()
     found: list[MappingConfig] = []
-    for source, target in entries(value):
+    for source, target in iter_map_entries(value):
         if not is_valid_pattern(source.encode()) or " " in source:
             notes.add_error(value.location, f"Subject {go_quote(source)} is not a valid subject")
             continue
@@ -93,7 +93,7 @@ def _check_mapping(config: MappingConfig, value: Value, notes: Notes, to: str = 
 def _parse_destination(value: Value, notes: Notes) -> MapTarget:
     faults = len(notes)
     block = Block(value, notes, "Unknown field {} for mapping destination")
-    subject, cluster = block.text("dest", "destination"), block.text("cluster")
+    subject, cluster = block.take_string("dest", "destination"), block.take_string("cluster")
     weight, weigh = _ALL, block.take_field("weight")
     if weigh is not None:
         weight = _parse_weight(weigh, notes)

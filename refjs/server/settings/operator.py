@@ -13,8 +13,8 @@ from refjs.account.claims.nkey import Role, is_public_key
 from refjs.server.claim_files import read_jwt_file
 from refjs.server.conf.values import Location, Value
 from refjs.server.options import ResolverConfig, ResolverKind
-from refjs.server.settings.block import Block, Notes, entries, go_type_name, invalid_duration_message
-from refjs.server.settings.tls import tls
+from refjs.server.settings.block import Block, Notes, go_type_name, invalid_duration_message, iter_map_entries
+from refjs.server.settings.tls import parse_tls_config
 from refjs.types.quoting import go_quote
 from refjs.types.time_text import parse_duration
 from refjs.types.units import MINUTE, Nanos
@@ -39,8 +39,8 @@ def operator_mode(block: Block) -> ResolverConfig:
         trusted_keys=_parse_trusted_keys(block),
         preload=_parse_resolver_preload(block),
         pinned_accounts=frozenset(pinned or ()),
-        tls=tls(block.take_field("resolver_tls"), block.notes, outgoing=True),
-        default_sentinel=block.text("default_sentinel"),
+        tls=parse_tls_config(block.take_field("resolver_tls"), block.notes, outgoing=True),
+        default_sentinel=block.take_string("default_sentinel"),
     )
 
 
@@ -108,7 +108,7 @@ def _parse_resolver_preload(block: Block) -> tuple[tuple[str, str], ...]:
         block.add_error(value, "preload should be a map of account_public_key:account_jwt")
         return ()
     found: list[tuple[str, str]] = []
-    for key, entry in entries(value):
+    for key, entry in iter_map_entries(value):
         if not isinstance(entry.content, str):
             block.add_error(entry, "preload map value should be a string JWT")
             continue
@@ -145,10 +145,10 @@ def _parse_resolver(block: Block) -> ResolverConfig:
 def _parse_jwt_directory_resolver(block: Block) -> ResolverConfig:
     """Parse the settings of a resolver that stores JWTs in a directory, ignoring any unknown settings."""
     said = {name for name in ("interval", "ttl", "allow_delete", "hard_delete") if block.has_unparsed_field(name)}
-    kind = block.text("type").upper()
+    kind = block.take_string("type").upper()
     config = ResolverConfig(
         kind=ResolverKind.NONE,
-        directory=block.path("dir"),
+        directory=block.take_file_path("dir"),
         allow_delete=block.take_bool("allow_delete"),
         hard_delete=block.take_bool("hard_delete"),
         interval=_parse_duration_field(block, "interval") or MINUTE,
@@ -185,7 +185,7 @@ def _check_cache_resolver_settings(said: set[str], location: Location, notes: No
 
 
 def _parse_duration_field(block: Block, name: str) -> Nanos:
-    text = block.text(name)
+    text = block.take_string(name)
     if not text:
         return 0
     duration = parse_duration(text)

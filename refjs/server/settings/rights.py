@@ -15,7 +15,7 @@ _DEFAULT_RULE: Final = ResponseRule()
 _SUBJECT_AND_QUEUE: Final = 2
 
 
-def permissions(value: Value, notes: Notes, *, bare: bool = False) -> Permissions:
+def parse_permissions(value: Value, notes: Notes, *, bare: bool = False) -> Permissions:
     """Parse a ``permissions`` block.
 
     If ``bare`` is true and the value is not a map, the error is reported without a file location.
@@ -39,18 +39,18 @@ def _parse_subject_permissions(value: Value | None, notes: Notes, *, queues: boo
     if value is None:
         return SubjectRule()
     if not isinstance(value.content, dict):
-        return SubjectRule(subjects(value, notes, queues=queues, bare=True))
+        return SubjectRule(parse_subjects(value, notes, queues=queues, bare=True))
     block = Block(
         value, notes, "Unknown field name {} parsing subject permissions, only 'allow' or 'deny' are permitted"
     )
     allowed, denied = block.take_field("allow"), block.take_field("deny")
     block.report_unknown_fields()
-    allow = None if allowed is None else subjects(allowed, notes, queues=queues) or None
-    deny = () if denied is None else subjects(denied, notes, queues=queues)
+    allow = None if allowed is None else parse_subjects(allowed, notes, queues=queues) or None
+    deny = () if denied is None else parse_subjects(denied, notes, queues=queues)
     return SubjectRule(allow, deny)
 
 
-def subjects(value: Value, notes: Notes, *, queues: bool = False, bare: bool = False) -> tuple[str, ...]:
+def parse_subjects(value: Value, notes: Notes, *, queues: bool = False, bare: bool = False) -> tuple[str, ...]:
     """Parse a subject or a list of subjects. With ``queues``, each subject may be followed by a queue group name."""
     note = notes.add_error_without_location if bare else notes.add_error
     found: list[str] = []

@@ -58,7 +58,7 @@ class _Service(NamedTuple):
     trace: bool
 
 
-def exports(value: Value | None, notes: Notes) -> Exports:
+def parse_exports(value: Value | None, notes: Notes) -> Exports:
     """Parse an array of exports."""
     found = Exports()
     for item in _parse_array_of_maps(value, notes, "Export"):
@@ -66,7 +66,7 @@ def exports(value: Value | None, notes: Notes) -> Exports:
     return found
 
 
-def imports(value: Value | None, notes: Notes) -> Imports:
+def parse_imports(value: Value | None, notes: Notes) -> Imports:
     """Parse an array of imports."""
     found = Imports()
     services: dict[str, ServiceImport] = {}
@@ -222,7 +222,7 @@ def _parse_latency_sampling(value: Value, notes: Notes) -> int:
 def _parse_import(value: Value, notes: Notes, found: Imports, services: dict[str, ServiceImport]) -> None:
     block = Block(value, notes)
     stream, service = block.take_field("stream"), block.take_field("service")
-    to, prefix, share = block.text("to"), block.text("prefix"), block.take_bool("share")
+    to, prefix, share = block.take_string("to"), block.take_string("prefix"), block.take_bool("share")
     trace_at = block.peek_field("allow_trace")
     trace = block.take_bool("allow_trace")
     block.report_unknown_fields()
@@ -264,7 +264,7 @@ def _parse_import_source(value: Value, notes: Notes, what: str) -> tuple[str, st
         notes.add_error(value.location, f"{what} entry should be an account map, got {go_type_name(value.content)}")
         return None
     block = Block(value, notes)
-    account, subject = block.text("account"), block.text("subject")
+    account, subject = block.take_string("account"), block.take_string("subject")
     block.report_unknown_fields()
     if not account or not subject:
         notes.add_error(value.location, "Expect an account name and a subject")

@@ -77,7 +77,9 @@ INSECURE_CIPHERS: Final = tuple(
 _UNSUPPORTED: Final = ("ocsp_peer", "cert_store", "cert_match", "cert_match_by", "ca_certs_match")
 
 
-def tls(value: Value | None, notes: Notes, *, outgoing: bool = False, of_routes: bool = False) -> TlsConfig | None:
+def parse_tls_config(
+    value: Value | None, notes: Notes, *, outgoing: bool = False, of_routes: bool = False
+) -> TlsConfig | None:
     """Parse a ``tls`` block and validate the certificate and key files that the block names.
 
     ``outgoing`` is true if the ``tls`` block configures outbound connections. ``of_routes`` is true for the cluster's
@@ -117,7 +119,7 @@ def _parse_tls_block(block: Block, *, of_routes: bool) -> TlsConfig:
         verify_optional=verify is None,
         verify_and_map=_parse_bool(block, "verify_and_map"),
         insecure=_parse_bool(block, "insecure"),
-        timeout=block.timeout("timeout", _DEFAULT_TIMEOUT, where="tls")[0],
+        timeout=block.take_timeout("timeout", _DEFAULT_TIMEOUT, where="tls")[0],
         cipher_suites=_parse_cipher_suites(block, allow_insecure=allow_insecure),
         curve_preferences=_parse_curves(block),
         min_version=_parse_min_version(block),
@@ -215,7 +217,7 @@ def _parse_certificates(block: Block) -> tuple[tuple[str, str], ...]:
             break
         pair = Block(item, block.notes, "error parsing tls certs config, unknown field {}")
         anywhere = pair.first_unparsed_location()
-        cert_file, key_file = pair.path("cert_file"), pair.path("key_file")
+        cert_file, key_file = pair.take_file_path("cert_file"), pair.take_file_path("key_file")
         pair.report_unknown_fields()
         if pair.is_valid and (not cert_file or not key_file):
             wanted = "both 'cert_file' and 'cert_key' options are required"

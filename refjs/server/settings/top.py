@@ -16,7 +16,7 @@ from refjs.account.config import (
     SecurityConfig,
     UserConfig,
 )
-from refjs.server.conf.digest import digest
+from refjs.server.conf.digest import compute_config_digest
 from refjs.server.conf.parser import encoding_hint, parse_file
 from refjs.server.conf.values import ConfigError, Location, Value
 from refjs.server.options import (
@@ -29,17 +29,17 @@ from refjs.server.options import (
 from refjs.server.ports import ANY_HOST, DEFAULT_PORT
 from refjs.server.settings.accounts import accounts
 from refjs.server.settings.addresses import read_listen_address
-from refjs.server.settings.authorization import Authorization, authorization, check_method_conflicts
-from refjs.server.settings.block import Block, Notes, entries, go_type_name, wrong_type_message
+from refjs.server.settings.authorization import Authorization, check_method_conflicts, parse_authorization_block
+from refjs.server.settings.block import Block, Notes, go_type_name, iter_map_entries, wrong_type_message
 from refjs.server.settings.check import extends_hub_domain
-from refjs.server.settings.cluster import cluster, write_timeout
+from refjs.server.settings.cluster import parse_cluster_block, write_timeout
 from refjs.server.settings.imports import check_imports_and_exports, expand_account_hashes
-from refjs.server.settings.jetstream import JetStreamBlock, jetstream
-from refjs.server.settings.leafnodes import leafnodes
-from refjs.server.settings.listeners import monitor, websocket
-from refjs.server.settings.mappings import mappings
+from refjs.server.settings.jetstream import JetStreamBlock, parse_jetstream_block
+from refjs.server.settings.leafnodes import parse_leafnodes_block
+from refjs.server.settings.listeners import parse_monitor_config, parse_websocket_config
+from refjs.server.settings.mappings import parse_subject_mappings
 from refjs.server.settings.operator import allowed_algorithms, operator_mode
-from refjs.server.settings.tls import tls
+from refjs.server.settings.tls import parse_tls_config
 from refjs.server.settings.unsupported import record_unsupported_settings
 from refjs.types.profile import DEFAULT
 from refjs.types.quoting import go_quote
@@ -82,14 +82,14 @@ def _parse_server_options(values: dict[str, Value], path: str, notes: Notes) -> 
     block = Block(Value(values), notes)
     where = read_listen_address(block)
     auth_at = block.take_field("authorization")
-    auth = authorization(auth_at, notes)
-    secured = tls(block.take_field("tls"), notes)
+    auth = parse_authorization_block(auth_at, notes)
+    secured = parse_tls_config(block.take_field("tls"), notes)
     security = _parse_security(block, auth_at, auth)
     if secured is not None:
         limit = security.timeout if auth.timeout_said else secured.timeout + SECOND
         security = replace(security, verify_and_map=secured.verify_and_map, timeout=limit)
-    js = jetstream(block.take_field("jetstream"), notes)
-    socket, no_tls = websocket(block.take_field("websocket", "ws"), notes)
+    js = parse_jetstream_block(block.take_field("jetstream"), notes)
+    socket, no_tls = parse_websocket_config(block.take_field("websocket", "ws"), notes)
     record_unsupported_settings(block)
     options = ServerOptions(
         host=where.host or ANY_HOST,
@@ -102,16 +102,16 @@ def _parse_server_options(values: dict[str, Value], path: str, notes: Notes) -> 
         trace_system=block.take_bool("trace_verbose"),
         trace_headers=block.take_bool("trace_headers"),
         max_traced_size=block.take_integer("max_traced_msg_len"),
-        log_file=block.path("logfile", "log_file"),
+        log_file=block.take_file_path("logfile", "log_file"),
         log_time=block.take_bool("logtime", default=True),
         log_time_utc=block.take_bool("logtime_utc"),
         log_size_limit=block.take_integer("logfile_size_limit", "log_size_limit"),
         log_max_num=block.take_integer("logfile_max_num", "log_max_num"),
-        pid_file=block.path("pidfile", "pid_file"),
-        ports_file_dir=block.path("ports_file_dir"),
+        pid_file=block.take_file_path("pidfile", "pid_file"),
+        ports_file_dir=block.take_file_path("ports_file_dir"),
         config_file=path,
-        config_digest=digest(values),
-        client_advertise=block.text("client_advertise"),
+        config_digest=compute_config_digest(values),
+        client_advertise=block.take_string("client_advertise"),
         tags=_parse_server_tags(block),
         metadata=_parse_string_map(block, "server_metadata", "parsing metadata"),
         no_header_support=block.take_bool("no_header_support"),
@@ -125,9 +125,9 @@ def _parse_server_options(values: dict[str, Value], path: str, notes: Notes) -> 
         allow_non_tls=block.take_bool("allow_non_tls"),
         websocket=socket,
         websocket_no_tls=no_tls,
-        leafnodes=leafnodes(block.take_field("leafnodes", "leaf"), notes),
-        cluster=cluster(block.take_field("cluster"), notes),
-        monitor=monitor(block),
+        leafnodes=parse_leafnodes_block(block.take_field("leafnodes", "leaf"), notes),
+        cluster=parse_cluster_block(block.take_field("cluster"), notes),
+        monitor=parse_monitor_config(block),
         resolver=operator_mode(block),
         js=js.config,
     )
@@ -173,12 +173,15 @@ def _parse_security(block: Block, auth_at: Value | None, auth: Authorization) ->
     _check_duplicate_users(auth.users, found, location, notes)
     alone = (UserConfig(auth.user, auth.password),) if auth.user else ()
     return SecurityConfig(
-        accounts=(*found, *_parse_global_account(mappings(block.take_field("mappings", "maps"), notes), found)),
+        accounts=(
+            *found,
+            *_parse_global_account(parse_subject_mappings(block.take_field("mappings", "maps"), notes), found),
+        ),
         users=alone or auth.users,
         token=auth.token,
         timeout=auth.timeout,
         default_permissions=auth.default_permissions,
-        no_auth_user=block.text("no_auth_user"),
+        no_auth_user=block.take_string("no_auth_user"),
         system_account=_parse_system_account(block),
         callout=auth.callout,
         allowed_algorithms=allowed_algorithms(block),
@@ -223,7 +226,7 @@ def _parse_system_account(block: Block) -> str:
 
 def _parse_server_name(block: Block) -> str:
     location = block.field_location("server_name")
-    name = block.text("server_name")
+    name = block.take_string("server_name")
     if " " in name:
         block.notes.add_error(location, "server name cannot contain spaces")
     return name
@@ -245,7 +248,7 @@ def _source_location_of_store_dir(values: dict[str, Value]) -> Location:
 
 def _parse_store_dir(block: Block, js: JetStreamBlock) -> str:
     location = block.field_location("store_dir", "storedir")
-    found = block.path("store_dir", "storedir")
+    found = block.take_file_path("store_dir", "storedir")
     if found and js.store_dir and js.store_at is not None:
         block.notes.add_error(max(location, js.store_at), _JETSTREAM_TWICE)
     return found or js.store_dir
@@ -267,7 +270,7 @@ def _parse_string_map(block: Block, name: str, what: str) -> tuple[tuple[str, st
         block.add_error(value, f"error {what}: unsupported type {go_type_name(value.content)}")
         return ()
     found: list[tuple[str, str]] = []
-    for key, entry in entries(value):
+    for key, entry in iter_map_entries(value):
         if isinstance(entry.content, str):
             found.append((key, entry.content))
         else:
@@ -283,7 +286,7 @@ def _parse_feature_flags(block: Block) -> tuple[tuple[str, bool], ...]:
         block.add_error(value, f"error parsing feature flags: unsupported type {go_type_name(value.content)}")
         return ()
     found: list[tuple[str, bool]] = []
-    for key, entry in entries(value):
+    for key, entry in iter_map_entries(value):
         if isinstance(entry.content, bool) and entry.content and key in _FLAGS_NOT_DONE:
             block.notes.add_unsupported(entry.location, key)
         elif isinstance(entry.content, bool):

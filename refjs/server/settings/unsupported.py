@@ -56,7 +56,7 @@ def record_unsupported_settings(block: Block) -> None:
         elif value is not None and value.content:
             block.notes.add_unsupported(value.location, name)
     location = block.field_location("remote_syslog")
-    if block.text("remote_syslog"):
+    if block.take_string("remote_syslog"):
         block.notes.add_unsupported(location, "remote_syslog")
     location = block.field_location("prof_port")
     if block.take_integer("prof_port"):

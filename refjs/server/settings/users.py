@@ -9,12 +9,12 @@ from refjs.account.claims.nkey import Role, is_public_key
 from refjs.account.config import ConnectionType, Permissions, UserConfig
 from refjs.server.conf.values import Value
 from refjs.server.settings.block import Block, Notes, format_value_like_go
-from refjs.server.settings.rights import permissions
+from refjs.server.settings.rights import parse_permissions
 
 _TYPES: Final = {kind.value: kind for kind in ConnectionType}
 
 
-def users(value: Value, notes: Notes, *, bare: bool = False) -> tuple[UserConfig, ...]:
+def parse_users(value: Value, notes: Notes, *, bare: bool = False) -> tuple[UserConfig, ...]:
     """Parse an array of users.
 
     If ``bare`` is true and the value is not an array, the error is reported without a file location.
@@ -39,15 +39,15 @@ def users(value: Value, notes: Notes, *, bare: bool = False) -> tuple[UserConfig
 def _parse_user(value: Value, notes: Notes) -> UserConfig:
     block = Block(value, notes)
     anywhere = block.first_unparsed_location()
-    name, password = block.text("user", "username"), block.text("pass", "password")
+    name, password = block.take_string("user", "username"), block.take_string("pass", "password")
     key_at = block.field_location("nkey")
-    nkey = block.text("nkey")
+    nkey = block.take_string("nkey")
     rights = block.take_field("permissions", "permission", "authorization")
     user = UserConfig(
         name,
         password,
         nkey,
-        None if rights is None else permissions(rights, notes),
+        None if rights is None else parse_permissions(rights, notes),
         connection_types(block),
     )
     if block.take_bool("proxy_required"):

@@ -65,7 +65,7 @@ class AskedServer:
         self._sent: list[dict[str, Json]] = []
         self._sids = 0
 
-    def answer(self, question: Question) -> dict[str, Json]:
+    def execute_request(self, question: Question) -> dict[str, Json]:
         """Execute an oracle request and return the response. Raise ``QuestionError`` if the request fails."""
         self._sent = []
         self._run_operation(question)
@@ -80,7 +80,7 @@ class AskedServer:
     def _run_operation(self, question: Question) -> None:
         match question.op:
             case "connect" | "open":
-                self._connect(question)
+                self._open_client_connection(question)
             case "close":
                 self._connections.pop(self._find_connection(question).name).client.close()
             case "send":
@@ -96,13 +96,13 @@ class AskedServer:
             case "wait":
                 self._advance_clock(question.duration_field("time") if question.has_field("time") else None)
             case "restart":
-                self._restart(question.duration_field("time"))
+                self._advance_clock_and_restart(question.duration_field("time"))
             case _:
                 assert question.op == "new"  # A "new" request only creates the server, which the caller has done.
 
     # -- connections --------------------------------------------------------------------------------------------
 
-    def _connect(self, question: Question) -> None:
+    def _open_client_connection(self, question: Question) -> None:
         name = question.text("on", "c")
         if name in self._connections:
             raise QuestionError(f'The connection "{name}" is already open.')
@@ -178,7 +178,7 @@ class AskedServer:
             self._collect_output()
             due = server.broker.next_deadline()
 
-    def _restart(self, time: Nanos) -> None:
+    def _advance_clock_and_restart(self, time: Nanos) -> None:
         _check_clock_limit(self._server.now + time)
         self._collect_output()
         self._server.now += time

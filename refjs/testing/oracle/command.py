@@ -8,7 +8,7 @@ import sys
 from typing import IO, TYPE_CHECKING, Final, final
 
 from refjs.testing.oracle.asked_server import AskedServer
-from refjs.testing.oracle.question import OPS, SIZE_MAX, Json, Question, QuestionError, read
+from refjs.testing.oracle.question import OPS, SIZE_MAX, Json, Question, QuestionError, parse_request_line
 from refjs.types.profile import DEFAULT, Profile, profile
 
 if TYPE_CHECKING:
@@ -48,13 +48,13 @@ class Oracle:
         self._release = release
         self._servers: dict[str, AskedServer] = {}
 
-    def answer(self, line: bytes) -> dict[str, Json]:
+    def respond_to_line(self, line: bytes) -> dict[str, Json]:
         """Return the oracle's response to one line of input.
 
         If the input line is invalid, the response contains only an ``error`` field.
         """
         try:
-            return self._answer_question(read(line))
+            return self._answer_question(parse_request_line(line))
         except QuestionError as error:
             return {"error": str(error)}
 
@@ -63,7 +63,7 @@ class Oracle:
         if question.op == "new" or name not in self._servers:
             self._servers[name] = self._start_server(question)
         try:
-            return self._servers[name].answer(question)
+            return self._servers[name].execute_request(question)
         except QuestionError:
             raise
         except Exception as error:
@@ -109,7 +109,7 @@ def run(args: argparse.Namespace) -> int:
         )
     questions, answers = sys.stdin.buffer, sys.stdout.buffer
     while line := questions.readline(SIZE_MAX):
-        answer = _check_line_length(line, questions) or oracle.answer(line)
+        answer = _check_line_length(line, questions) or oracle.respond_to_line(line)
         answers.write(json.dumps(answer, separators=(",", ":")).encode() + b"\n")
         answers.flush()
     return _OK

@@ -166,7 +166,7 @@ class Question:
             raise QuestionError(f"{_format_truncated_json(value)} is not base64.") from error
 
 
-def read(line: bytes) -> Question:
+def parse_request_line(line: bytes) -> Question:
     """Parse one input line. Raise ``QuestionError`` if the line is not a valid oracle request."""
     if not line.strip():
         raise QuestionError("The line is empty.")

@@ -157,7 +157,7 @@ class Ledger:
         self._is_copied = False
         """Whether a mirror or source has read the stream. Its acks remove a work queue's messages for all consumers."""
 
-    def commit(self, entries: Sequence[Entry]) -> None:
+    def queue_committed_entries(self, entries: Sequence[Entry]) -> None:
         """Queue the entries that the group has newly committed."""
         last = self._committed[-1].index if self._committed else self.index
         if entries and entries[0].index != last + 1:

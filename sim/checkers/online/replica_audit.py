@@ -89,13 +89,13 @@ class Auditor:
         self._due: dict[str, int] = {}
         """For each group, the inspection at which a snapshot is next verified: the 1st, 2nd, 4th and so on."""
 
-    def commit(self, group: str, entries: Sequence[Entry]) -> None:
+    def record_committed_entries(self, group: str, entries: Sequence[Entry]) -> None:
         """Pass a Raft group's newly committed entries to the independent model of the group's consumers."""
         if group == META:
             return
         if group not in self._ledgers:
             self._ledgers[group] = Ledger()
-        self._ledgers[group].commit(entries)
+        self._ledgers[group].queue_committed_entries(entries)
 
     def check_group_recovery(self, store: Store, group: str, raft: Raft, live: Replica | None) -> None:
         """Compare a group's log, hard state and replica with the state that the server would recover from disk now."""
@@ -108,11 +108,11 @@ class Auditor:
         here = {"damage": "", "term and vote": state.hard_state, "log": tuple(held.items())}
         there = {"damage": found.damage, "term and vote": found.hard_state}
         there["log"] = tuple([(index, facts) for index, facts in stored.items() if index >= first])
-        self._compare(server, group, log.last_index, here, "its disk", there)
+        self._record_differences(server, group, log.last_index, here, "its disk", there)
         if live is not None and here["log"] == there["log"] and not found.damage:
             replica = _rebuild_from_log(open_group_bodies(copy, group, *position), found, live, state.applied)
             whole = _fields_with_body_checksums(live), "its disk", _fields_with_body_checksums(replica)
-            self._compare(server, group, state.applied, *whole)
+            self._record_differences(server, group, state.applied, *whole)
 
     def check_standalone_recovery(self, store: Store, host: StreamHost) -> None:
         """Compare a standalone server's stream with the state that the server would recover from disk now."""
@@ -121,7 +121,7 @@ class Auditor:
             "its disk",
             _fields_with_body_checksums(_recover_from_files(store, host, durable=False)),
         )
-        self._compare(store.server, host.assignment.group, host.replica.stream.store.last_seq, *whole)
+        self._record_differences(store.server, host.assignment.group, host.replica.stream.store.last_seq, *whole)
 
     def check_power_loss_durability(self, store: Store, host: StreamHost) -> None:
         """Record a violation if a power failure would lose messages or acks that a standalone server has confirmed."""
@@ -158,7 +158,7 @@ class Auditor:
         if is_due:
             replica.check_invariants()
 
-    def follow(self, server: str, group: str, index: int, replica: Replica) -> None:
+    def compare_replica_with_log(self, server: str, group: str, index: int, replica: Replica) -> None:
         """Compare a replica with the state that the group's log implies at ``index``."""
         self.due[group] = index + EVERY
         ledger = self._ledgers.get(group)
@@ -169,13 +169,13 @@ class Auditor:
     def compare_replica_states(self, server: str, group: str, index: int, state: Replica | JetStream) -> None:
         """Compare a server's state at the applied index ``index`` with the state of other servers at that index."""
         if isinstance(state, Replica):
-            self.follow(server, group, index, state)
+            self.compare_replica_with_log(server, group, index, state)
         facts = comparable_fields(state)
         known = self._first.get(group)
         if known is None or known[0] < index:
             self._first[group] = index, server, facts
         elif known[0] == index:
-            self._compare(server, group, index, facts, known[1], known[2])
+            self._record_differences(server, group, index, facts, known[1], known[2])
         looks = self._looks[group] = self._looks.get(group, 0) + 1
         if looks >= self._due.get(group, 1):
             self._due[group] = 2 * looks
@@ -191,9 +191,9 @@ class Auditor:
             return
         else:
             restored = comparable_fields(Replica.restore(state.snapshot(), state.profile))
-        self._compare(server, group, index, comparable_fields(state), "", restored)
+        self._record_differences(server, group, index, comparable_fields(state), "", restored)
 
-    def _compare(self, server: str, group: str, index: int, here: Facts, other: str, there: Facts) -> None:
+    def _record_differences(self, server: str, group: str, index: int, here: Facts, other: str, there: Facts) -> None:
         for field in {**here, **there}:
             mine, theirs = here.get(field, _ABSENT), there.get(field, _ABSENT)
             if mine != theirs:

@@ -21,7 +21,7 @@ from sim.bad_input import BadInputError
 from sim.campaigns.pool import STOP_REQUESTED
 from sim.checkers.verdict import Kind
 from sim.clients.real_time import Live
-from sim.exploration.search import Execution, play
+from sim.exploration.search import Execution, run_plan_with_coverage
 from sim.faults.machines import max_added_servers
 from sim.plans.plan import Plan
 from sim.real.fleet import Installation, NoLeaderError
@@ -127,7 +127,10 @@ def run_reproduction_script(installation: Installation, plan: Plan, report: Repo
 def simulate_plans(plans: Sequence[Plan], release: Release) -> list[Execution]:
     """Run plans on simulated servers that imitate a release. Those need time for their first election."""
     delayed = [shift_events_earlier(with_profile(plan, release), -1, -_FIRST_ELECTION_MS) for plan in plans]
-    return [msgspec.structs.replace(play(each), plan=plan) for each, plan in zip(delayed, plans, strict=True)]
+    return [
+        msgspec.structs.replace(run_plan_with_coverage(each), plan=plan)
+        for each, plan in zip(delayed, plans, strict=True)
+    ]
 
 
 @contextmanager

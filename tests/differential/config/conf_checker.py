@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from refjs.server.conf.digest import digest
+from refjs.server.conf.digest import compute_config_digest
 from refjs.server.conf.parser import parse_file
 from refjs.server.conf.values import ConfigError
 from refjs.server.settings.top import EMPTY
@@ -38,4 +38,4 @@ def our_parse(path: Path, environment: Mapping[str, str] | None = None) -> str:
         values = parse_file(path.name, environment or {})
     except ConfigError as error:
         return str(error)
-    return digest(values) if values else f"{path.name}: {EMPTY}"
+    return compute_config_digest(values) if values else f"{path.name}: {EMPTY}"

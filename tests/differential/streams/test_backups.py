@@ -97,7 +97,7 @@ def _broken() -> list[tuple[str, bytes]]:
         return encode_record(name, 1, seq, 0, data)
 
     def framed(*parts: bytes) -> bytes:
-        return s2.MARK + s2.block(b"".join([archive.MAGIC, *parts]))
+        return s2.MARK + s2.encode_uncompressed_frame(b"".join([archive.MAGIC, *parts]))
 
     state = record(b"state.json", 0, b'{"messages":2,"first_seq":1,"last_seq":2}')
     return [

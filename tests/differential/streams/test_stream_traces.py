@@ -13,7 +13,7 @@ from typing import Final
 import pytest
 
 from refjs.conform.generator.generate import STREAMS, random_trace
-from refjs.conform.hunting.campaign import Campaign, CampaignState, load, save
+from refjs.conform.hunting.campaign import Campaign, CampaignState, load_state, save_state
 from refjs.conform.hunting.comparisons import Target
 from refjs.conform.hunting.trace_command import describe_finding
 from refjs.conform.traces import trace
@@ -50,12 +50,12 @@ def test_random_trace_is_determined_by_its_seed_and_number() -> None:
 def test_campaign_state_file_is_reloaded_and_validated(tmp_path: Path) -> None:
     """A saved state can be loaded. A state file of another seed, or an invalid file, gets a clear error."""
     path = tmp_path / "run.json"
-    assert load(path, 3) == CampaignState(seed=3)
+    assert load_state(path, 3) == CampaignState(seed=3)
     state = CampaignState(seed=3, played=10, same=9, different=[4])
-    save(path, state)
-    assert load(path, 3) == state
+    save_state(path, state)
+    assert load_state(path, 3) == state
     with pytest.raises(TraceError, match="belongs to seed 3, not 4"):
-        load(path, 4)
+        load_state(path, 4)
     path.write_text("{")
     with pytest.raises(TraceError, match="is not a state file"):
-        load(path, 3)
+        load_state(path, 3)

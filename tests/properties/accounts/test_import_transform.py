@@ -52,7 +52,7 @@ def test_mapped_interest_matches_exactly_the_wanted_messages(
     """Interest that is mapped back to the exporter matches a message only if the importer's subscription does."""
     subject, to = names
     assume(matches(subject, literal) and patterns_overlap(references_to_wildcards(to), wanted))
-    there = _named(subject, to).rewrite(literal, Rng(0))
+    there = _named(subject, to).rewrite_subject(literal, Rng(0))
 
     assert matches(exporter_subject(subject, to, wanted), literal) == matches(wanted, there)
 
@@ -64,7 +64,7 @@ def test_service_import_transform_inverts_stream_import_transform(names: tuple[b
     """A service request to the subject that a stream import produces is mapped back to the original subject."""
     subject, to = names
     assume(matches(subject, literal))
-    there = _named(subject, to).rewrite(literal, Rng(0))
+    there = _named(subject, to).rewrite_subject(literal, Rng(0))
     request = parse_service_import(to, subject)
     assert isinstance(request, Transform), request
 

@@ -56,12 +56,12 @@ class SegmentUsageMachine(RuleBasedStateMachine):
         number = held[choice % len(held)]
         pieces = self.files[number].pieces
         for _ in range(len(pieces) - 1 if rest else 1):
-            self.usage.release(number << SEGMENT_SHIFT, pieces.pop(0))
+            self.usage.release_used_bytes(number << SEGMENT_SHIFT, pieces.pop(0))
 
     @rule()
     def release_unknown(self) -> None:
         """Release a record of a file that does not exist, which has no effect."""
-        self.usage.release((self.newest + 5) << SEGMENT_SHIFT, 3)
+        self.usage.release_used_bytes((self.newest + 5) << SEGMENT_SHIFT, 3)
 
     @rule()
     def release_all(self) -> None:
@@ -75,13 +75,13 @@ class SegmentUsageMachine(RuleBasedStateMachine):
     def damage(self, choice: int) -> None:
         """Mark a file as damaged, so that it is never deleted."""
         number = [*self.files][choice % len(self.files)]
-        self.usage.keep(number)
+        self.usage.mark_damaged(number)
         self.files[number].is_kept = True
 
     @rule()
     def begin_another(self) -> None:
         """Write a checkpoint, which starts a new file."""
-        self.usage.close(self.newest, self.written)
+        self.usage.complete_segment_and_find_dead(self.newest, self.written)
         self.files.setdefault(self.newest, File()).size = self.written
         unused = self.unused()
         for number, file in [*self.files.items()]:
@@ -110,10 +110,10 @@ class SegmentUsageMachine(RuleBasedStateMachine):
     def start_again(self) -> None:
         """Reload the usage from its saved form, which omits the files that were already deletable."""
         writer = Writer()
-        self.usage.write(writer)
+        self.usage.encode_into(writer)
         self.usage = SegmentUsage()
         self.usage.add_used_bytes(99 << SEGMENT_SHIFT, 1)
-        self.usage.read(Reader(writer.to_bytes()))
+        self.usage.decode_from(Reader(writer.to_bytes()))
         self.gone = []
 
     @invariant()

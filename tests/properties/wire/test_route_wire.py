@@ -196,7 +196,7 @@ def test_route_traffic_parses_the_same_in_any_chunks(
 ) -> None:
     """The parser gives the same operations however the network splits the bytes."""
     whole = (
-        frames.answer(hello)
+        frames.encode_connect_line(hello)
         + b"".join([frames.frame(each) for each in sent])
         + frames.PING
         + frames.encode_hello_update(hello)
@@ -218,7 +218,7 @@ LARGE: Final = GroupMessage(
 @given(st.lists(st.one_of(messages, st.just(LARGE)), max_size=5))
 def test_messages_for_one_peer_are_written_as_consecutive_frames(sent: list[PeerMessage]) -> None:
     """A turn's output for a peer is the frames of its messages in order, and no local effects remain."""
-    here, reported = frames.split([SendPeer(ServerId("b"), each) for each in sent])
+    here, reported = frames.split_local_and_peer_effects([SendPeer(ServerId("b"), each) for each in sent])
     assert here == []
     assert sum(outgoing.count for outgoing in reported.values()) == len(sent)
     written = [piece for outgoing in reported.values() for piece in outgoing.pieces]

@@ -47,7 +47,7 @@ def test_data_survives_any_framing_compression_and_chunking(message: tuple[bytes
     stream, sent = message
     edges = [0, *sorted(min(cut, len(sent)) for cut in cuts), len(sent)]
     taken = Frames(compressed=True, max_payload=lambda: 1 << 20)
-    received = [taken.receive(sent[start:end]) for start, end in pairwise(edges)]
+    received = [taken.decode_received_bytes(sent[start:end]) for start, end in pairwise(edges)]
     assert not any(each.ended for each in received)
     assert b"".join(each.data for each in received) == stream
     assert b"".join(each.answer for each in received) == b"\x8a\x01x" * sent.count(frame(PING, b"x"))
@@ -110,7 +110,7 @@ def test_decompression_bomb_is_limited_to_max_payload() -> None:
     taken = Frames(compressed=True, max_payload=lambda: 1 << 10)
     tracemalloc.start()
     try:
-        received = taken.receive(bomb)
+        received = taken.decode_received_bytes(bomb)
         _, peak = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()

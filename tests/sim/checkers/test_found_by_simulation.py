@@ -203,7 +203,7 @@ def test_deposed_leader_may_commit_after_most_voters_have_left() -> None:
         net.change("b", members)
         net.settle(down="a")
     for name in NAMES[2:]:
-        net.witness.left(net.seen[name])
+        net.witness.record_member_left(net.seen[name])
 
     for message in late:
         net.deliver(message)

@@ -20,7 +20,7 @@ from sim.checkers.online.replica_audit import Auditor
 from sim.histories.history import History
 from sim.histories.records import AckConfirmed, Unequal, Unlogged
 from sim.mutants.operators import generate_module_mutants
-from sim.mutants.patch import applied
+from sim.mutants.patch import apply_mutants
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import generate_plan, run
 
@@ -73,7 +73,7 @@ def test_field_missing_from_a_snapshot_is_detected(left_out: str, field: str) ->
     """A field that the core fails to write or read is detected before any server has lost it."""
     fault = next(each for each in generate_module_mutants("refjs.consumer.snapshot") if each.before == left_out)
     history = History()
-    with applied(fault):
+    with apply_mutants(fault):
         Auditor(history).compare_replica_states("n1", "g", 5, replica(2))
 
     assert field in [each.field for each in history.of(Unequal) if not each.other]
@@ -96,14 +96,16 @@ class Member:
         """Commit and apply entries."""
         for entry in entries:
             self.index += 1
-            self.auditor.commit(self.group, [Entry(self.index, 1, EntryKind.NORMAL, GroupCodec().encode(entry))])
+            self.auditor.record_committed_entries(
+                self.group, [Entry(self.index, 1, EntryKind.NORMAL, GroupCodec().encode(entry))]
+            )
             self.replica.apply(entry)
 
     def serve(self, *entries: ConsumerEntry) -> list[str]:
         """Apply consumer entries, and return the fields that differ from the log's state after any of them."""
         for entry in entries:
             self.apply(ForConsumer("c", entry))
-            self.auditor.follow("n1", self.group, self.index, self.replica)
+            self.auditor.compare_replica_with_log("n1", self.group, self.index, self.replica)
         return [each.field for each in self.history.of(Unequal) if each.other == "its log"]
 
 
@@ -144,7 +146,9 @@ def test_acks_from_before_a_reset_raise_no_false_alarm_under_ack_all(delivered: 
 def test_bug_shared_by_all_replicas_is_detected_from_the_log(before: str, field: str) -> None:
     """If the core breaks a rule, the replay of its log shows it, although no server differs from another."""
     member = Member()
-    with applied(next(each for each in generate_module_mutants("refjs.consumer.consumer") if each.before == before)):
+    with apply_mutants(
+        next(each for each in generate_module_mutants("refjs.consumer.consumer") if each.before == before)
+    ):
         assert field in member.serve(*WORK)
 
 
@@ -166,7 +170,7 @@ def test_log_not_written_to_disk_is_detected() -> None:
     faults = [
         each for each in generate_module_mutants("refjs.raft.durable_state") if each.function == "DiskStore.append"
     ]
-    with applied(next(each for each in faults if each.after == "pass")):
+    with apply_mutants(next(each for each in faults if each.after == "pass")):
         result = run(scenario, 1).result
 
     (found,) = [each for each in result.verdicts if each.property_id == "R10"]
@@ -184,7 +188,7 @@ def test_state_that_a_restart_would_not_restore_is_detected() -> None:
         for each in generate_module_mutants("refjs.replica.replica")
         if each.before == "replica.revision = revision"
     )
-    with applied(fault):
+    with apply_mutants(fault):
         history = run(scenario, 1, plan).history
 
     assert ("revision", "its disk") in {(each.field, each.other) for each in history.of(Unequal)}

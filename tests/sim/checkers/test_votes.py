@@ -7,7 +7,7 @@ from sim.checkers.evidence import collect
 from sim.checkers.leadership import check_election_safety
 from sim.histories.records import Elected
 from sim.mutants.operators import generate_module_mutants
-from sim.mutants.patch import applied
+from sim.mutants.patch import apply_mutants
 
 
 def test_leader_elected_without_a_quorum_is_flagged() -> None:
@@ -19,7 +19,7 @@ def test_leader_elected_without_a_quorum_is_flagged() -> None:
     )
     assert not any(each.lacks for each in run(SCENARIOS["raft_fuzz"], 1).history.of(Elected))
 
-    with applied(hasty):
+    with apply_mutants(hasty):
         done = run(SCENARIOS["raft_fuzz"], 1)
 
     hasty_leader = next(each for each in done.history.of(Elected) if each.lacks)

@@ -107,7 +107,9 @@ def test_core_decompresses_the_simulators_s2_blocks(pieces: list[tuple[bytes, in
     """The core reads what the simulator compresses."""
     data = b"".join(text * times for text, times in pieces)
 
-    assert s2.S2Reader().feed(s2_blocks.compressed(s2.MARK + s2.block(data), Rng(seed))) == data
+    assert (
+        s2.S2Reader().feed(s2_blocks.compress_blocks(s2.MARK + s2.encode_uncompressed_frame(data), Rng(seed))) == data
+    )
 
 
 def test_failed_start_on_a_full_disk_is_retried_without_a_violation() -> None:
@@ -141,8 +143,8 @@ def test_key_rotation_loses_nothing_even_with_a_power_failure(servers: int, writ
 def test_simulated_cipher_rejects_a_wrong_key_or_position() -> None:
     """The simulated cipher detects a core that uses the wrong key or the wrong position."""
     keys = Keys()
-    keys.renew()
-    keys.renew()
+    keys.rotate_key()
+    keys.rotate_key()
     new, old = (keys.cipher(key, "S") for key in (keys.current, keys.former[0]))
     assert new is not None
     assert old is not None

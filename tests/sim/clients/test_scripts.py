@@ -14,7 +14,7 @@ from sim import SCENARIOS, Plan, run
 from sim.clients.scripts import messages_received_by, recorded_scripts, safe_restart_points, scripts_matching
 from sim.histories.records import Mark, Marked, VectorPlayed
 from sim.mutants.operators import generate_module_mutants
-from sim.mutants.patch import Mutant, Patch, applied, mutant_from_patch
+from sim.mutants.patch import Mutant, Patch, apply_mutants, mutant_from_patch
 from sim.pictures.story import describe_script_steps
 from sim.plans.actions import Ending, Play
 from sim.plans.plan import BadPlanError, parse_plan
@@ -70,7 +70,7 @@ def test_power_failure_or_disk_loss_does_not_change_responses(ending: Ending, ma
 def test_plan_is_shrunk_to_the_failing_script() -> None:
     """The first script remains, because all of them report the time of the last message."""
     scripts = ACKS, "streams/requests/delete-99/full/memory", WAITING
-    with applied(left_out("refjs.stream.store", "self.last_ts = message.ts")):
+    with apply_mutants(left_out("refjs.stream.store", "self.last_ts = message.ts")):
         small, action = shrunk(played(1, *scripts))
 
     assert action.scripts == (ACKS,)
@@ -84,14 +84,14 @@ def test_bug_visible_only_after_a_restart_is_found() -> None:
     fault = next(
         each for each in generate_module_mutants("refjs.consumer.entries") if each.before.startswith("return Deliver")
     )
-    with applied(fault):
+    with apply_mutants(fault):
         assert not findings(played(1, ACKS))
         assert played(1, ACKS, restarts=20).result.kind == "safety"
 
 
 def test_bug_shared_with_the_reference_is_caught_by_recordings() -> None:
     """If the simulated server and the reference have the same bug, the recorded responses reveal it."""
-    with applied(left_out("refjs.stream.store", "self.last_ts = message.ts")):
+    with apply_mutants(left_out("refjs.stream.store", "self.last_ts = message.ts")):
         (finding,) = findings(played(1, "streams/requests/delete-99/full/memory"))
 
     assert finding.startswith("state.last_ts in the response to step ")
@@ -111,7 +111,7 @@ def shrunk(failing: Run) -> tuple[Run, Play]:
 def test_shrinking_removes_needless_steps_and_restarts() -> None:
     """Only the steps and the restart that the wrong response needs remain, and the plan passes without the bug."""
     forgetting = Patch("refjs.replica.stream_log", function="StreamLog._replay", append=FORGET_THE_TIME)
-    with applied(mutant_from_patch(forgetting)):
+    with apply_mutants(mutant_from_patch(forgetting)):
         small, action = shrunk(played(1, ACKS, restarts=20))
 
     assert (action.steps, action.restarts, action.restart_before) == ((1, 4, 13), 0, (13,))
@@ -126,7 +126,7 @@ def test_shrinking_removes_needless_steps_and_restarts() -> None:
 
 def test_an_exception_names_the_request_and_the_assertion() -> None:
     """A failed assertion of the core is reported with the event that the server was handling."""
-    with applied(mutant_from_patch(Patch("refjs.consumer.consumer", "+= 1", "+= 2", function="Consumer.stored"))):
+    with apply_mutants(mutant_from_patch(Patch("refjs.consumer.consumer", "+= 1", "+= 2", function="Consumer.stored"))):
         (finding,) = played(1, ACKS).result.verdicts[0].findings
 
     assert re.match(r"n1 handling .*PUB \S+ \w from a client: expected no exception, but at 5\.\d+ s, ", finding)

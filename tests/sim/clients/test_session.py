@@ -33,13 +33,13 @@ def test_second_response_is_recorded_only_before_any_fault() -> None:
     history = History(world)
     session = Application(world, wire, history, ("n1",)).create_session("c", lambda: None)
     session.connect_with_retries()
-    session.received(wire, b"INFO {}\r\nPONG\r\n")
+    session.on_data_received(wire, b"INFO {}\r\nPONG\r\n")
     session.request(b"ask", b"", answers.append, timeout_ns=SECOND)
 
     for _ in range(2):
-        session.received(wire, b"MSG _INBOX.c.2 1 2\r\nok\r\n")
+        session.on_data_received(wire, b"MSG _INBOX.c.2 1 2\r\nok\r\n")
     history.mark(Mark.KILLED, "n2")
-    session.received(wire, b"MSG _INBOX.c.2 1 2\r\nok\r\n")
+    session.on_data_received(wire, b"MSG _INBOX.c.2 1 2\r\nok\r\n")
 
     assert len(answers) == 1
     assert [(each.client, each.answer) for each in history.of(Reanswered)] == [("c", "ok")]

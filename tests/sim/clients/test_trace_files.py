@@ -12,7 +12,7 @@ from refjs.conform.traces.setup import Account, Setup
 from refjs.conform.traces.trace import Trace, encode
 from sim import SCENARIOS, Plan, run
 from sim.histories.records import VectorPlayed
-from sim.mutants.patch import Patch, applied, mutant_from_patch
+from sim.mutants.patch import Patch, apply_mutants, mutant_from_patch
 from sim.plans.actions import Ending, Play
 from sim.plans.plan import BadPlanError, load_plan
 from sim.world import setup
@@ -106,7 +106,9 @@ def test_a_bug_in_recovery_fails_only_with_a_restart() -> None:
     """The failure's kind names the field without the step's number."""
     forgetting = "self.replica.stream.store.last_ts = None"
     trace = publishes()
-    with applied(mutant_from_patch(Patch("refjs.replica.stream_log", function="StreamLog._replay", append=forgetting))):
+    with apply_mutants(
+        mutant_from_patch(Patch("refjs.replica.stream_log", function="StreamLog._replay", append=forgetting))
+    ):
         calm, restarted = (judge_plan(trace, plan_for(trace, 1, (1, 1), Ending.KILL, n), 1) for n in (0, 9))
 
     assert (calm.kind, restarted.kind) == ("", "M5 state.last_ts in the response to step")

@@ -8,7 +8,7 @@ import pytest
 
 from sim.histories.records import Mark, Marked, VectorPlayed
 from sim.mutants.operators import generate_module_mutants
-from sim.mutants.patch import applied
+from sim.mutants.patch import apply_mutants
 from sim.plans.actions import Action, AddStream, Backup, Converse, Publish
 from sim.plans.plan import Plan
 from sim.scenarios.registry import SCENARIOS
@@ -39,7 +39,7 @@ def test_wrong_response_to_a_vector_is_flagged() -> None:
     fault = next(
         each for each in generate_module_mutants("refjs.stream.duplicate_window") if each.before == "now - timestamp"
     )
-    with applied(fault):
+    with apply_mutants(fault):
         played = talked(1, Converse(5_000, "x1", ("STR-DUP-001/1",)))
 
     (broken,) = [verdict for verdict in played.result.verdicts if verdict.property_id == "M5"]
@@ -72,7 +72,7 @@ def test_backup_that_omits_a_message_is_flagged() -> None:
     intact = talked(1, *actions, end_ms=20_000)
     content = generate_module_mutants("refjs.jetstream.backups.backup_content")
     fault = next(each for each in content if each.after == "message.seq >= self._last")
-    with applied(fault):
+    with apply_mutants(fault):
         faulty = talked(1, *actions, end_ms=20_000)
 
     assert [talk.vector for talk in intact.history.of(VectorPlayed)] == ["backup of ORDERS"]

@@ -43,7 +43,7 @@ class Stage:
         self.network = Network(self.world, full_mesh(setup.server_names, clients, MILLISECOND), Weather())
         self.history = History(self.world)
         self.group = RaftGroup(self.world, self.network, self.history, setup, actions)
-        Nemesis(self.world, self.network, self.history, self.group).follow(Plan(HEAL, 60_000, self.faults))
+        Nemesis(self.world, self.network, self.history, self.group).schedule_faults(Plan(HEAL, 60_000, self.faults))
         self.group.start()
 
     def at(self, when_ms: int) -> Stage:

@@ -24,7 +24,7 @@ from sim.mutants.patch import (
     Patch,
     Source,
     TimeLimitError,
-    applied,
+    apply_mutants,
     cpu_time_limit,
     find_function_code_object,
     load_patch_mutants,
@@ -114,7 +114,7 @@ def test_patches_of_one_function_combine_and_are_undone() -> None:
     """Code that has already imported the function sees both bugs, and only inside the block."""
     renumbering = Patch(WINDOW, function="DuplicateWindow.remember", insert="seq = 7")
     window = DuplicateWindow(5)
-    with applied(mutant_from_patch(Patch(WINDOW, APPENDING["sound"], "pass")), mutant_from_patch(renumbering)):
+    with apply_mutants(mutant_from_patch(Patch(WINDOW, APPENDING["sound"], "pass")), mutant_from_patch(renumbering)):
         window.remember(b"a", 1, 0)
     window.remember(b"b", 2, 0)
 
@@ -140,7 +140,7 @@ def test_a_bad_patch_is_refused(tmp_path: Path, patches: list[object], says: str
     """The error gives the reason before anything runs."""
     (tmp_path / "patches.json").write_text(json.dumps(patches))
 
-    with pytest.raises(BadInputError, match=says), applied(*load_patch_mutants(tmp_path / "patches.json")):
+    with pytest.raises(BadInputError, match=says), apply_mutants(*load_patch_mutants(tmp_path / "patches.json")):
         pass
 
 

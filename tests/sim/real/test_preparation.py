@@ -206,7 +206,7 @@ def test_an_offline_peer_is_recognised_by_its_id() -> None:
     """nats-server lists a peer that it has not seen since its start without the peer's name."""
     placement = Placement(leader="n1", replicas=(Peer("Server name unknown at this time", "44jzkV9D"),))
 
-    assert placement.servers(["n1", "n2"]) == {"n1", "n2"}
+    assert placement.member_names(["n1", "n2"]) == {"n1", "n2"}
 
 
 @pytest.mark.parametrize(

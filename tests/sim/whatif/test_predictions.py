@@ -120,7 +120,9 @@ def test_a_short_ack_wait_is_named_as_the_cause_of_duplicates() -> None:
     """A worker needs longer for a batch than ``ack_wait`` allows, so a backlog is delivered repeatedly."""
     settings = Settings(servers=1, num_replicas=1, consumers=(Consumer(ack_wait=SECOND // 2),))
 
-    report, _ = Study([FAILURES["worker_crash"]], SHORT, NATS, range(1)).answer(settings, Provenance())
+    report, _ = Study([FAILURES["worker_crash"]], SHORT, NATS, range(1)).run_trials_and_build_report(
+        settings, Provenance()
+    )
 
     (answer,) = report.failures
     (change,) = answer.changes
@@ -140,7 +142,9 @@ def test_a_short_ack_wait_is_named_as_the_cause_of_duplicates() -> None:
 )
 def test_every_failure_can_be_simulated(settings: Settings) -> None:
     """All failures and their remedies run for unusual configurations, and a replicated refjs stream loses nothing."""
-    report, plans = Study(list(FAILURES.values()), SHORT, NATS, range(1)).answer(settings, Provenance())
+    report, plans = Study(list(FAILURES.values()), SHORT, NATS, range(1)).run_trials_and_build_report(
+        settings, Provenance()
+    )
 
     assert {*plans, *report.not_applicable} == set(FAILURES)
     assert settings.num_replicas == 1 or all(each.refjs and each.refjs.lost.worst == 0 for each in report.failures)

@@ -53,7 +53,7 @@ def test_random_outcomes_yield_only_suggestions_that_help(monkeypatch: pytest.Mo
     study = Study(list(FAILURES.values()), Load(), Release.NATS_2_15, range(1))
     for _ in range(30):
         settings = Settings(num_replicas=rng.choice([1, 3]), consumers=(Consumer(ack_wait=SECOND),))
-        for answer in study.answer(settings, Provenance())[0].failures:
+        for answer in study.run_trials_and_build_report(settings, Provenance())[0].failures:
             for change in (*answer.changes, *answer.rejected_changes):
                 old, new = answer.nats_server, change.nats_server
                 loses_less = figure_or_infinity(new.lost.worst) < figure_or_infinity(old.lost.worst)
@@ -93,7 +93,7 @@ def test_crash_with_max_ack_pending_of_one_stalls_only_the_consumer() -> None:
     settings = Settings(servers=1, num_replicas=1, consumers=(Consumer(max_ack_pending=1),))
     study = Study([FAILURES["worker_crash"]], Load(work_ms=400), Release.NATS_2_15, range(2))
 
-    (answer,) = study.answer(settings, Provenance())[0].failures
+    (answer,) = study.run_trials_and_build_report(settings, Provenance())[0].failures
 
     assert figure_or_infinity(answer.nats_server.stall_seconds.worst) < 0.1
     assert answer.nats_server.consumer_stall_seconds.worst == pytest.approx(30, abs=1)

@@ -57,7 +57,7 @@ def test_closed_connection_record_references_no_live_objects() -> None:
     """The record of a closed connection does not keep the client's account alive."""
     server = VirtualServer(BrokerOptions(jetstream=False))
     _visit(server, 1, 3)
-    gone = server.broker.clients.closed.all()[0]
+    gone = server.broker.clients.closed.list_oldest_first()[0]
     reachable = [getattr(gone, name) for name in dir(gone) if not name.startswith("__")]
 
     assert {type(value).__module__ for value in reachable} <= {"builtins", "refjs.account.connection_kind"}

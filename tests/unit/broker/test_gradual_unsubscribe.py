@@ -30,7 +30,7 @@ def test_many_subscriptions_are_removed_over_several_turns() -> None:
         assert other.receive() == b"PONG\r\n"
         left.append(len(server.broker.accounts.default) - before)
     assert left == [3000, 1000, 0]
-    (gone,) = server.broker.clients.closed.all()
+    (gone,) = server.broker.clients.closed.list_oldest_first()
     assert gone.num_subs == COUNT
 
 

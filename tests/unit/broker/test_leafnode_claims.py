@@ -38,7 +38,7 @@ def test_a_token_lets_a_leaf_in_until_it_is_revoked() -> None:
     assert b'"remote_account":"%b"' % world.account.public.encode() in came(server, world.user(key), key)
     claimed = server.broker.identities.claimed
     assert claimed is not None
-    assert claimed.update(world.account.public, world.token(revocations={key.public: NOW})) == ""
+    assert claimed.apply_updated_jwt(world.account.public, world.token(revocations={key.public: NOW})) == ""
     effects = server.broker.step(LeafReceived(LEAF, [Pong()]), server.now)
     assert sent(effects) == b"-ERR 'User Authentication Revoked'\r\n"
     assert [effect.reason for effect in effects if isinstance(effect, CloseConnection)] == ["Credentials Revoked"]
@@ -67,7 +67,7 @@ def test_a_lowered_limit_on_connections_closes_leaf_nodes_too() -> None:
     client = login(server, *someone(world))
     claimed = server.broker.identities.claimed
     assert claimed is not None
-    assert claimed.update(world.account.public, world.token(limits={**UNLIMITED, "conn": 0})) == ""
+    assert claimed.apply_updated_jwt(world.account.public, world.token(limits={**UNLIMITED, "conn": 0})) == ""
     effects = server.broker.step(LeafReceived(LEAF, [Pong()]), server.now)
 
     assert [effect.conn for effect in effects if isinstance(effect, CloseConnection)] == [client.conn, LEAF]
@@ -84,7 +84,7 @@ def test_new_default_permissions_close_a_leaf_node() -> None:
     assert claimed is not None
     linked = []
     for jwt in (world.token(name="renamed"), world.token(default_permissions={"pub": {"deny": ["x"]}})):
-        assert claimed.update(world.account.public, jwt) == ""
+        assert claimed.apply_updated_jwt(world.account.public, jwt) == ""
         server.broker.step(LeafReceived(LEAF, [Pong()]), server.now)
         linked.append(LEAF in server.broker.leafnodes.links)
 

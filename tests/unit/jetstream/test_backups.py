@@ -290,5 +290,7 @@ def test_backup_with_invalid_sequences_or_names_is_rejected(record: bytes, fault
     client = connect(VirtualServer())
     target = _start_restore(client)
     backup = archive.MAGIC + archive.encode_record(b"state.json", EPOCH, 0, 0, b"{}") + record + archive.END
-    client.send(wire.pub(target, s2.MARK + s2.block(backup), b"answer") + wire.pub(target, b"", b"answer"))
+    client.send(
+        wire.pub(target, s2.MARK + s2.encode_uncompressed_frame(backup), b"answer") + wire.pub(target, b"", b"answer")
+    )
     assert f"restore failed: {fault}" in json.loads(received(client)[-1].payload)["error"]["description"]

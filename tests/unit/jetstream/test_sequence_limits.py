@@ -131,6 +131,6 @@ def test_backup_with_a_sequence_above_the_maximum_is_rejected() -> None:
     for state, seq in ((near, LAST_COPIED), (far, 1), (near, FAR)):
         reader = BackupReader(StreamConfig(), DEFAULT)
         records = archive.encode_record(b"state.json", 0, 0, 0, state) + archive.encode_record(b"a", 0, seq, 0, b"x")
-        reader.parse_chunk(s2.MARK + s2.block(archive.MAGIC + records + archive.END))
+        reader.parse_chunk(s2.MARK + s2.encode_uncompressed_frame(archive.MAGIC + records + archive.END))
         faults.append(reader.fault)
     assert faults == ["", COPIED_TOO_FAR, COPIED_TOO_FAR]

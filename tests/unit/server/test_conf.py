@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.server.conf.digest import digest
+from refjs.server.conf.digest import compute_config_digest
 from refjs.server.conf.parser import parse_file, parse_text
 from refjs.server.conf.values import ConfigError, Value
 
@@ -61,7 +61,7 @@ def read(value: Value) -> Plain:
 def outcome(text: str) -> str:
     """Return the digest of the values, or the error message."""
     try:
-        return digest(parse_text(text, "f", {"a": "$a", "k": "1k"}))
+        return compute_config_digest(parse_text(text, "f", {"a": "$a", "k": "1k"}))
     except ConfigError as error_text:
         return str(error_text)
 

@@ -78,12 +78,12 @@ def test_early_sockets_are_kept_or_replaced(tmp_path: Path, monkeypatch: pytest.
     assert early.parse_config_and_listen(_flags("-c", str(config))) is not None
     with (
         socket.create_connection((HOST, port)),
-        early.sockets([(HOST, port)]).get_listening_socket(HOST, port) as listener,
+        early.reuse_or_open_sockets([(HOST, port)]).get_listening_socket(HOST, port) as listener,
     ):
         listener.settimeout(5)
         listener.accept()[0].close()
     early = EarlyPorts()
     early.parse_config_and_listen(_flags("-c", str(config)))
-    early.sockets([(HOST, -1)]).close()
+    early.reuse_or_open_sockets([(HOST, -1)]).close()
     with pytest.raises(ConnectionRefusedError):
         socket.create_connection((HOST, port))

@@ -24,7 +24,7 @@ TWO = ("nats-leaf://u:p@one:7000", "nats-leaf://two")
 
 def turns(urls: Urls, count: int) -> list[str]:
     """Return the addresses of the next ``count`` attempts."""
-    return [host_port_of(urls.next()) for _ in range(count)]
+    return [host_port_of(urls.rotate_to_next_url()) for _ in range(count)]
 
 
 @pytest.mark.req("LEAF-RMT-001")
@@ -43,7 +43,7 @@ def test_discovered_hub_urls_are_added_once_unless_ignored() -> None:
     urls.set_discovered(["three:7001"])
     urls.set_discovered([])
     assert turns(urls, 4) == ["one:7000", "two:7422", "three:7001", "one:7000"]
-    assert [urls.next() for _ in range(2)][1] == Url("nats-leaf", "three", 7001, "u", "p")
+    assert [urls.rotate_to_next_url() for _ in range(2)][1] == Url("nats-leaf", "three", 7001, "u", "p")
     deaf = Urls(LeafRemote(TWO, no_randomize=True, ignore_discovered_servers=True))
     deaf.set_discovered(["three:7001"])
     assert turns(deaf, 3) == ["one:7000", "two:7422", "one:7000"]
@@ -83,13 +83,13 @@ def test_any_non_websocket_scheme_defaults_to_port_7422() -> None:
 def test_credentials_come_from_the_url_an_nkey_or_a_creds_file(tmp_path: Path) -> None:
     """A user without a password is also sent as a token. The signature covers the hub's nonce."""
     with_password = Credentials(LeafRemote(("nats-leaf://u%40x:p@h",)))
-    asked = Urls(LeafRemote(("nats-leaf://u%40x:p@h",))).next()
+    asked = Urls(LeafRemote(("nats-leaf://u%40x:p@h",))).rotate_to_next_url()
     said = with_password.signed_connect_options(asked, "nonce")
     assert (said.user, said.password, said.token) == ("u@x", "p", "")
-    lone = Urls(LeafRemote(("nats-leaf://secret@h",))).next()
+    lone = Urls(LeafRemote(("nats-leaf://secret@h",))).rotate_to_next_url()
     said = with_password.signed_connect_options(lone, "nonce")
     assert (said.user, said.password, said.token) == ("secret", "", "secret")
-    key, plain = user_key(), Urls(LeafRemote(("nats-leaf://h",))).next()
+    key, plain = user_key(), Urls(LeafRemote(("nats-leaf://h",))).rotate_to_next_url()
     said = Credentials(LeafRemote(("nats-leaf://h",), nkey=key.seed)).signed_connect_options(plain, "nonce")
     assert said.nkey == key.public
     file = tmp_path / "user.creds"
@@ -112,7 +112,7 @@ def test_missing_or_invalid_creds_file_reports_the_reason(tmp_path: Path, text: 
         file.write_text(text)
     with pytest.raises(CredentialsError, match=reason):
         Credentials(LeafRemote(("nats-leaf://h",), credentials=str(file))).signed_connect_options(
-            Urls(LeafRemote(("nats-leaf://h",))).next(), "nonce"
+            Urls(LeafRemote(("nats-leaf://h",))).rotate_to_next_url(), "nonce"
         )
 
 

@@ -33,11 +33,15 @@ def monitor(base_path: str = "") -> tuple[Monitor, Gauges]:
 def test_requests_are_routed_by_path_and_unknown_paths_get_404() -> None:
     """A page is looked up by name and gets the first value of each query parameter. Other paths are not found."""
     subject, _ = monitor()
-    assert json.loads(subject.answer("/connz?a=1&b=x%20y&a=2&c=").body) == {"connz": {"a": "1", "b": "x y", "c": ""}}
-    assert json.loads(subject.answer("/subscriptionsz").body) == {"subsz": {}}
+    assert json.loads(subject.handle_monitoring_request("/connz?a=1&b=x%20y&a=2&c=").body) == {
+        "connz": {"a": "1", "b": "x y", "c": ""}
+    }
+    assert json.loads(subject.handle_monitoring_request("/subscriptionsz").body) == {"subsz": {}}
     for path in ("/nope", "/varz/", "varz", "/%2Fvarz", "/debug"):
-        assert subject.answer(path) == Reply(404, "text/plain; charset=utf-8", b"404 page not found\n", shared=False)
-    assert json.loads(subject.answer("/connz?a=b;c=d&e=%zz&f=g+h").body) == {"connz": {"f": "g h"}}
+        assert subject.handle_monitoring_request(path) == Reply(
+            404, "text/plain; charset=utf-8", b"404 page not found\n", shared=False
+        )
+    assert json.loads(subject.handle_monitoring_request("/connz?a=b;c=d&e=%zz&f=g+h").body) == {"connz": {"f": "g h"}}
 
 
 @pytest.mark.req("EVT-MON-015")
@@ -54,7 +58,7 @@ def test_requests_are_routed_by_path_and_unknown_paths_get_404() -> None:
 )
 def test_non_canonical_path_is_redirected(asked: str, meant: str) -> None:
     """A path with doubled slashes or dots is redirected to its canonical form, with its query."""
-    reply = monitor()[0].answer(asked)
+    reply = monitor()[0].handle_monitoring_request(asked)
     assert (reply.status, reply.location) == (307, meant)
     assert reply.body.startswith(b'<a href="/')
 
@@ -64,7 +68,7 @@ def test_only_valid_requests_are_counted_per_endpoint() -> None:
     """Requests are counted under the endpoint's canonical name. Unknown paths and invalid queries are not."""
     subject, gauges = monitor()
     for path in ("/", "/varz", "/subsz", "/subscriptionsz", "/connz", "/connz?limit=x", "/nope", "/stacksz"):
-        subject.answer(path)
+        subject.handle_monitoring_request(path)
     assert gauges.figures().requests == {"/": 1, "/varz": 1, "/subsz": 2, "/connz": 1}
 
 
@@ -72,19 +76,19 @@ def test_only_valid_requests_are_counted_per_endpoint() -> None:
 def test_endpoints_are_served_only_under_the_base_path() -> None:
     """With a base path, pages are below it and nowhere else."""
     subject, _ = monitor("/mon")
-    assert subject.answer("/mon/varz").status == 200
-    assert subject.answer("/varz").status == 404
+    assert subject.handle_monitoring_request("/mon/varz").status == 200
+    assert subject.handle_monitoring_request("/varz").status == 404
     for index in ("/mon", "/mon/"):
-        assert b"<a href=/mon/healthz>" in subject.answer(index).body
-    assert subject.answer("/monitor/varz").status == 404
+        assert b"<a href=/mon/healthz>" in subject.handle_monitoring_request(index).body
+    assert subject.handle_monitoring_request("/monitor/varz").status == 404
 
 
 @pytest.mark.req("EVT-MON-001")
 def test_pages_of_the_process() -> None:
     """``/stacksz`` names this function, and ``/debug/vars`` reports the memory use and the command line."""
     subject, _ = monitor()
-    assert b"test_pages_of_the_process" in subject.answer("/stacksz").body
-    variables = json.loads(subject.answer("/debug/vars").body)
+    assert b"test_pages_of_the_process" in subject.handle_monitoring_request("/stacksz").body
+    variables = json.loads(subject.handle_monitoring_request("/debug/vars").body)
     assert variables["memstats"]["Alloc"] > 0
     assert isinstance(variables["cmdline"], list)
 
@@ -93,7 +97,9 @@ def exchange(data: bytes, *, stays: bool = False) -> bytes:
     """Return the monitor's response to ``data`` until it closes. With ``stays``, the client keeps its side open."""
 
     async def main() -> bytes:
-        server = await asyncio.start_server(partial(monitor_http.serve_connection, monitor()[0].answer), "127.0.0.1", 0)
+        server = await asyncio.start_server(
+            partial(monitor_http.serve_connection, monitor()[0].handle_monitoring_request), "127.0.0.1", 0
+        )
         reader, writer = await asyncio.open_connection(*server.sockets[0].getsockname())
         writer.write(data)
         if not stays:

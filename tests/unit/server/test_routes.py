@@ -170,7 +170,7 @@ def test_route_messages_are_ignored_until_authentication(tmp_path: Path) -> None
             (known, first), (guest, second) = [(AcceptedRoute(routes), Wire()) for _ in range(2)]
             for route, wire, saying in ((known, first, b""), (guest, second, said)):
                 route.connection_made(wire)  # type: ignore[arg-type] # Wire has the methods that are used.
-                route.data_received(frames.answer(before) + saying)
+                route.data_received(frames.encode_connect_line(before) + saying)
                 assert (route.joined, route.theirs) == (False, before)
                 assert _asked(first) == 0  # This is the route on which "b" is known.
                 await wire.hears(b"+OK\r\n")

@@ -53,7 +53,7 @@ def publish(connection: socket.socket, size: int) -> None:
 
 def reasons(serving: Serving) -> list[str]:
     """Return the reasons for which connections were closed, oldest first."""
-    return serving.call(lambda: [gone.reason for gone in serving.server.broker.clients.closed.all()])
+    return serving.call(lambda: [gone.reason for gone in serving.server.broker.clients.closed.list_oldest_first()])
 
 
 def await_end(serving: Serving, reason: str) -> None:

@@ -61,8 +61,8 @@ def test_s2_literals_and_copies_are_decompressed(block: bytes, expected: bytes) 
     ("data", "fault"),
     [
         (b"garbage", "s2: corrupt input"),
-        (s2.block(b"x"), "s2: corrupt input"),
-        (s2.MARK + s2.block(b"abc")[:-1] + b"x", "s2: corrupt input, crc mismatch"),
+        (s2.encode_uncompressed_frame(b"x"), "s2: corrupt input"),
+        (s2.MARK + s2.encode_uncompressed_frame(b"abc")[:-1] + b"x", "s2: corrupt input, crc mismatch"),
         (s2.MARK + b"\x02\x00\x00\x00", "s2: unsupported input"),
         (s2.MARK + b"\x01\x02\x00\x00xx", "s2: corrupt input"),
         (s2.MARK + b"\x00\x06\x00\x00...." + b"\x05\x00", "s2: corrupt input"),

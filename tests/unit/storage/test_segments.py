@@ -123,7 +123,7 @@ def test_resume_from_an_external_checkpoint_never_reuses_a_location() -> None:
         pieces[position] = data
     segments.roll_segment(b"")
     known = Writer()
-    segments.usage.write(known)
+    segments.usage.encode_into(known)
     unknown = [segments.buffer_non_entry_record(b"unknown")]
     segments.roll_segment(b"")
     unknown.append(segments.buffer_non_entry_record(b"unknown, too"))
@@ -291,10 +291,10 @@ def test_segment_with_more_released_than_claimed_is_not_deleted() -> None:
     """Only a corrupt index causes this. The usage counts can still be written, and the segment is not deleted."""
     usage, position = SegmentUsage(), 1 << SEGMENT_SHIFT
     usage.add_used_bytes(position, 10)
-    usage.close(1, 100)
-    usage.release(position, 11)
-    usage.close(2, 100)
-    usage.close(3, 100)
+    usage.complete_segment_and_find_dead(1, 100)
+    usage.release_used_bytes(position, 11)
+    usage.complete_segment_and_find_dead(2, 100)
+    usage.complete_segment_and_find_dead(3, 100)
 
-    usage.write(Writer())
+    usage.encode_into(Writer())
     assert usage.segments_to_delete() == [2]

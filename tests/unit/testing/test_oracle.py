@@ -29,7 +29,7 @@ EXTRAS: Final = ("bcrypt", "cryptography", "h11", "jsonschema", "msgspec", "nacl
 
 def ask(oracle: Oracle, op: str, **members: object) -> Answer:
     """Return the answer to a question after a round trip through JSON."""
-    answer: Answer = json.loads(json.dumps(oracle.answer(json.dumps({"op": op, **members}).encode())))
+    answer: Answer = json.loads(json.dumps(oracle.respond_to_line(json.dumps({"op": op, **members}).encode())))
     return answer
 
 
@@ -48,7 +48,7 @@ def test_documented_transcript_matches_the_actual_answers() -> None:
     pairs = re.findall(r"^> (.*)\n< (.*)$", PAGE, re.MULTILINE)
     assert len(pairs) > 5
     for question, expected in pairs:
-        seen = json.dumps(oracle.answer(question.encode()), separators=(",", ":"))
+        seen = json.dumps(oracle.respond_to_line(question.encode()), separators=(",", ":"))
         assert re.fullmatch(re.escape(expected).replace(r"\.\.\.", ".*"), seen), seen
 
 
@@ -118,7 +118,7 @@ def test_invalid_request_gets_an_error_and_changes_nothing(line: bytes, complain
     """An invalid question gets only a one-sentence error, and changes nothing."""
     oracle = connected("connect")
     ask(oracle, "open", on="raw")
-    answer = oracle.answer(line)
+    answer = oracle.respond_to_line(line)
     assert list(answer) == ["error"]
     assert str(answer["error"]).startswith(complaint)
     assert str(answer["error"]).endswith(".")
@@ -140,7 +140,7 @@ def test_arbitrary_input_causes_no_internal_error(lines: list[bytes]) -> None:
     """Every line gets a normal answer or an error message, and never reveals a bug in the server."""
     oracle = connected()
     for line in lines:
-        answer = json.loads(json.dumps(oracle.answer(line)))
+        answer = json.loads(json.dumps(oracle.respond_to_line(line)))
         assert set(answer) in ({"now", "sent", "next"}, {"error"})
         assert "bug in refjs" not in answer.get("error", "")
 

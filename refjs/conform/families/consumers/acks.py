@@ -47,7 +47,7 @@ _RULES: Final[Mapping[str, str]] = {
 _OWNER: Final = "%S.C"
 
 
-def _first(trace: TraceBuilder, text: str) -> None:
+def _ack_first_delivery(trace: TraceBuilder, text: str) -> None:
     trace.ack(_OWNER, 0, text)
 
 
@@ -112,7 +112,7 @@ def _nak_then_ack_redelivery(trace: TraceBuilder, text: str) -> None:
 
 
 _SCENES: Final[Mapping[str, Callable[[TraceBuilder, str], None]]] = {
-    "first": _first,
+    "first": _ack_first_delivery,
     "middle": _ack_middle,
     "last": _ack_last,
     "twice": _ack_twice,

@@ -32,13 +32,13 @@ nats-server 2.15.3 keeps a deleted message pending if the consumer's updated fil
 def cases() -> Iterator[Case]:
     """Yield a case for deleting each message under each consumer filter, including filters set by an update."""
     for number, (filters, seq, taken) in enumerate(product(_FILTERS, range(1, 6), _TAKEN)):
-        yield _deleted(filters, filters, seq, taken, ("memory", "file")[number % 2])
+        yield _message_delete_case(filters, filters, seq, taken, ("memory", "file")[number % 2])
     for number, (filters, seq, taken) in enumerate(product(_FILTERS[1:], range(1, 6), _TAKEN[:3])):
         if (seq, taken) != _STAYS:
-            yield _deleted(_FORMER, filters, seq, taken, ("memory", "file")[number % 2])
+            yield _message_delete_case(_FORMER, filters, seq, taken, ("memory", "file")[number % 2])
 
 
-def _deleted(former: Object, filters: Object, seq: int, taken: tuple[int, bool], storage: str) -> Case:
+def _message_delete_case(former: Object, filters: Object, seq: int, taken: tuple[int, bool], storage: str) -> Case:
     count, acked = taken
     trace = TraceBuilder()
     trace.create(storage=storage)

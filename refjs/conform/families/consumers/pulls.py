@@ -117,10 +117,10 @@ def _request_fields_case(fields: Object, *, filled: bool) -> Case:
     """Build a case that sends a pull request with ``fields`` and then publishes messages to serve it."""
     trace = _trace_with_filled_stream("abc" if filled else "")
     create_consumer(trace)
-    _pull(trace, fields)
+    _add_pull_step(trace, fields)
     info(trace)
     publish(trace, "ab")
-    _pull(trace, {"no_wait": True, "batch": 5})
+    _add_pull_step(trace, {"no_wait": True, "batch": 5})
     info(trace)
     name = f"consumers/pulls/{label_fields(fields)}/{'filled' if filled else 'empty'}"
     return trace.case(
@@ -133,8 +133,8 @@ def _request_fields_case(fields: Object, *, filled: bool) -> Case:
 def _pull_against_limit_case(limit: Object, fields: Object) -> Case:
     trace = _trace_with_filled_stream()
     create_consumer(trace, limit)
-    _pull(trace, fields)
-    _pull(trace, {"batch": 3, "expires": FAR})
+    _add_pull_step(trace, fields)
+    _add_pull_step(trace, {"batch": 3, "expires": FAR})
     trace.ack("%S.C", 0)
     info(trace)
     publish(trace, "a")
@@ -158,7 +158,7 @@ def _max_bytes_case(batch: int, *, headers_only: bool) -> Case:
     )
 
 
-def _pull(trace: TraceBuilder, fields: Object) -> str:
+def _add_pull_step(trace: TraceBuilder, fields: Object) -> str:
     return trace.ask("CONSUMER.MSG.NEXT.%S.C", dict(fields) if "batch" in fields else {"batch": 1, **fields})
 
 

@@ -203,7 +203,7 @@ def _shorten_ack_wait(trace: TraceBuilder) -> tuple[str, ...]:
     return ("CON-CFG-034", "CON-ACK-010")
 
 
-def _let_pause_end(trace: TraceBuilder) -> tuple[str, ...]:
+def _pause_expiry_scenario(trace: TraceBuilder) -> tuple[str, ...]:
     trace.subscribe_to_advisories()
     publish(trace, "a")
     create_consumer(trace, {"pause_until": "{@600}"})
@@ -314,7 +314,7 @@ _SCENES: Final[Mapping[str, Callable[[TraceBuilder], tuple[str, ...]]]] = {
     "late-ack": _ack_after_max_deliver,
     "late-ack-of-all": _ack_all_after_ack_wait,
     "new-ack-wait": _shorten_ack_wait,
-    "pause-ends": _let_pause_end,
+    "pause-ends": _pause_expiry_scenario,
     "pause-of-push-ends": _let_push_pause_end,
     "pin-ends": _let_pin_expire,
     "pin-is-kept": _keep_pin_alive,

@@ -8,7 +8,7 @@ from random import Random
 from typing import Final
 
 from refjs.conform.families.consumers.requests import FAR, create_consumer, info, publish, pull
-from refjs.conform.families.hunted.steps import chance, restart, take
+from refjs.conform.families.hunted.steps import add_idle_restart_steps, add_single_pull_steps, make_case_rng
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 from refjs.conform.traces.setup import Account, Import, Limits, Setup
 
@@ -37,7 +37,7 @@ def _add_random_operation(trace: TraceBuilder, random: Random) -> None:
         case 1:
             trace.update(storage="file", description=trace.lane("update"))
         case 2 | 3:
-            take(trace, 1)
+            add_single_pull_steps(trace, 1)
             trace.ack("%S.C", random.randrange(4))
         case _:
             identity = {"Nats-Msg-Id": str(random.randrange(6))} if random.randrange(2) else {}
@@ -59,7 +59,7 @@ def _use_same_names_in_accounts(trace: TraceBuilder, random: Random, *, kill: bo
         if is_last:
             trace.ask(random.choice(("STREAM.DELETE.%S", "CONSUMER.DELETE.%S.C")))
         else:
-            restart(trace, kill=kill)
+            add_idle_restart_steps(trace, kill=kill)
         for trace.account in ("", "B"):
             trace.request_stream_info()
             info(trace)
@@ -82,7 +82,7 @@ def _use_imported_jetstream_api(trace: TraceBuilder, random: Random, *, kill: bo
             trace.account = random.choice(("", "B", "B"))
             _add_random_operation(trace, random)
         if not is_last:
-            restart(trace, kill=kill)
+            add_idle_restart_steps(trace, kill=kill)
         trace.account = "B"
         trace.ask("DIRECT.GET.%S", {"last_by_subj": "%.a"})
         trace.ask("STREAM.MSG.GET.%S", {"seq": 1})
@@ -141,7 +141,7 @@ def _use_stream_import(trace: TraceBuilder, random: Random, *, kill: bool) -> No
             trace.publish(random.choice(_SUBJECTS), "x", "", headers=random.choice(({}, {"Note": "x"})))
         trace.wait(100)
         if not is_last:
-            restart(trace, kill=kill)
+            add_idle_restart_steps(trace, kill=kill)
         for trace.account in ("B", "C"):
             trace.request_stream_info()
             trace.ask("STREAM.MSG.GET.%S", {"seq": 1})
@@ -169,7 +169,7 @@ def _mirror_or_source_cross_account(trace: TraceBuilder, random: Random, *, kill
     trace.account = "B"
     trace.request_stream_info(name)
     # Copying may resume many seconds after a restart, if the server starts the importing account first.
-    restart(trace, kill=kill)
+    add_idle_restart_steps(trace, kill=kill)
     trace.account = "B"
     for subject in _SUBJECTS:
         trace.ask(f"STREAM.MSG.GET.{name}", {"last_by_subj": subject})
@@ -191,7 +191,7 @@ def _account_limits_scenario(tier: str) -> Callable[..., None]:
                 # (docs/reference/divergences.md).
                 _consume_storage_quota(trace, random, name, storages[name], may_delete=is_last, may_evict=not kill)
             if not is_last:
-                restart(trace, kill=kill)
+                add_idle_restart_steps(trace, kill=kill)
             trace.ask("INFO")
 
     return scene
@@ -248,7 +248,7 @@ def _use_server_limits(trace: TraceBuilder, random: Random, *, kill: bool) -> No
     for name in "CDC":
         pending, batch = random.choice((None, None, -1, 2, 4, 5, 6)), random.choice((None, 2, 4, 5))
         create_consumer(trace, {"ack_wait": FAR, "max_ack_pending": pending, "max_batch": batch}, name)
-    restart(trace, kill=kill)
+    add_idle_restart_steps(trace, kill=kill)
     pull(trace, random.randint(3, 5))
     info(trace, "C", "D")
 
@@ -294,5 +294,5 @@ def cases() -> Iterator[Case]:
     for name, (scene, share, title, rule) in _SCENES.items():
         for number in range(max(share * _EACH, 2)):
             trace = TraceBuilder()
-            scene(trace, chance(f"accounts {name}", number), kill=bool(number % 2))
+            scene(trace, make_case_rng(f"accounts {name}", number), kill=bool(number % 2))
             yield trace.case(f"accounts/{name}/{number}", f"{title}.", rule)

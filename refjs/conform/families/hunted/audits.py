@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from refjs.conform import families
 from refjs.conform.endpoint import PUBLISH, api_endpoint_of_subject
-from refjs.conform.families.hunted.steps import restart
+from refjs.conform.families.hunted.steps import add_idle_restart_steps
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, TraceBuilder, has_message_or_id_expiry, has_pause
 from refjs.conform.traces.compare import UNORDERED
@@ -120,14 +120,14 @@ def _with_final_state_reads(case: Case, ending: str, kills: Sequence[bool]) -> C
     delay = 0
     for index, step in enumerate(steps):
         if index == middle:
-            restart(trace, kill=kills[0])
+            add_idle_restart_steps(trace, kill=kills[0])
             delay = trace.now - step.at
         delay += _PAUSE * bool(kills)
         trace.now = step.at + delay
         trace.add(replace(step, at=trace.now))
     requests = [step for step in steps if isinstance(step, Request)]
     if kills:
-        restart(trace, kill=kills[-1])
+        add_idle_restart_steps(trace, kill=kills[-1])
     _add_state_read_requests(trace, requests)
     for subject in list(dict.fromkeys(step.subject for step in requests if _is_publish(step)))[:2]:
         trace.publish(subject, "next", "audit")

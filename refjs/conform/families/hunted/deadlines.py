@@ -11,7 +11,7 @@ from itertools import product
 from typing import Final
 
 from refjs.conform.families.consumers.requests import FAR, create_consumer, info, ms, publish
-from refjs.conform.families.hunted.steps import restart, take
+from refjs.conform.families.hunted.steps import add_idle_restart_steps, add_single_pull_steps
 from refjs.conform.traces.builder import Case, TraceBuilder
 
 _TIMER: Final = 3000
@@ -64,22 +64,22 @@ def _last_msg_id_scenario(trace: TraceBuilder) -> Iterator[None]:
     trace.publish("%.a", "x", headers={"Nats-Expected-Last-Msg-Id": "d"})
 
 
-def _pause(trace: TraceBuilder) -> Iterator[None]:
+def _pause_deadline_scenario(trace: TraceBuilder) -> Iterator[None]:
     trace.create(storage="file")
     publish(trace, "daa")
     create_consumer(trace, {"filter_subject": "%.a", "ack_wait": FAR})
     trace.ask("CONSUMER.PAUSE.%S.C", {"pause_until": f"{{@{_TIMER}}}"})
     yield
-    take(trace, 1)
+    add_single_pull_steps(trace, 1)
 
 
 def _max_deliver_scenario(trace: TraceBuilder) -> Iterator[None]:
     trace.create(storage="file")
     publish(trace, "daa")
     create_consumer(trace, {"filter_subject": "%.a", "ack_wait": ms(_TIMER), "max_deliver": 1})
-    take(trace, 1)
+    add_single_pull_steps(trace, 1)
     yield
-    take(trace, 2)
+    add_single_pull_steps(trace, 2)
     info(trace)
 
 
@@ -89,7 +89,7 @@ _TIMERS: Final[Mapping[str, tuple[Callable[[TraceBuilder], Iterator[None]], str]
     "Messages reach a TTL that an update allowed": (_ttl_scenario(is_late=True), "STR-TTL-001"),
     "Message IDs are forgotten": (_duplicate_window_scenario, "STR-DUP-002"),
     "The last message ID outlasts the duplicate window": (_last_msg_id_scenario, "STR-EXP-006"),
-    "A pause ends": (_pause, "CON-PAU-001"),
+    "A pause ends": (_pause_deadline_scenario, "CON-PAU-001"),
     "A message reaches max_deliver": (_max_deliver_scenario, "CON-ACK-012"),
 }
 """Each scenario starts its timer, yields for the restarts, and then checks the result."""
@@ -100,12 +100,12 @@ def cases() -> Iterator[Case]:
     for (event, (scene, rule)), (between, send), kills in product(_TIMERS.items(), _BETWEEN.items(), _ENDS):
         trace = TraceBuilder()
         for _ in scene(trace):
-            restart(trace, kill=kills[0])
+            add_idle_restart_steps(trace, kill=kills[0])
             send(trace)
-            restart(trace, kill=kills[1])
+            add_idle_restart_steps(trace, kill=kills[1])
             trace.wait(_TIMER + 500)
             trace.request_stream_info()
-            restart(trace, kill=kills[2])
+            add_idle_restart_steps(trace, kill=kills[2])
             trace.request_stream_info()
         ends = ",".join("kill" if kill else "stop" for kill in kills)
         yield trace.case(f"deadlines/{event}/{between}/{ends}", f"{event} after several restarts.", rule, "STR-SEQ-004")

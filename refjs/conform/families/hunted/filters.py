@@ -8,7 +8,7 @@ from random import Random
 from typing import Final
 
 from refjs.conform.families.consumers.requests import FAR, create_consumer, info, pull
-from refjs.conform.families.hunted.steps import chance, take
+from refjs.conform.families.hunted.steps import add_single_pull_steps, make_case_rng
 from refjs.conform.families.streams.shapes import STORAGES
 from refjs.conform.traces.builder import Case, TraceBuilder
 
@@ -120,7 +120,7 @@ def _sparse_subjects_case(filters: tuple[str, str], subject: str) -> Case:
     for _ in range(_MESSAGES):
         trace.publish(subject, "x")
     create_consumer(trace, {"filter_subjects": [*filters], "ack_wait": FAR})
-    take(trace, 2)
+    add_single_pull_steps(trace, 2)
     title = "A consumer with two similar filters delivers the messages of a stream with one subject."
     return trace.case(f"filters/sparse/{','.join(filters)}/{subject}", title, "CON-CFG-011")
 
@@ -143,7 +143,7 @@ def cases() -> Iterator[Case]:
         yield trace.case(f"filters/{name}/{subject}/{storage}", title, _USES[name][2])
     for name, (use, action, rule) in _USES.items():
         for number in range(_EACH):
-            random, trace = chance(f"filters {name}", number), TraceBuilder()
+            random, trace = make_case_rng(f"filters {name}", number), TraceBuilder()
             subjects = random.choices([_random_subject(random) for _ in range(8)], k=_MESSAGES)
             retention = "workqueue" if name == "workqueue" else "limits"
             trace.create(storage=STORAGES[number % 2], retention=retention, allow_direct=True)

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final, final
 
 from refjs.conform.families.consumers.requests import FAR, create_consumer
-from refjs.conform.families.hunted.steps import chance, restart, take
+from refjs.conform.families.hunted.steps import add_idle_restart_steps, add_single_pull_steps, make_case_rng
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 from refjs.conform.traces.setup import Setup
 
@@ -73,7 +73,7 @@ class _Lifetime:
     ) -> None:
         self.trace = TraceBuilder()
         self._theme = theme
-        self._chance = chance(f"lifetimes {theme}", seed)
+        self._chance = make_case_rng(f"lifetimes {theme}", seed)
         self._is_large = self._chance.choice((False, True)) or theme == "thinning"
         self._config: Object = {"storage": "file", "allow_rollup_hdrs": True, **(_BLOCKS if self._is_large else {})}
         if self._is_large and variant % 2:
@@ -90,7 +90,7 @@ class _Lifetime:
             self._publish_messages()
             for _ in range(self._chance.randint(1, 3)):
                 self._make_random_change()
-            restart(self.trace, kill=kill, setup=setup)
+            add_idle_restart_steps(self.trace, kill=kill, setup=setup)
             # A read loads the stored messages, which can hide a bug in the first write after a restart.
             self._add_state_read_requests(TraceBuilder() if variant % _UNREAD == 1 else self.trace)
         self.trace.publish("%.a", "last")
@@ -167,7 +167,7 @@ class _Lifetime:
             changes: Sequence[Object] = ({"description": "changed"}, {"max_deliver": 5}, {"max_batch": 20})
             self._consumer |= self._chance.choice(changes)
             create_consumer(self.trace, self._consumer)
-        take(self.trace, self._chance.randint(1, 4))
+        add_single_pull_steps(self.trace, self._chance.randint(1, 4))
         for _ in range(self._chance.randint(0, 3)):
             self.trace.ack("%S.C", self._chance.randrange(12), self._chance.choice(("+ACK", "+ACK", "+TERM")))
 

@@ -11,7 +11,7 @@ from itertools import product
 from typing import Final, NamedTuple, TypeAlias
 
 from refjs.conform.families.consumers.requests import FAR, create_consumer, info, publish, pull
-from refjs.conform.families.hunted.steps import restart
+from refjs.conform.families.hunted.steps import add_idle_restart_steps
 from refjs.conform.families.streams.shapes import STORAGES
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
@@ -150,7 +150,7 @@ def _build_side_effect_case(request: _Request, storage: str, retention: str, *, 
     pull(trace, 2)
     request.send(trace, config)
     if kill:
-        restart(trace, kill=True)
+        add_idle_restart_steps(trace, kill=True)
     trace.subscribe("copy%.>")
     trace.request_stream_info()
     trace.ask("CONSUMER.NAMES.%S")

@@ -8,7 +8,7 @@ from typing import Final
 
 from refjs.conform.families.consumers.requests import FAR, create_consumer, info, publish
 from refjs.conform.families.hunted.lifetimes import generate_restart_history
-from refjs.conform.families.hunted.steps import restart, take
+from refjs.conform.families.hunted.steps import add_idle_restart_steps, add_single_pull_steps
 from refjs.conform.traces.builder import Case, TraceBuilder
 from refjs.conform.traces.setup import Account, Setup
 
@@ -67,9 +67,9 @@ def _restart_twice_no_writes_case(name: str, compression: str, kills: Sequence[b
     publish(trace, "aba")
     create_consumer(trace, {"ack_wait": FAR})
     for kill in kills:
-        restart(trace, kill=kill)
+        add_idle_restart_steps(trace, kill=kill)
     trace.request_stream_info()
-    take(trace, 1)
+    add_single_pull_steps(trace, 1)
     info(trace)
     ends = ",".join("kill" if kill else "stop" for kill in kills)
     rule = "CFG-JS-005" if _IDLE[name].key else "STR-SEQ-004"
@@ -87,7 +87,7 @@ def _reserved_folder_name_case(name: str) -> Case:
         create_consumer(trace, {"ack_wait": FAR}, consumer)
     trace.ask("CONSUMER.DELETE.%S.C")
     trace.create("x" * 256, storage="file", subjects=["long%"])
-    restart(trace, kill=False)
+    add_idle_restart_steps(trace, kill=False)
     trace.request_stream_info(name)
     info(trace, name)
     title = "A stream and a consumer survive a restart if their name is that of a folder in the store."

@@ -10,7 +10,7 @@ from itertools import product
 from typing import Final
 
 from refjs.conform.families.consumers.requests import FAR, create_consumer, info, ms, publish, pull
-from refjs.conform.families.hunted.steps import take
+from refjs.conform.families.hunted.steps import add_single_pull_steps
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _TIMER: Final = 600
@@ -63,7 +63,7 @@ def _ack_wait_scenario(max_deliver: int) -> Callable[[TraceBuilder], Iterator[No
         pull(trace)
         yield
         publish(trace, "a")
-        take(trace, 2)
+        add_single_pull_steps(trace, 2)
         info(trace)
 
     return scene
@@ -144,7 +144,7 @@ def _max_deliver_removal_case(removal: str, retention: str) -> Case:
     create_consumer(trace, {"filter_subject": "%.a", "ack_wait": ms(_TIMER // 4), "max_deliver": 2})
     publish(trace, "a")
     for _ in range(3):
-        take(trace, 1)
+        add_single_pull_steps(trace, 1)
         trace.wait(_TIMER // 2)
     remove(trace)
     trace.wait(_GAP)

@@ -7,7 +7,7 @@ from itertools import product
 from typing import Final
 
 from refjs.conform.families.consumers.requests import FAR, create_consumer, pull
-from refjs.conform.families.hunted.steps import restart
+from refjs.conform.families.hunted.steps import add_idle_restart_steps
 from refjs.conform.families.streams.shapes import STORAGES
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
@@ -61,7 +61,7 @@ def cases() -> Iterator[Case]:
             trace.publish(subject, "x" * size)
         remove(trace, subjects, config)
         if storage not in STORAGES:
-            restart(trace, kill=True)
+            add_idle_restart_steps(trace, kill=True)
         trace.request_stream_info()
         for name, policy in (("C", "all"), ("D", "last_per_subject")):
             consumer = {"filter_subject": "%.*.v", "deliver_policy": policy, "headers_only": True, "ack_wait": FAR}

@@ -84,7 +84,7 @@ def _trace_with_filled_stream(config: str, storage: str, **more: bool) -> TraceB
     return trace
 
 
-def _end(trace: TraceBuilder) -> None:
+def _add_final_check_steps(trace: TraceBuilder) -> None:
     trace.publish("%.a", "new")
     trace.request_stream_info()
     trace.ask("STREAM.MSG.GET.%S", {"seq": 2})
@@ -107,7 +107,7 @@ def _atomic_batch_case(steps: str, config: str, storage: str) -> Case:
     trace = _trace_with_filled_stream(config, storage, allow_atomic=True)
     for step in steps.split():
         publish_atomic_batch_message(trace, "b", step)
-    _end(trace)
+    _add_final_check_steps(trace)
     title = (
         f"An atomic batch with the sequences {steps!r} is published to a {storage} stream with "
         f"{label_stream_settings(_CONFIGS[config])}."
@@ -121,7 +121,7 @@ def _fast_batch_case(steps: str, gaps: str, flow: int, config: str, storage: str
     for step in steps.split():
         subject = "%.b" if step.startswith("2") else "%.a"
         trace.publish_fast(subject, f"m{step[0]}", f"b.{flow}.{gaps}.{step}")
-    _end(trace)
+    _add_final_check_steps(trace)
     title = (
         f"A fast batch with the messages {steps!r}, flow value {flow} and gap mode {gaps!r} is "
         f"published to a {storage} stream with {label_stream_settings(_CONFIGS[config])}."
@@ -136,7 +136,7 @@ def _batch_at_stream_limit_case(config: str, size: int) -> Case:
     trace.publish("%.a", "old")
     for sequence in range(1, size + 1):
         publish_atomic_batch_message(trace, "b", f"{sequence}!" if sequence == size else str(sequence))
-    _end(trace)
+    _add_final_check_steps(trace)
     title = (
         f"An atomic batch of {size} messages is published to a stream with discard policy new and "
         "room for three messages."
@@ -157,7 +157,7 @@ def _rejected_message_case(refusal: str, way: str) -> Case:
             trace.publish("%.b", f"m{sequence}", headers={**batch, **headers, **commit})
         else:
             trace.publish_fast("%.b", f"m{sequence}", f"b.10.{way}.{sequence}.{sequence - 1}", headers=headers)
-    _end(trace)
+    _add_final_check_steps(trace)
     batch_kind = "an atomic batch" if way == "atomic" else f"a fast batch with gap mode {way!r}"
     title = f"The second message of {batch_kind} is rejected because of its {next(iter(_REFUSALS[refusal]))} header."
     rule = "STR-BAT-015" if way == "atomic" else "STR-FST-006"
@@ -168,7 +168,7 @@ def _concurrent_batches_case() -> Case:
     trace = _trace_with_filled_stream("plain", "memory", allow_atomic=True)
     for batch, step in (("b", "1"), ("c", "1"), ("c", "2"), ("b", "2!"), ("c", "3!"), ("b", "1!")):
         publish_atomic_batch_message(trace, batch, step)
-    _end(trace)
+    _add_final_check_steps(trace)
     return trace.case(
         "publish/batches/atomic/two", "The messages of two atomic batches are interleaved.", "STR-BAT-002"
     )
@@ -184,6 +184,6 @@ def _batching_disabled_case() -> Case:
     trace.update()
     publish_atomic_batch_message(trace, "b", "2!")
     trace.publish_fast("%.a", "f", "b.10.fail.2.2")
-    _end(trace)
+    _add_final_check_steps(trace)
     title = "An update enables batch publishing, and a second update disables it while batches are open."
     return trace.case("publish/batches/disabled", title, "STR-BAT-004", "STR-FST-003", "STR-CFG-032", "STR-CFG-033")

@@ -106,7 +106,7 @@ def _create_mirror_or_source(trace: TraceBuilder, kind: str, form: Object, stora
     )
 
 
-def _end(trace: TraceBuilder) -> None:
+def _add_final_read_steps(trace: TraceBuilder) -> None:
     trace.request_info_when_idle(_COPY)
     trace.ask(f"STREAM.MSG.GET.{_COPY}", {"next_by_subj": ">"})
     trace.ask(f"STREAM.MSG.GET.{_COPY}", {"last_by_subj": ">"})
@@ -120,7 +120,7 @@ def _mirror_or_source_case(kind: str, form: str, shape: str, storage: str) -> Ca
     if "opt_start_time" in FORMS[form]:
         trace.wait(_BEGUN)
     trace.publish("%.a", "next")
-    _end(trace)
+    _add_final_read_steps(trace)
     title = (
         f"A {_KINDS[kind]} with the origin options {form!r} copies from {describe_stream_for_title(shape, storage)}."
     )
@@ -134,7 +134,7 @@ def _copy_with_own_settings_case(kind: str, name: str, storage: str) -> Case:
     _create_mirror_or_source(trace, kind, {}, storage, **CONFIGS[name])
     trace.request_info_when_idle(_COPY)
     trace.publish("%.a", "next", headers={"Nats-Msg-Id": "1"})
-    _end(trace)
+    _add_final_read_steps(trace)
     title = f"A {_KINDS[kind]} uses {storage} storage and the settings {label_value(CONFIGS[name])}."
     rules = ("STR-MIR-008",) if kind == "mirror" else ("STR-SRC-013",)
     return trace.case(f"copies/{kind}/with-{name}/{storage}", title, *rules)
@@ -149,7 +149,7 @@ def _change_after_copying_case(kind: str, name: str, storage: str) -> Case:
     ACTIONS[name](trace)
     trace.request_info_when_idle(_COPY)
     trace.publish("%.b", "last")
-    _end(trace)
+    _add_final_read_steps(trace)
     title = f"A {_KINDS[kind]} with {storage} storage is checked after {_EVENTS[name]}."
     rules = ("STR-MIR-005", "STR-MIR-008") if kind == "mirror" else ("STR-SRC-004", "STR-SRC-005")
     return trace.case(f"copies/{kind}/after-{name}/{storage}", title, *rules)

@@ -12,7 +12,7 @@ from typing import Final
 
 from refjs.conform.families.consumers.requests import create_consumer
 from refjs.conform.families.labels import label_stream_settings, label_value
-from refjs.conform.families.streams.retention import fetch
+from refjs.conform.families.streams.retention import add_single_pull_steps
 from refjs.conform.families.streams.shapes import STORAGES
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 from refjs.types.units import MILLISECOND, SECOND
@@ -98,7 +98,7 @@ def _max_age_case(retention: str, name: str) -> Case:
     trace.wait(_OVER)
     trace.request_stream_info()
     trace.publish("%.a", "new")
-    fetch(trace, "C", 2)
+    add_single_pull_steps(trace, "C", 2)
     trace.request_stream_info()
     title = f"Messages reach max_age in a stream with {retention} retention after {_REMOVING[name]}."
     return trace.case(f"expiry/age/{retention}/{name}", title, "STR-LIM-010", "STR-LIM-011", "STR-RET-008")

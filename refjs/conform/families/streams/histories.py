@@ -57,7 +57,7 @@ def cases() -> Iterator[Case]:
     order += order[:_STEPS]
     for start in range(0, len(order) - _STEPS, _STEPS - _ORDER + 1):
         for storage in STORAGES:
-            case = _history(order[start : start + _STEPS], storage)
+            case = _operation_sequence_case(order[start : start + _STEPS], storage)
             if case.name != f"streams/histories/{_MISCOUNTED}/file":
                 yield case
 
@@ -77,7 +77,7 @@ def de_bruijn_sequence(symbols: int, length: int) -> Iterator[int]:
             word.pop()
 
 
-def _history(names: list[str], storage: str) -> Case:
+def _operation_sequence_case(names: list[str], storage: str) -> Case:
     trace = TraceBuilder()
     config = {**_CONFIG, "storage": storage}
     trace.create(**config)

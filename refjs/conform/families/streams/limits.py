@@ -49,11 +49,11 @@ def cases() -> Iterator[Case]:
             yield _message_limit_case("max_msgs", limit, storage, discard)
             yield _message_limit_case("max_msgs_per_subject", limit, storage, discard)
         for room in _ROOMS:
-            yield _bytes(room, storage, discard, block=False)
-            yield _bytes(room, storage, discard, block=True)
+            yield _max_bytes_case(room, storage, discard, block=False)
+            yield _max_bytes_case(room, storage, discard, block=True)
             yield _replace_when_full_case(room, storage, discard)
     for storage, room in product(STORAGES, _ROOMS):
-        yield _size(room, storage)
+        yield _max_msg_size_case(room, storage)
     for first, second in combinations(_LIMITS, 2):
         for one, other in product(_LIMITS[first], _LIMITS[second]):
             yield _limit_pair_case({first: one, second: other})
@@ -90,7 +90,7 @@ def _rule_ids_for_limit(field: str, discard: str) -> tuple[str, ...]:
     return ("STR-LIM-003",) if discard == "old" else ("STR-LIM-006", "STR-LIM-003")
 
 
-def _bytes(room: int, storage: str, discard: str, *, block: bool) -> Case:
+def _max_bytes_case(room: int, storage: str, discard: str, *, block: bool) -> Case:
     """Build a case in which ``max_bytes`` is the size of two messages plus ``room`` bytes."""
     trace = TraceBuilder()
     headers = {"X": "y"} if block else {}
@@ -132,7 +132,7 @@ def _replace_when_full_case(room: int, storage: str, discard: str) -> Case:
     return trace.case(name, title, "STR-LIM-006", "STR-LIM-003", "KV-CFG-004")
 
 
-def _size(room: int, storage: str) -> Case:
+def _max_msg_size_case(room: int, storage: str) -> Case:
     trace = TraceBuilder()
     trace.create(max_msg_size=_BLOCK + 5 + room, storage=storage)
     trace.publish("%.a", "hello", headers={"X": "y"})

@@ -10,7 +10,7 @@ from itertools import product
 from typing import Final
 
 from refjs.conform.families.consumers.requests import create_consumer
-from refjs.conform.families.streams.retention import fetch
+from refjs.conform.families.streams.retention import add_single_pull_steps
 from refjs.conform.families.streams.shapes import SHAPES, describe_stream_for_title
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
@@ -77,7 +77,7 @@ def _config_after_restart_case(name: str, end: str) -> Case:
     for subject in ("%.a", "%.b", "%.a"):
         trace.publish(subject, "" if name == "counting" else "x", headers=headers)
     if "retention" in config:
-        fetch(trace, "C", 2)
+        add_single_pull_steps(trace, "C", 2)
         trace.ack("%S.C", 0)
     if name == "sealed":
         trace.update(storage="file", sealed=True)

@@ -18,7 +18,7 @@ _RETENTIONS: Final = ("limits", "interest", "workqueue")
 _MESSAGES: Final = ("%.a", "%.b", "%.a", "%.x.c")
 
 
-def fetch(trace: TraceBuilder, name: str, count: int) -> None:
+def add_single_pull_steps(trace: TraceBuilder, name: str, count: int) -> None:
     """Fetch ``count`` messages with one pull request each.
 
     Each pull request asks for a single message, because the status that ends a larger batch differs between nats-server
@@ -32,7 +32,7 @@ def _make_fetch_and_ack_action(*steps: tuple[int, str]) -> Leaving:
     """Return an action that fetches three messages and then sends the acknowledgements listed in ``steps``."""
 
     def write(trace: TraceBuilder, _: Object) -> None:
-        fetch(trace, "C", 3)
+        add_single_pull_steps(trace, "C", 3)
         for nth, text in steps:
             trace.ack("%S.C", nth, text)
 
@@ -164,7 +164,7 @@ def _acked_by_both_case(retention: str, storage: str) -> Case:
     create_consumer(trace, None, "D")
     _publish_messages(trace)
     for name in "CD":
-        fetch(trace, name, 3)
+        add_single_pull_steps(trace, name, 3)
         trace.ack(f"%S.{name}", 0)
         trace.ack(f"%S.{name}", 2)
         trace.request_stream_info()
@@ -186,11 +186,11 @@ def _late_consumer_case(retention: str, storage: str) -> Case:
     trace.request_stream_info()
     create_consumer(trace, {"filter_subject": "%.b"})
     _publish_messages(trace)
-    fetch(trace, "C", 3)
+    add_single_pull_steps(trace, "C", 3)
     trace.ack("%S.C", -1)
     trace.request_stream_info()
     create_consumer(trace, {"filter_subject": "%.a"}, "D")
-    fetch(trace, "D", 3)
+    add_single_pull_steps(trace, "D", 3)
     trace.request_stream_info()
     path = f"streams/retention/{retention}/late-consumer/{storage}"
     return trace.case(
@@ -206,7 +206,7 @@ def _ack_policy_case(retention: str, storage: str, policy: str) -> Case:
     trace.create(storage=storage, retention=retention)
     create_consumer(trace, {"ack_policy": policy})
     _publish_messages(trace)
-    fetch(trace, "C", 3)
+    add_single_pull_steps(trace, "C", 3)
     trace.request_stream_info()
     trace.ack("%S.C", 1)
     trace.request_stream_info()

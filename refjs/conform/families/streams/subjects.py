@@ -72,7 +72,7 @@ def cases() -> Iterator[Case]:
     for first, second in product(PATTERNS, repeat=2):
         yield _overlap_case(first, second)
     for number, (source, destination) in enumerate(TRANSFORMS):
-        yield _transform(source, destination, STORAGES[number % 2])
+        yield _subject_transform_case(source, destination, STORAGES[number % 2])
     for number, republish in enumerate(REPUBLISHING):
         yield _republish_case(republish, STORAGES[number % 2])
 
@@ -94,7 +94,7 @@ def _overlap_case(first: str, second: str) -> Case:
     return trace.case(f"streams/subjects/{first}+{second}", title, "STR-CRT-005", "STR-INF-012", "STR-CFG-003")
 
 
-def _transform(source: str, destination: str, storage: str) -> Case:
+def _subject_transform_case(source: str, destination: str, storage: str) -> Case:
     trace = TraceBuilder()
     transform: Json = {"src": source, "dest": destination}
     trace.create(storage=storage, subject_transform=transform)

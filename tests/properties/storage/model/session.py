@@ -49,7 +49,7 @@ class Session:
         self.replicas = deployment.replicas
         keys = Keys()
         if "encryption" in self.features:
-            keys.renew()
+            keys.rotate_key()
         options = {name: getattr(deployment, name) for name in ("compact_entries", "retain_entries", "in_parts")}
         options |= {"capacity": CAPACITY if "full_disk" in self.features else -1, "sync_always": deployment.sync_always}
         self.servers = Servers(deployment.servers, deployment.seed, keys, options)

@@ -34,7 +34,7 @@ def body(seq: int) -> bytes:
 def stream(*, encrypted: bool = False, **config: Any) -> tuple[ClusterNet, Client]:  # noqa: ANN401 - JSON
     keys = Keys()
     if encrypted:
-        keys.renew()
+        keys.rotate_key()
     net = cluster(compact_entries=3, retain_entries=0, keys=keys, in_parts=True)
     client = net.connect("n1")
     assert "error" not in client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 3, **config})

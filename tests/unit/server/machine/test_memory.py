@@ -56,7 +56,7 @@ class Scene:
     def leave(self, *times: float) -> None:
         for time in times:
             self.loop.turn(time)
-            self.tidier.left()
+            self.tidier.schedule_trim_on_disconnect()
 
 
 def test_burst_of_disconnects_triggers_one_cleanup() -> None:

@@ -70,7 +70,9 @@ def test_operation_table_matches_the_handlers_and_the_docs(name: str) -> None:
     """Each handler accepts exactly its operation's fields, and the reference page lists all of them."""
     operation = OPERATIONS[name]
     handler, takes_hub = resolve_operation_handler(operation.handler)
-    inspect.signature(handler).bind(*[None] * (1 + takes_hub), **{each.name: each.read for each in operation.fields})
+    inspect.signature(handler).bind(
+        *[None] * (1 + takes_hub), **{each.name: each.parse_from_request for each in operation.fields}
+    )
     titles = ("Interfaces", "Time", "Fault rules", "Server faults", "Servers and snapshots", "Explanations")
     page = sections("test-an-application/test-servers.md", *titles)
     assert [word for word in (name, *(each.name for each in operation.fields)) if f"`{word}`" not in page] == []
