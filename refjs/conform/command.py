@@ -233,7 +233,10 @@ def _check_output_writable(path: Path | None) -> None:
     if path is None:
         return
     try:
+        existed = path.is_symlink() or path.exists()
         path.open("ab").close()
+        if not existed:  # An interrupted run would leave an empty file, which is not a valid report.
+            path.unlink()
     except OSError as error:
         raise UsageError(f"{path}: cannot be written: {error.strerror}.") from error
 

@@ -1,5 +1,6 @@
-"""Server processes on the local machine, for the test fixtures, the conformance suite and the simulator.
+"""Child processes on the local machine, for the test fixtures, the conformance suite and the simulator.
 
-- ``supervisor`` starts, signals and kills them, and ``watchdog`` kills them if this process dies.
+- ``supervisor`` starts, signals and kills servers, and ``watchdog`` kills them if this process dies.
 - ``ports`` finds ports for them.
+- ``pool`` runs tasks in worker processes.
 """

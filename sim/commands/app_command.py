@@ -14,12 +14,12 @@ import msgspec
 from rich.text import Text
 
 from refjs.lazy_names import missing_extra_message
+from refjs.processes.pool import sigterm_as_interrupt
 from refjs.terminal import Progress, escape_control_chars, make_console
 from refjs.types.guarantee import ON_NATS_SERVER
 from sim.app.timeline import timeline
 from sim.app_search import Observations, first_failure
 from sim.bad_input import BadInputError
-from sim.campaigns.pool import sigterm_as_interrupt
 from sim.checkers.verdict import Exit, Kind
 from sim.commands.plan_commands import plan_with_result
 from sim.commands.verdict_table import COLORS, format_result_json

@@ -13,10 +13,10 @@ from typing import Final, final
 import msgspec
 from rich.text import Text
 
+from refjs.processes.pool import sigterm_as_interrupt
 from refjs.terminal import Progress, escape_control_chars, make_console
 from refjs.types.rng import Rng
 from sim.bad_input import BadInputError
-from sim.campaigns.pool import sigterm_as_interrupt
 from sim.checkers.verdict import SEVERITY, Exit, Kind
 from sim.commands.campaign_command import INTERRUPTED
 from sim.commands.verdict_table import COLORS

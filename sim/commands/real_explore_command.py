@@ -15,9 +15,10 @@ from typing import Any, Final, final
 
 import msgspec
 
+from refjs.processes.pool import sigterm_as_interrupt
 from refjs.terminal import Progress, escape_control_chars
 from sim.bad_input import BadInputError
-from sim.campaigns.pool import Pool, sigterm_as_interrupt
+from sim.campaigns.pool import Pool
 from sim.checkers.verdict import SEVERITY, Exit, Kind
 from sim.commands.campaign_command import INTERRUPTED
 from sim.limits import INT64_MAX

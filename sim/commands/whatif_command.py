@@ -9,8 +9,9 @@ from pathlib import Path
 
 import msgspec
 
+from refjs.processes.pool import sigterm_as_interrupt
 from refjs.terminal import Progress, make_console
-from sim.campaigns.pool import Pool, sigterm_as_interrupt
+from sim.campaigns.pool import Pool
 from sim.checkers.verdict import Exit
 from sim.plans.plan import Plan
 from sim.whatif.failures import FAILURES, Failure

@@ -183,6 +183,16 @@ def test_unreachable_server_exits_three(capsys: pytest.CaptureFixture[str]) -> N
     assert CANNOT_CONNECT in capsys.readouterr().err
 
 
+def test_run_without_results_leaves_report_files_unchanged(tmp_path: Path) -> None:
+    """The check that reports are writable creates no empty file, and keeps an existing one."""
+    new, existing = tmp_path / "new.xml", tmp_path / "existing.json"
+    existing.write_text("{}")
+    arguments = ["--file", str(tmp_path / "missing"), "--junit", str(new), "--write-baseline", str(existing)]
+    assert main(["conform", "run", "in-process", *arguments]) == WRONG_USAGE
+    assert not new.exists()
+    assert existing.read_text() == "{}"
+
+
 @pytest.mark.long
 def test_skipped_vectors_take_one_line(capsys: pytest.CaptureFixture[str]) -> None:
     """All skipped vectors are counted in one line, and ``--verbose`` lists each with its reason."""

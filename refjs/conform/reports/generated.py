@@ -7,22 +7,23 @@ import os
 import re
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from concurrent.futures import ProcessPoolExecutor
 from contextlib import contextmanager, suppress
 from fnmatch import fnmatchcase
-from itertools import chain
-from multiprocessing import get_context
-from os import cpu_count
+from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeAlias
 
 from refjs.conform import corpus, families, vector
 from refjs.conform.corpus import Entry
 from refjs.conform.matching import Json, PatternError
 from refjs.conform.reports.as_vector import NoVectorError, convert_to_vector, stable_vector_id
 from refjs.conform.traces.builder import Case
+from refjs.processes.pool import STOP_REQUESTED, WorkerPool, leave_process_group
 from refjs.terminal import Progress
 from refjs.types.profile import DEFAULT, Profile, profile
+
+_ConvertedChunk: TypeAlias = tuple[int, list[dict[str, Json] | None]]
+"""The index of a chunk's first case, and the vector of each of its cases."""
 
 _CHUNK: Final = 50
 _NICE: Final = 10
@@ -107,22 +108,29 @@ def _convert_cases_to_vectors(cases: Sequence[Case], release: str) -> Iterator[I
     if len(cases) <= _FEW:
         yield (_case_to_vector_or_none(case, profile(release)) for case in cases)
         return
-    chunks = [cases[at : at + _CHUNK] for at in range(0, len(cases), _CHUNK)]
-    pool = ProcessPoolExecutor(cpu_count(), mp_context=get_context("spawn"), initializer=_lower_cpu_priority)
-    try:
-        yield chain.from_iterable(pool.map(_convert_chunk_to_vectors, chunks, [release] * len(chunks)))
-    finally:
-        pool.shutdown(cancel_futures=True)
+    starts = range(0, len(cases), _CHUNK)
+    with WorkerPool[_ConvertedChunk](None, _prepare_worker) as pool:
+        for start in starts:
+            pool.submit(partial(_convert_chunk_to_vectors, start, cases[start : start + _CHUNK], release))
+        yield _collect_vectors_in_order(pool, starts)
 
 
-def _lower_cpu_priority() -> None:
-    """Lower this worker's CPU priority, so that it does not slow down the server or the running vectors."""
+def _collect_vectors_in_order(pool: WorkerPool[_ConvertedChunk], starts: range) -> Iterator[dict[str, Json] | None]:
+    finished: dict[int, list[dict[str, Json] | None]] = {}
+    for start in starts:
+        while start not in finished:
+            finished.update([pool.next_result()])
+        yield from finished.pop(start)
+
+
+def _prepare_worker() -> None:
+    leave_process_group()
     if sys.platform != "win32":
-        os.nice(_NICE)
+        os.nice(_NICE)  # The conversion must not slow down the server or the running vectors.
 
 
-def _convert_chunk_to_vectors(cases: Sequence[Case], release: str) -> list[dict[str, Json] | None]:
-    return [_case_to_vector_or_none(case, profile(release)) for case in cases]
+def _convert_chunk_to_vectors(start: int, cases: Sequence[Case], release: str) -> _ConvertedChunk:
+    return start, [_case_to_vector_or_none(case, profile(release)) for case in cases if not STOP_REQUESTED.is_set()]
 
 
 def _case_to_vector_or_none(case: Case, wanted: Profile) -> dict[str, Json] | None:

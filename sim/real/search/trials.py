@@ -15,10 +15,10 @@ from typing import Final, final
 
 import msgspec
 
+from refjs.processes.pool import STOP_REQUESTED
 from refjs.processes.supervisor import kill_group, launch_process
 from sim import faults as f
 from sim.bad_input import BadInputError
-from sim.campaigns.pool import STOP_REQUESTED
 from sim.checkers.verdict import Kind
 from sim.clients.real_time import Live
 from sim.exploration.search import Execution, run_plan_with_coverage
