@@ -127,14 +127,10 @@ class StreamHost(SweptStream):
         self._answers: dict[int, Answer] = {}
         self.pending_changes = PendingChanges()
         self._batches = AtomicBatches(
-            engine, config.name, self.advisories, self._propose_atomic_batch, self._acks.send_raw_reply
+            engine, config.name, self.advisories, self._propose_atomic_batch, self._acks.send_raw
         )
         self.fast_batches = FastBatches(
-            engine,
-            config.name,
-            self._propose_fast_batch_message,
-            self._acks.send_raw_reply,
-            self._acks.acknowledge_batch,
+            engine, config.name, self._propose_fast_batch_message, self._acks.send_raw, self._acks.acknowledge_batch
         )
         self._sources = Sources(engine, account, self)
         self._pending_answers = PendingAnswers(engine, account, self.advisories, self.info)
@@ -314,7 +310,7 @@ class StreamHost(SweptStream):
             self._receive_unbatched(message, is_due=is_due)
         else:
             subject = self.transformed_subject(message.subject)
-            self._buffer.buffer_for_proposal(Publish(subject, 0, message.body, self.timestamp()), reply)
+            self._buffer.add(Publish(subject, 0, message.body, self.timestamp()), reply)
         return True
 
     def _publish_batch_boundaries(self, messages: list[Publish]) -> list[int]:
@@ -703,7 +699,7 @@ class PublishBuffer:
         self._publishers: list[Subject] = []
         """The reply subject of each buffered message."""
 
-    def buffer_for_proposal(self, message: Publish, publisher: Subject) -> None:
+    def add(self, message: Publish, publisher: Subject) -> None:
         """Buffer a message so that it is proposed together with the messages that immediately follow it."""
         if not self._messages:
             self._router.defer_proposal(self._propose_buffered_messages)
@@ -767,17 +763,17 @@ class PubAcks:
         if isinstance(outcome, Stored):
             message = outcome.message
             total = b',"val":"%b"' % (counter.value_from_message(message) or b"") if is_counter else b""
-            self.send_raw_reply(reply, b"%b%d%b}" % (self._prefix, message.seq, total))
+            self.send_raw(reply, b"%b%d%b}" % (self._prefix, message.seq, total))
         elif isinstance(outcome, Refused):
             self.send_error(reply, outcome.error)
         elif isinstance(outcome, Duplicate):
-            self.send_raw_reply(reply, b'%b%d,"duplicate": true}' % (self._prefix, outcome.seq))
+            self.send_raw(reply, b'%b%d,"duplicate": true}' % (self._prefix, outcome.seq))
         elif isinstance(outcome, Skipped):
-            self.send_raw_reply(reply, b"%b%d}" % (self._prefix, outcome.seq))
+            self.send_raw(reply, b"%b%d}" % (self._prefix, outcome.seq))
 
     def send_error(self, reply: Subject, error: ApiError) -> None:
         """Send a publisher the error that explains why its message was not stored."""
-        self.send_raw_reply(reply, answers.encode_pub_ack_error(self._name, error))
+        self.send_raw(reply, answers.encode_pub_ack_error(self._name, error))
 
     def reply_to_batch_commit(self, reply: Subject, batch_id: bytes, outcome: GroupOutcome) -> None:
         """Reply to the publisher that committed an atomic batch (STR-BAT-003)."""
@@ -797,8 +793,8 @@ class PubAcks:
         """Send the final ack for a whole batch."""
         marked = b',"duplicate": true' if is_duplicate else b""
         shown = quote(batch_id.decode(errors="replace")).encode()
-        self.send_raw_reply(reply, b'%b%d%b,"batch":%b,"count":%d}' % (self._prefix, last_seq, marked, shown, count))
+        self.send_raw(reply, b'%b%d%b,"batch":%b,"count":%d}' % (self._prefix, last_seq, marked, shown, count))
 
-    def send_raw_reply(self, reply: Subject, body: bytes) -> None:
+    def send_raw(self, reply: Subject, body: bytes) -> None:
         """Send ``body`` to a publisher."""
         self._router.post(self._account, reply, b"", 0, body)
