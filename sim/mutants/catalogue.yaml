@@ -600,7 +600,7 @@
   function: Replica._write_rest
   insert: |
     writer.u64(0)
-    return self.positions.write(writer)
+    return self.positions.encode_into(writer)
   killed_by: [C4, R10, M1, L3]
   scenario: leader_crash
 
@@ -846,7 +846,7 @@
   story: Every API response is sent twice.
   module: refjs.jetstream.api.request
   function: ApiRequest.answer
-  insert: self._send(text, block)
+  insert: self._send_reply_and_audit(text, block)
   scenario: vectors
   killed_by: [M5, M7]
 

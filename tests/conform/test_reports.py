@@ -242,7 +242,7 @@ def test_a_search_reports_an_internal_error_and_continues(monkeypatch: pytest.Mo
             raise KeyError("9")
 
     monkeypatch.setattr(Scheduler, "run", run)
-    monkeypatch.setattr("refjs.conform.hunting.search.generated", lambda *_: ())
+    monkeypatch.setattr("refjs.conform.hunting.search.select_generated_cases", lambda *_: ())
     sent: list[Message] = []
     Searcher(Search(Need.RESTARTS, "nats://127.0.0.1:1", "", DEFAULT.release, 1, 60.0), sent.append).run()
     assert ([type(each) for each in sent], len(turns)) == ([InternalError, Done], 2)
