@@ -26,6 +26,8 @@ from refjs.wire.parser import Parser
 RETRIES_MAX: Final = 30
 RETRY_SECONDS: Final = 2.5
 """A client retries without a pause if it makes ``RETRIES_MAX`` attempts in this time, and no message arrives."""
+_ACCEPT_ITERATIONS: Final = 3
+"""asyncio passes an accepted socket to its callback within this many event loop iterations."""
 _ATTEMPTS: Final[dict[FrameKind, str]] = {"info": "connections", "pull": "pull requests", "request": "requests"}
 
 
@@ -111,10 +113,17 @@ class Proxy:
 
     async def close(self) -> None:
         """Stop listening, and close all connections."""
+        # asyncio leaks a connection that it is still accepting when the listener closes.
+        with suppress(NotImplementedError):  # The event loop of Windows has no readers.
+            asyncio.get_running_loop().remove_reader(self._listener.sockets[0].fileno())
+        for _ in range(_ACCEPT_ITERATIONS):
+            await asyncio.sleep(0)
         self._listener.close()
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
+        for link in self.links:  # A relay that was cancelled before it started has not closed its link.
+            link.close()
 
     def list_subscribed_subjects(self) -> list[bytes]:
         """Return the subjects to which the client subscribes on working connections."""
