@@ -196,7 +196,6 @@ class PullQueue:
     def _end_request_over_max_bytes(self, request: PullRequest) -> None:
         """End a request for which the next message is too large. The message goes to another request."""
         was_last = request is self.requests[-1] and self.consumer.config.priority_policy != "prioritized"
-        self._move_to_back(request)
         self.end(request, "409 Message Size Exceeds MaxBytes")
         if was_last:  # CON-PRI-009
             self.requests = self.requests[1:] + self.requests[:1]

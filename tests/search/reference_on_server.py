@@ -42,6 +42,8 @@ _MARGIN: Final = 30 * MILLISECOND
 _PATIENCE: Final = 400 * MILLISECOND
 _LONG_PATIENCE: Final = 2_500 * MILLISECOND
 """How long the server may take to reach the expected state, without and with a timer or a copy that is known to lag."""
+_CONNECT_DELAY: Final = 200 * MILLISECOND
+"""How long nats-server may wait before a new mirror or source connects to its origin."""
 _POLL: Final = 4 * MILLISECOND
 _TIMERS_AVOIDED: Final = 8
 _ATTEMPTS: Final = 3
@@ -161,9 +163,12 @@ class ServerComparison(Comparison):
         self.times.append(self._playback.now)
 
     def _apply(self, step: Step, messages: Sequence[Publish]) -> None:
-        copiers = len(self._reference.copiers)
+        copiers = set(self._reference.copiers)
         super()._apply(step, messages)
-        if len(self._reference.copiers) > copiers or (copiers and ".UPDATE." in messages[0].subject):
+        for key, copier in self._reference.copiers.items():
+            if key not in copiers and copier.origin and (expiry := copier.origin.stream.next_deadline()):
+                require(expiry > self._playback.now + _CONNECT_DELAY, "a message that may expire before it is copied")
+        if len(self._reference.copiers) > len(copiers) or (copiers and ".UPDATE." in messages[0].subject):
             end = self._playback.now + 350 * MILLISECOND  # A copy connects in the background.
             while (due := self._reference.next_deadline()) is not None and due <= end:
                 self._check_races(due)

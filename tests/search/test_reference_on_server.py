@@ -71,7 +71,13 @@ def test_known_bug_that_changes_only_a_count_is_recognised(judge: ServerJudge, n
 
 
 @pytest.mark.parametrize(
-    "name", ["expiry-while-source-connects", "heartbeat-at-paced-redelivery", "markers-stored-together"]
+    "name",
+    [
+        "expiry-while-source-connects",
+        "heartbeat-at-paced-redelivery",
+        "markers-stored-together",
+        "origin-expires-before-source-connects",
+    ],
 )
 def test_race_between_timers_is_not_reported_as_a_difference(judge: ServerJudge, name: str) -> None:
     """Two timers are due at nearly the same time, and nats-server fires one of them late."""
@@ -100,4 +106,31 @@ def test_fast_batch_message_with_two_faults_and_the_right_last_id_gets_the_batch
         traces.append(builder.trace())
     verdicts = [each.decide(trace, 0) for trace in traces for each in (JUDGE, judge)]
     assert {(each.failure, len(each.judged.steps)) for each in verdicts} == {("", 3)}
+    assert not judge.known
+
+
+@pytest.mark.req("CON-PRI-008", "CON-PRI-009")
+def test_queue_order_after_a_max_bytes_rejection_matches_nats_server(judge: ServerJudge) -> None:
+    """Each of four pull requests is skipped, too small or served. Later messages reveal the order of the rest."""
+    traces = []
+    for requests in product([{"min_pending": 2}, {"max_bytes": 1}, {}], repeat=4):
+        builder = TraceBuilder()
+        builder.create(storage="memory")
+        config = {
+            "durable_name": "C",
+            "ack_policy": "explicit",
+            "priority_policy": "overflow",
+            "priority_groups": ["g"],
+        }
+        builder.ask("CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": config})
+        for fields in requests:
+            builder.ask("CONSUMER.MSG.NEXT.%S.C", {"batch": 1, "group": "g", **fields}, kind="pull")
+        for _ in requests:
+            builder.publish("%.a")
+        traces.append(builder.trace())
+    verdicts = [JUDGE.decide(trace, 0) for trace in traces]
+    with ThreadPoolExecutor(4) as pool:
+        verdicts += pool.map(judge.decide, traces, range(len(traces)))
+    assert [(number, each.failure) for number, each in enumerate(verdicts) if each.failure] == []
+    assert {len(each.judged.steps) for each in verdicts} == {10}
     assert not judge.known
