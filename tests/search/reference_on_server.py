@@ -105,6 +105,7 @@ class ServerComparison(Comparison):
         """The time at which each step was played."""
         self._skips: set[str] = set()
         """The consumers that may have searched past messages without delivering them."""
+        self._known_copiers: set[object] = set()
 
     def _pass_timers(self, until: int) -> None:
         """Wait for the reference's timers until ``until``, and until no further timer is close."""
@@ -135,12 +136,20 @@ class ServerComparison(Comparison):
                     # A rate limit puts nanoseconds between deliveries, so the two deadlines need not be equal.
                     require(abs(heartbeat - due) >= MILLISECOND, "a race between timers")
 
+    def _check_expiry_before_connect(self) -> None:
+        """Stop if a message of the origin could expire before a new mirror or source has connected."""
+        for key, copier in self._reference.copiers.items():
+            if key not in self._known_copiers and copier.origin and (expiry := copier.origin.stream.next_deadline()):
+                require(expiry > self._playback.now + _CONNECT_DELAY, "a message that may expire before it is copied")
+        self._known_copiers = set(self._reference.copiers)
+
     def _finish(self) -> None:
         self._pass_timers(self._playback.due())
         self._settle()
 
     def _settle(self) -> None:
         """Compare the state until the server has caught up."""
+        self._check_expiry_before_connect()
         self._account.advance_to(self._playback.now)
         lag = self._find_copying_lag()
         require(lag <= _LONG_PATIENCE, "a mirror or source that must try again")
@@ -163,12 +172,9 @@ class ServerComparison(Comparison):
         self.times.append(self._playback.now)
 
     def _apply(self, step: Step, messages: Sequence[Publish]) -> None:
-        copiers = set(self._reference.copiers)
+        copiers = len(self._reference.copiers)
         super()._apply(step, messages)
-        for key, copier in self._reference.copiers.items():
-            if key not in copiers and copier.origin and (expiry := copier.origin.stream.next_deadline()):
-                require(expiry > self._playback.now + _CONNECT_DELAY, "a message that may expire before it is copied")
-        if len(self._reference.copiers) > len(copiers) or (copiers and ".UPDATE." in messages[0].subject):
+        if len(self._reference.copiers) > copiers or (copiers and ".UPDATE." in messages[0].subject):
             end = self._playback.now + 350 * MILLISECOND  # A copy connects in the background.
             while (due := self._reference.next_deadline()) is not None and due <= end:
                 self._check_races(due)
