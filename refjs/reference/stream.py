@@ -206,7 +206,8 @@ class Stream:
         """
         other_subject = message.header("Nats-Expected-Last-Subject-Sequence-Subject")
         if expected := message.header("Nats-Expected-Last-Subject-Sequence"):
-            is_malformed = other_subject and not is_valid(other_subject)  # Such a pattern matches no message.
+            # A malformed pattern matches no message, unless a transform has stored exactly that subject (STR-TRF-006).
+            is_malformed = other_subject and not is_valid(other_subject) and not self.find_last(other_subject)
             actual = 0 if is_malformed else self.last_seq_on(other_subject or message.subject)
             if not equals_number(expected, actual):
                 return ApiError(10071, f"wrong last sequence: {actual}")

@@ -42,3 +42,17 @@ def test_get_finds_the_same_subjects_with_empty_tokens_as_the_reference(pattern:
     trace = search_empty_tokens(pattern, "memory")
     verdict = JUDGE.decide(trace, 0)
     assert (verdict.failure, verdict.judged.steps) == ("", trace.steps)
+
+
+@pytest.mark.parametrize("subject", ["d%..a", "d%.b.", "d%..b", "d%.*.a"])
+def test_expected_subject_sequence_with_an_empty_token_matches_the_reference(subject: str) -> None:
+    """A publish expects each possible last sequence of ``subject``."""
+    transform = {"src": "%.*.*", "dest": "d%.{{split(1,x)}}.{{split(2,x)}}"}
+    builder, header = TraceBuilder(), "Nats-Expected-Last-Subject-Sequence"
+    builder.create(subjects=["%.*.*"], subject_transform=transform, storage="memory")
+    builder.publish("%.x.a")
+    builder.publish("%.b.x")
+    for seq in range(3):
+        builder.publish("%.c.c", headers={header: str(seq), f"{header}-Subject": subject})
+    verdict = JUDGE.decide(builder.trace(), 0)
+    assert (verdict.failure, verdict.judged.steps) == ("", builder.steps)
