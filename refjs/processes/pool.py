@@ -29,7 +29,7 @@ class WorkerPool(Generic[Result]):
 
     def __init__(self, jobs: int | None, prepare_worker: Callable[[], None]) -> None:
         self.pending = 0
-        """The number of submitted tasks whose results have not been taken."""
+        """The number of submitted tasks whose results ``next_result`` has not returned yet."""
         self._finished: SimpleQueue[Future[Result]] = SimpleQueue()
         spawning = get_context("spawn")  # Forking is unsafe while the progress display has threads.
         self._stop_reader, self._stop_writer = spawning.Pipe(duplex=False)

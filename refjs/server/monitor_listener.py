@@ -17,7 +17,7 @@ from refjs.server.options import ServerOptions
 
 @final
 class MonitorListener:
-    """An HTTP or HTTPS monitoring listener. A failure to listen raises ``StartError`` with nats-server's message."""
+    """An HTTP or HTTPS monitoring listener. If it cannot start, it raises ``StartError`` with nats-server's message."""
 
     def __init__(self, options: ServerOptions) -> None:
         monitor = options.monitor

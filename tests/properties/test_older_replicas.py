@@ -113,7 +113,8 @@ def snapshot_for_older_version(replica: Replica, entry: GroupEntry) -> bytes:
     """Return the snapshot to which an older version applies ``entry``.
 
     Those versions have a bug in the first ``Adopt`` entry. If the replica was opened with another configuration, the
-    first sequence of an empty stream falls from 1 to 0. Only then do they get a replica with the entry's configuration.
+    first sequence of an empty stream falls from 1 to 0.
+    For such a stream, the snapshot already has the entry's configuration, which avoids the bug.
     """
     store = replica.stream.store
     is_unused = not replica.revision and not replica.consumers and (store.first_seq, store.last_seq) == (1, 0)

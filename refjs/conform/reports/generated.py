@@ -23,7 +23,7 @@ from refjs.terminal import Progress
 from refjs.types.profile import DEFAULT, Profile, profile
 
 _ConvertedChunk: TypeAlias = tuple[int, list[dict[str, Json] | None]]
-"""The index of a chunk's first case, and the vector of each of its cases."""
+"""A worker's result: the index of the first test case that it converted, and the resulting vectors."""
 
 _CHUNK: Final = 50
 _NICE: Final = 10
