@@ -15,6 +15,9 @@ from refjs.reference.consumer import Consumer
 from refjs.reference.jetstream import JetStream
 from refjs.reference.message import Message
 
+_HIDDEN_THRESHOLD = 10 * SECOND
+"""The ``inactive_threshold`` of the hidden consumer on an origin with limits retention."""
+
 
 class Copier:
     """Copies one origin into ``destination``, in the origin's order (STR-SRC-005)."""
@@ -39,14 +42,15 @@ class Copier:
         self.origin, self.consumer = origin, None
         if origin is None:
             return
-        name = f"{self.destination.stream.config.name} {'' if self.is_mirror else self.source.describe()}"
+        # A server adds a hash to JS_MIRROR or JS_SRC. This model adds a description, which replies leave out.
+        owner = self.destination.stream.config.name
+        name = f"JS_MIRROR {owner}" if self.is_mirror else f"JS_SRC {owner} {self.source.describe()}"
         self.consumer = next((each for each in origin.readers if each.name == name), None)  # CON-SRC-005
         if self.consumer is None:
             self.consumer = Consumer(name, self._origin_consumer_config(origin), origin.stream, origin.now)
             origin.readers.append(self.consumer)
         origin.idle_readers.pop(self.consumer, None)
-        threshold = origin.stream.config.consumer_limits.inactive_threshold
-        self.consumer.config = replace(self.consumer.config, inactive_threshold=threshold)  # STR-MIR-015
+        _inherit_limits(self.consumer, origin)
         if self.is_mirror:  # STR-MIR-014
             self.destination.stream.skip_to(self.consumer.delivered.stream_seq)
 
@@ -138,6 +142,16 @@ class Copier:
         return True
 
 
+def _inherit_limits(consumer: Consumer, origin: JetStream) -> None:
+    """Give the consumer of a copy the two settings that the origin's ``consumer_limits`` restrict (STR-MIR-015)."""
+    limits, is_durable = origin.stream.config.consumer_limits, consumer.config.durable
+    consumer.config = replace(
+        consumer.config,
+        inactive_threshold=limits.inactive_threshold if is_durable else _HIDDEN_THRESHOLD,
+        max_ack_pending=(limits.max_ack_pending or 1000) if is_durable else 0,
+    )
+
+
 def _origin_limits_forbid_consumer(origin: JetStream) -> bool:
     """Return whether the origin's ``consumer_limits`` rule out the consumer of a copy (STR-MIR-015).
 
@@ -147,4 +161,4 @@ def _origin_limits_forbid_consumer(origin: JetStream) -> bool:
     limits = origin.stream.config.consumer_limits
     if origin.stream.config.retention != "limits":
         return limits.max_ack_pending < 0
-    return limits.max_ack_pending > 0 or 0 < limits.inactive_threshold < 10 * SECOND
+    return limits.max_ack_pending > 0 or 0 < limits.inactive_threshold < _HIDDEN_THRESHOLD

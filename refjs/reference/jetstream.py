@@ -131,12 +131,12 @@ class JetStream:
     def check_update(self, config: StreamConfig) -> ApiError | None:
         """Return the reason why the stream cannot have these settings, or None."""
         limits = config.consumer_limits
-        violated = [
-            name
-            for name, queue in sorted(self.queues.items())
-            if 0 < limits.max_ack_pending < consumer_validation.fill_defaults(queue.consumer.config).max_ack_pending
-            or 0 < limits.inactive_threshold < queue.consumer.config.inactive_threshold
-        ]
+        violated = sorted(
+            consumer.name.partition(" ")[0]
+            for consumer in self.consumers()  # The consumers of mirrors and sources count too (STR-MIR-015).
+            if 0 < limits.max_ack_pending < consumer_validation.fill_defaults(consumer.config).max_ack_pending
+            or 0 < limits.inactive_threshold < consumer.config.inactive_threshold
+        )
         return stream_validation.check_stream_update(self.stream.config, config) or first_error(
             (violated, 10069, f"change to limits violates consumers: {', '.join(violated)}")
         )

@@ -63,6 +63,8 @@ _RELEASE: Final = 1_100_000_000
 _RETRY: Final = 75 * SECOND
 """The time within which the core resumes copying after an origin was missing or a destination was full."""
 _VIOLATORS: Final = "change to limits violates consumers: "
+_COPY_CONSUMER: Final = re.compile(r"\b(JS_MIRROR|JS_SRC)_[\w-]+")
+"""The name of the consumer of a mirror or source. The part after the prefix is random (CON-SRC-002)."""
 _WITH_COUNTS: Final = ("408 Request Timeout", "409 Message Size", "409 Batch Completed", "423 Nats-Wrong")
 """The statuses that report the unused part of a pull request (CON-PUL-004)."""
 
@@ -302,7 +304,8 @@ class Comparison:
         ):
             pass  # How far a server has searched past messages that do not match is not specified (CON-PUL-010).
         elif isinstance(actual, str) and actual.startswith(_VIOLATORS):  # The names come in any order (STR-CFG-028).
-            if _VIOLATORS + ", ".join(sorted(actual.removeprefix(_VIOLATORS).split(", "))) != expected:
+            names = _COPY_CONSUMER.sub(r"\1", actual.removeprefix(_VIOLATORS)).split(", ")
+            if _VIOLATORS + ", ".join(sorted(names)) != expected:
                 raise DifferenceError(kind, subject, actual, expected)
         elif actual != expected and (actual is not None or expected):
             raise DifferenceError(kind, subject, actual, expected)

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from refjs.conform.generator.generate import random_trace
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.trace import read
-from refjs.reference import Stream
+from refjs.reference import SECOND, Stream
 from refjs.testing.peer import RealServer
 from tests.search.judge import Verdict
 from tests.search.reference import JUDGE
@@ -133,4 +133,31 @@ def test_queue_order_after_a_max_bytes_rejection_matches_nats_server(judge: Serv
         verdicts += pool.map(judge.decide, traces, range(len(traces)))
     assert [(number, each.failure) for number, each in enumerate(verdicts) if each.failure] == []
     assert {len(each.judged.steps) for each in verdicts} == {10}
+    assert not judge.known
+
+
+@pytest.mark.req("STR-CFG-028", "STR-MIR-015")
+def test_consumer_limits_below_the_consumer_of_a_copy_are_refused(judge: ServerJudge) -> None:
+    """Each limit is just below or equal to a setting that the consumer has by default or has inherited."""
+    copies = [{"mirror": {"name": "%S"}}, {"sources": [{"name": "%S"}]}]
+    initial = [{}, {"inactive_threshold": 60 * SECOND}]
+    origins = [
+        *product(("limits", "interest"), initial),
+        *(("workqueue", {"max_ack_pending": count}) for count in (5, 2000)),
+    ]
+    updates = [{"inactive_threshold": seconds * SECOND} for seconds in (9, 10, 59, 60)]
+    updates += [{"max_ack_pending": count} for count in (4, 5, 999, 1000, 2000)]
+    traces = []
+    for copy, (retention, limits) in product(copies, origins):
+        builder = TraceBuilder()
+        builder.create(storage="memory", retention=retention, consumer_limits=limits)
+        builder.ask("STREAM.CREATE.%C", {"name": "%C", "storage": "memory", **copy})
+        for update in updates:
+            builder.update(storage="memory", retention=retention, consumer_limits=update)
+        traces.append(builder.trace())
+    verdicts = [JUDGE.decide(trace, 0) for trace in traces]
+    with ThreadPoolExecutor(len(traces)) as pool:
+        verdicts += pool.map(judge.decide, traces, range(len(traces)))
+    assert [(number, each.failure) for number, each in enumerate(verdicts) if each.failure] == []
+    assert {len(each.judged.steps) for each in verdicts} == {2 + len(updates)}
     assert not judge.known
