@@ -11,6 +11,7 @@ import pytest
 from msgspec.structs import replace
 
 from refjs.conform.generator.generate import random_trace
+from refjs.conform.matching import Json
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.trace import read
 from refjs.reference import SECOND, Stream
@@ -161,3 +162,20 @@ def test_consumer_limits_below_the_consumer_of_a_copy_are_refused(judge: ServerJ
     assert [(number, each.failure) for number, each in enumerate(verdicts) if each.failure] == []
     assert {len(each.judged.steps) for each in verdicts} == {2 + len(updates)}
     assert not judge.known
+
+
+@pytest.mark.parametrize("copy", [{"mirror": {"name": "%S"}}, {"sources": [{"name": "%S"}]}], ids=["mirror", "source"])
+@pytest.mark.parametrize("action", ["DELETE", "UPDATE"])
+def test_limits_refused_for_a_removed_copy_are_a_known_bug(
+    judge: ServerJudge, copy: dict[str, Json], action: str
+) -> None:
+    """nats-server fails to delete the hidden consumer, whereas the core and the reference accept the new limit."""
+    builder = TraceBuilder()
+    builder.create()
+    builder.ask("STREAM.CREATE.%C", {"name": "%C", **copy})
+    builder.wait(400)
+    builder.ask(f"STREAM.{action}.%C", {"name": "%C"} if action == "UPDATE" else None)
+    builder.wait(100)
+    builder.update(consumer_limits={"inactive_threshold": SECOND})
+    assert JUDGE.decide(builder.trace(), 0) == Verdict(builder.trace())
+    assert (judge.decide(builder.trace(), 0).failure, judge.known) == ("", {"removed-copy-blocks-limits": 1})
