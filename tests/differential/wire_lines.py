@@ -204,7 +204,9 @@ FRAGMENTS: Final = [
     b"INFO {}\r\n",
     b'CONNECT {"verbose":true}\r\n',
     b'connect\t{"headers":true,"verbose":false}\n',
-    b'CONNECT {"pedantic":true}\r\nSUB > 9\r\n',
+    # PONG ends an unfinished line, so that CONNECT always removes subscription 1. nats-server would deliver to two
+    # subscriptions of one subject in a random order.
+    b'PONG\r\nCONNECT {"pedantic":true}\r\nSUB > 9\r\n',
     b"CONNECT {\r\n",
     b"-ERR 'x'\r\n",
     b"P",
