@@ -110,7 +110,7 @@ class Comparison:
         self._compared: dict[str, object] = {}
         """How far each pull request and subscription had got on both sides when it was last compared."""
         self._lanes: set[str] = set()
-        self._copied: dict[object, tuple[object, int, bool]] = {}
+        self._copied: dict[object, tuple[object, object, bool]] = {}
         """The origin and the position of each mirror and source after the previous step, and whether it was stuck."""
         self._has_late_copies = False
         """Whether the server has sourced a message later than the reference, and so with another timestamp."""
@@ -179,26 +179,27 @@ class Comparison:
         lag, fed = 0, list[object]()
         for key, copier in self._reference.copiers.items():
             is_stuck = bool(copier.consumer and copier.consumer.undelivered())
-            state = copier.origin, copier.last_copied, is_stuck
+            last_copy = copier.copied_from, copier.last_copied  # A recreated origin uses the same sequences again.
+            state = copier.origin, last_copy, is_stuck
             # Whether the copies before the refused one have been acknowledged yet depends on flow control.
             require(not (is_stuck and copier.consumer.config.durable), "the acks of a stuck mirror or source")
             # A retry applies the start time again, and skips whatever was published before the retry (STR-SRC-012).
             starts_later = not copier.last_copied and (copier.source.opt_start_time or 0) > self._reference.now
             require(not (is_stuck and starts_later), "the retry of a copy whose start time is in the future")
-            origin, position, was_stuck = self._copied.get(key, (copier.origin, 0, False))
-            self._copied[key] = state
+            origin, position, was_stuck = self._copied.get(key, (copier.origin, (None, 0), False))
+            self._copied[key], has_copied = state, position != last_copy
             if copier.origin and (origin is not copier.origin or (was_stuck and state != (origin, position, True))):
                 lag = _RETRY
-                is_late = position != copier.last_copied and not copier.is_mirror
+                is_late = has_copied and not copier.is_mirror
                 shows_timestamp = copier.destination.queues or copier.destination.stream.config.republish
                 require(not (is_late and shows_timestamp), "the timestamp of a late copy")
                 self._has_late_copies |= is_late
-            elif copier.consumer and position != copier.last_copied and copier.consumer.config.durable:
+            elif copier.consumer and has_copied and copier.consumer.config.durable:
                 lag = max(lag, _RELEASE)
-            if position != copier.last_copied:
+            if has_copied:
                 require(copier.destination not in fed, "a race between two sources")
                 fed.append(copier.destination)
-            self.seen["copied"] += position != copier.last_copied
+            self.seen["copied"] += has_copied
         return lag
 
     # -- steps --------------------------------------------------------------------------------------------------

@@ -535,3 +535,10 @@ def test_judge_stops_at_a_refused_first_copy_only_if_the_start_time_is_in_the_fu
     builder.publish("%.a")
     comparison = Comparison(builder.trace())
     assert (comparison.decide().failure, bool(comparison.stopped_by)) == ("", stops)
+
+
+def test_judge_waits_for_the_ack_of_a_repeated_sequence_from_a_recreated_origin() -> None:
+    """The source copies sequence 1 of both origins, so its position alone does not show the second copy."""
+    found = read(Path(__file__).with_name("found") / "reference-same-sequence-from-recreated-origin.json")
+    comparison = Comparison(found)
+    assert (comparison.decide().failure, comparison.stopped_by, comparison.seen["copied"]) == ("", "", 2)
