@@ -122,12 +122,12 @@ def check_member(stream: Stream, earlier: list[Message], message: Message) -> Ap
             (message.header("Nats-Stream-Source"), 10227, "message stream source header is not allowed"),
         )
         or counters.check_missing(config, message)
+        or counters.check_total(config, stream.find_last(message.subject))
         or _check_expected_sequences(stream, earlier, message)
         or schedules.check(config, stream.messages, message)
         or schedules.check(config, [*stream.messages, *earlier], message)  # STR-SCH-008
         or _check_rollup(stream, earlier, schedules.add_rollup(message))
         or _check_room(stream, earlier, message)
-        or counters.check_total(config, stream.find_last(message.subject))
     )
 
 

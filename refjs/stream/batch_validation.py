@@ -29,12 +29,7 @@ def check_batch(stream: Stream, messages: list[Publish], *, admits_rollups: bool
 
     Without ``admits_rollups``, a rollup on a full subject is refused, as it was in the logs of store format 6.
     """
-    checker = _BatchChecker(stream, admits_rollups=admits_rollups)
-    for message in messages:
-        error = checker.check(message)
-        if error is not None:
-            return error
-    return None
+    return _BatchChecker(stream, admits_rollups=admits_rollups).check_all(messages)
 
 
 def check_schedule_conflicts(stream: Stream, messages: list[Publish]) -> ApiError | None:
@@ -63,9 +58,17 @@ def check_counters(stream: Stream, messages: list[Publish]) -> ApiError | None:
     The leader asks this before it proposes the batch. Replicas cannot, because older logs contain such batches.
     """
     for index, message in enumerate(messages if stream.config.allow_msg_counter else []):
-        last = stream.last_message_on_subject(message.subject)
-        if last is not None and (last.find_loss() is not None or counter.value_from_message(last) is None):
-            return check_batch(stream, messages[: index + 1]) or table.MESSAGE_COUNTER_BROKEN
+        if broken := _check_total(stream, message):
+            checker = _BatchChecker(stream, admits_rollups=True, checks_totals=True)
+            return checker.check_all(messages[: index + 1]) or broken
+    return None
+
+
+def _check_total(stream: Stream, message: Publish) -> ApiError | None:
+    """Reject an increment if the last message on its subject has no total."""
+    last = stream.last_message_on_subject(message.subject) if stream.config.allow_msg_counter else None
+    if last is not None and (last.find_loss() is not None or counter.value_from_message(last) is None):
+        return table.MESSAGE_COUNTER_BROKEN
     return None
 
 
@@ -74,7 +77,7 @@ def fast_batch_rejection(stream: Stream, message: Publish, outcome: Refused | Du
 
     If there are several reasons, the order of an atomic batch's checks decides (STR-FST-007).
     """
-    first = _BatchChecker(stream, admits_rollups=True, admits_last_msg_id=True).check(message)
+    first = _BatchChecker(stream, admits_rollups=True, admits_last_msg_id=True, checks_totals=True).check(message)
     if first is None:
         return outcome
     if first.code != table.ATOMIC_PUBLISH_CONTAINS_DUPLICATE_MESSAGE.code:
@@ -110,14 +113,25 @@ def _check_expected_stream_ttl(stream: Stream, conditions: Conditions) -> ApiErr
 class _BatchChecker:
     """Checks a batch message by message, and tracks the effect that the earlier messages would have on the stream."""
 
-    def __init__(self, stream: Stream, *, admits_rollups: bool, admits_last_msg_id: bool = False) -> None:
+    def __init__(
+        self, stream: Stream, *, admits_rollups: bool, admits_last_msg_id: bool = False, checks_totals: bool = False
+    ) -> None:
         self._stream = stream
         self._admits_rollups = admits_rollups
         self._admits_last_msg_id = admits_last_msg_id
+        self._checks_totals = checks_totals
         self._count = 0
         self._bytes = 0
         self._written: dict[Subject, int] = {}
         self._ids: set[bytes] = set()
+
+    def check_all(self, messages: list[Publish]) -> ApiError | None:
+        """Return the error of the first message that fails a check, or None."""
+        for message in messages:
+            error = self.check(message)
+            if error is not None:
+                return error
+        return None
 
     def check(self, message: Publish) -> ApiError | None:
         """Return the error that prevents ``message`` from following the earlier messages of the batch, or None."""
@@ -145,6 +159,7 @@ class _BatchChecker:
                 or self._check_id(message, conditions)
                 or self._check_source_header(conditions)
                 or _error_of_refusal(stream.check_missing_increment(conditions))
+                or (_check_total(stream, message) if self._checks_totals else None)
                 or self._check_expected_last_seqs(message, conditions)
                 or self._check_schedule(message, conditions)
                 or self._check_rollup(message, conditions)
