@@ -47,6 +47,16 @@ def resolve_operation_handler(reference: str) -> tuple[Callable[..., Any], bool]
     return handler, next(iter(inspect.signature(handler).parameters)) == "hub"
 
 
+async def _await_despite_cancellation(work: Coroutine[Any, Any, None]) -> None:
+    """Let ``work`` finish before a cancellation takes effect. A half-started or half-closed server leaks its ports."""
+    task = asyncio.create_task(work)
+    try:
+        await asyncio.shield(task)
+    except asyncio.CancelledError:
+        await asyncio.wait([task])
+        raise
+
+
 @final
 class Hub:
     """Hands out test servers. ``root`` is the test server that listens on the ports in ``options``."""
@@ -124,12 +134,15 @@ class Hub:
                 monitor = MonitorConfig(host=base.monitor.host, port=self._find_free_port(base.host, but=port))
                 own = replace(options, name=member.name, port=port, monitor=monitor)
                 member.server = Server(own, self._silent_log, None, member)
-                await member.server.start()
+                await _await_despite_cancellation(member.server.start())
                 member.server.failure.add_done_callback(
                     lambda failure: self._log_exception(sandbox.id, failure.exception())
                 )
+        except asyncio.CancelledError:
+            await self.stop_sandbox(sandbox)
+            raise
         except (StartError, OSError) as error:
-            await sandbox.close()
+            await self.stop_sandbox(sandbox)
             raise ControlError(f"a test server cannot start, so delete unused ones: {error}", 503) from error
         finally:
             loop.set_exception_handler(handler)  # The root server stays responsible for the event loop.
@@ -172,7 +185,7 @@ class Hub:
     async def stop_sandbox(self, sandbox: Sandbox) -> None:
         """Stop a test server and close its ports."""
         self.sandboxes.pop(sandbox.id, None)
-        await sandbox.close()
+        await _await_despite_cancellation(sandbox.close())
 
     def _log_exception(self, identity: str, error: BaseException | None) -> None:
         for line in "".join(traceback.format_exception(error)).splitlines():
