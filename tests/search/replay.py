@@ -18,7 +18,7 @@ from refjs.conform.inprocess import BrokerLink, new_broker
 from refjs.conform.traces.play import play
 from refjs.conform.traces.run import PREFIX
 from refjs.conform.traces.trace import Trace
-from refjs.consumer.entries import Reconfigure, Reset
+from refjs.consumer.entries import Acknowledge, ExhaustDeliveries, Reconfigure, Reset, Terminate
 from refjs.control.core_state import list_stream_hosts
 from refjs.engine.events import Effect, Event
 from refjs.jetstream.backups import backup_content
@@ -155,7 +155,10 @@ def _find_violation(moment: _Moment, damaged: list[_Entry]) -> tuple[str, list[S
     may_remove = (bool(after.keys() - before.keys()) and _limits_its_size(configs, moment.entries)) or (
         moves_consumer and any(each.retention is not Retention.LIMITS for each in configs)
     )
-    skipped = {seq for name, seqs in _read_unacked(log).items() for seq in moment.unacked.get(name, seqs) - seqs}
+    unacked = {name: seqs - _find_revived_acks(moment, damaged, name) for name, seqs in moment.unacked.items()}
+    skipped = {seq for name, seqs in _read_unacked(log).items() for seq in unacked.get(name, seqs) - seqs}
+    released = set[Seq]().union(*moment.unacked.values()).difference(*unacked.values())
+    retained = [seq for seq in intact if seq not in released or configs[-1].retention is Retention.LIMITS]
     is_no_op = all(isinstance(each.entry, PassOver) and not each.entry.seq for each in damaged)
     # The size of a damaged end bounds the number of its publishes, but not the sequences that other entries used.
     may_reuse = damaged[-1] is moment.entries[-1] and any(
@@ -167,12 +170,27 @@ def _find_violation(moment: _Moment, damaged: list[_Entry]) -> tuple[str, list[S
         "a mirror skips sequences": [last_seq] * (last_seq > moment.last_seq and configs[-1].mirror is not None),
         "new messages have appeared": [seq for seq in after if seq > moment.last_seq],
         "messages have changed": [seq for seq in intact if after.get(seq, before[seq]) != before[seq]],
-        "intact messages are lost": [seq for seq in intact if seq not in after and not may_remove],
+        "intact messages are lost": [seq for seq in retained if seq not in after and not may_remove],
         "a consumer skips messages": [seq for seq in intact if seq in skipped and seq in after and not moves_consumer],
         "a complete restore would be discarded": list(after) * (log.replica.restoring and is_created),
         "the state has changed": [last_seq] * (is_no_op and (after, _read_unacked(log)) != (before, moment.unacked)),
     }
     return next(((what, seqs) for what, seqs in violations.items() if seqs), None)
+
+
+def _find_revived_acks(moment: _Moment, damaged: list[_Entry], consumer: str) -> set[Seq]:
+    """Return the messages whose exhaustion is damaged, and which the client acknowledged afterwards.
+
+    With ack policy ``all``, the consumer ignored that ack only because of the exhaustion (CON-ACK-016).
+    """
+    exhausted, acked = set[Seq](), set[Seq]()
+    for each in moment.entries:
+        entry = each.entry.entry if isinstance(each.entry, ForConsumer) and each.entry.name == consumer else None
+        if isinstance(entry, ExhaustDeliveries) and each in damaged:
+            exhausted.add(entry.seq)
+        elif isinstance(entry, (Acknowledge, Terminate)) and each not in damaged:
+            acked |= exhausted & {entry.seq}
+    return acked
 
 
 def _sets_consumer_position(entry: GroupEntry) -> bool:

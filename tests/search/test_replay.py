@@ -43,3 +43,20 @@ def test_lost_message_causes_no_extra_delete_marker() -> None:
     builder.wait(1500)
     builder.publish("%.b")
     _assert_passes(builder.trace())
+
+
+@pytest.mark.req("CON-ACK-016")
+@pytest.mark.parametrize("retention", ["limits", "interest"])
+@pytest.mark.parametrize("ack", ["+ACK", "+TERM"])
+def test_late_ack_may_count_if_the_exhaustion_of_its_message_is_lost(retention: str, ack: str) -> None:
+    """The client has acknowledged the message, so the consumer does not skip it."""
+    builder = TraceBuilder()
+    builder.create(storage="file", retention=retention)
+    config = {"durable_name": "C", "ack_policy": "all", "max_deliver": 1}
+    builder.ask("CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": config})
+    builder.publish("%.a")
+    builder.ask("CONSUMER.MSG.NEXT.%S.C", {"batch": 1}, kind="pull")
+    builder.ack("%S.C", 0, "-NAK")
+    builder.ask("CONSUMER.MSG.NEXT.%S.C", {"batch": 1}, kind="pull")
+    builder.ack("%S.C", 0, ack)
+    _assert_passes(builder.trace())
