@@ -24,7 +24,7 @@ from refjs.conform.hunting import command as hunting_command
 from refjs.conform.hunting import trace_command
 from refjs.conform.hunting.confirmation import reproduce_findings
 from refjs.conform.internal_error import INTERNAL_ERROR, InternalError, catch_and_record_errors
-from refjs.conform.levels import level_of_vector
+from refjs.conform.levels import Level, level_of_vector
 from refjs.conform.limits import MAX_JOBS, bounded_int_parser
 from refjs.conform.link import TargetError
 from refjs.conform.redaction import Secrets, redact_arguments, redact_url
@@ -303,10 +303,13 @@ def _detect_release_and_levels(args: argparse.Namespace, excused: Mapping[str, s
     release = None if args.release is None else _parse_release(args.release).release
     if not (args.file or args.vector or args.requirement):
         return detect_server_levels(args.url, args.start, release, args.level, excused)
-    if release is not None:
-        return Survey(corpus.Profile("", release, frozenset({"jetstream"})), frozenset(args.level))
+    if release is not None and not args.level:
+        return Survey(corpus.Profile("", release, frozenset({"jetstream"})), frozenset())
     with open_target_server(args.url, args.start) as (connect, _):
-        return Survey(probe_version_and_features(connect, release), frozenset(args.level))
+        survey = Survey(probe_version_and_features(connect, release), frozenset(args.level))
+    if args.level and "jetstream" not in survey.profile.features:
+        survey.absent.add(Level.STREAMS)  # Its vectors are skipped, so no failure would show that a level is missing.
+    return survey
 
 
 def _parse_release(text: str) -> Profile:

@@ -209,6 +209,17 @@ def test_level_option_fails_the_run_if_the_server_lacks_the_level(capsys: pytest
     assert "must be one or more of core, headers" in capsys.readouterr().err
 
 
+@pytest.mark.usefixtures("core_only")
+@pytest.mark.parametrize(("level", "rule"), [("streams", "STR-DUP-001"), ("key-value", "KV-GET-001")])
+def test_level_option_fails_a_selection_if_jetstream_is_off(
+    level: str, rule: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """Every selected vector is skipped, which is a success only if no level is required."""
+    assert main(["conform", "run", "in-process", "--requirement", rule]) == 0
+    assert main(["conform", "run", "in-process", "--requirement", rule, "--level", level]) == 1
+    assert re.search(rf"{level}\W+missing", capsys.readouterr().out)
+
+
 def test_a_level_that_stops_working_fails_the_run(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
