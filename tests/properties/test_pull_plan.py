@@ -146,3 +146,18 @@ def test_timeout_at_max_deliver_rotates_redeliveries_only_if_it_makes_room(limit
 
     assert [each.stream_seq for each in pulls.requests["last"].messages] == order
     assert pulls.heard == pulls.expected_responses
+
+
+@pytest.mark.xfail(reason="Open finding: the planner and the reference differ.", raises=AssertionError)
+def test_overflow_request_matches_the_reference_after_a_last_nak_during_a_pause() -> None:
+    """The steps are a shrunk failure of the state machine. They have not been played on nats-server yet."""
+    machine = OverflowRedeliveryMachine()
+    machine.begin(room=4, order=[1, 2, 3, 4], redelivered=2)
+    machine.answer(acks=True, by=0)
+    machine.ask(batch=3, expires=0, no_wait=False, other=True, wish=2)
+    machine.pause(seconds=2)
+    machine.publish(count=1)
+    machine.answer(acks=True, by=0)
+    machine.answer(acks=False, by=0)
+    machine.pause(seconds=0)
+    assert machine.pulls.heard == machine.pulls.expected_responses
