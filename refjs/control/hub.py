@@ -48,7 +48,10 @@ def resolve_operation_handler(reference: str) -> tuple[Callable[..., Any], bool]
 
 
 async def _await_despite_cancellation(work: Coroutine[Any, Any, None]) -> None:
-    """Let ``work`` finish before a cancellation takes effect. A half-started or half-closed server leaks its ports."""
+    """Await ``work`` to its end, even if the caller is cancelled.
+
+    If a server's startup or shutdown were cancelled, its listening sockets would stay open.
+    """
     task = asyncio.create_task(work)
     try:
         await asyncio.shield(task)

@@ -179,9 +179,9 @@ def _find_violation(moment: _Moment, damaged: list[_Entry]) -> tuple[str, list[S
 
 
 def _find_revived_acks(moment: _Moment, damaged: list[_Entry], consumer: str) -> set[Seq]:
-    """Return the messages whose exhaustion is damaged, and which the client acknowledged afterwards.
+    """Return the messages whose ``ExhaustDeliveries`` entry is damaged, and which the client later acknowledged.
 
-    With ack policy ``all``, the consumer ignored that ack only because of the exhaustion (CON-ACK-016).
+    With ack policy ``all``, the consumer ignored that ack only because of that entry (CON-ACK-016).
     """
     exhausted, acked = set[Seq](), set[Seq]()
     for each in moment.entries:
