@@ -21,7 +21,11 @@ from tests.search.bug_yield import start_command
 
 TRACES: Final = {path.stem: trace.read(path) for path in sorted(Path(__file__).with_name("known_bugs").glob("*.json"))}
 RACES: Final = ("pending-at-removal", "start-time-after-skip")
-"""The bugs that depend on the order in which two goroutines of nats-server run."""
+"""The bugs that depend on the order in which two goroutines of nats-server run.
+
+``start-time-after-skip`` needs a stale value of the server's cached clock, which ticks every 100 ms from the creation
+of the first file store. The trace is played five times slower, so its publishes fall halfway between two ticks.
+"""
 
 
 def test_every_trace_has_the_steps_of_its_known_bug() -> None:
