@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from itertools import permutations, product
 
 import pytest
 from hypothesis import settings
@@ -148,9 +149,9 @@ def test_timeout_at_max_deliver_rotates_redeliveries_only_if_it_makes_room(limit
     assert pulls.heard == pulls.expected_responses
 
 
-@pytest.mark.xfail(reason="Open finding: the planner and the reference differ.", raises=AssertionError)
+@pytest.mark.req("CON-ACK-013", "CON-PRI-002")
 def test_overflow_request_matches_the_reference_after_a_last_nak_during_a_pause() -> None:
-    """The steps are a shrunk failure of the state machine. They have not been played on nats-server yet."""
+    """The consumer gives up on the message when it resumes, so too few messages are pending for the request."""
     machine = OverflowRedeliveryMachine()
     machine.begin(room=4, order=[1, 2, 3, 4], redelivered=2)
     machine.answer(acks=True, by=0)
@@ -161,3 +162,28 @@ def test_overflow_request_matches_the_reference_after_a_last_nak_during_a_pause(
     machine.answer(acks=False, by=0)
     machine.pause(seconds=0)
     assert machine.pulls.heard == machine.pulls.expected_responses
+
+
+@pytest.mark.req("CON-ACK-013", "CON-DLV-010", "CON-PRI-002")
+@pytest.mark.parametrize("paused", [False, True])
+def test_overflow_request_matches_the_reference_for_every_order_of_queued_naks(*, paused: bool) -> None:
+    """Messages 1 and 2 have reached ``max_deliver``. Random steps rarely queue such messages among others."""
+    orders = [order for count in (1, 2, 3) for order in permutations((1, 2, 3, 4), count)]
+    for case in product(orders, (4, 5), (2, 3, 4), (1, 3), (False, True)):
+        order, limit, threshold, batch, no_wait = case
+        pulls = Pulls("overflow", room=limit, most=2)
+        for _ in range(6):
+            pulls.publish_and_compare()
+        pulls.add_pull_request(Asking("first", 4))
+        for seq in (1, 2):
+            pulls.ack_or_nak_and_compare(seq, acks=False)
+        pulls.add_pull_request(Asking("second", 2))
+        pulls.set_pause_and_compare(2 if paused else 0)
+        for seq in order:
+            pulls.ack_or_nak_and_compare(seq, acks=False)
+
+        pulls.add_pull_request(Asking("overflow", batch, no_wait=no_wait, min_ack_pending=threshold))
+        pulls.set_pause_and_compare(0)
+        pulls.add_pull_request(Asking("last", 4))
+
+        assert (pulls.heard, pulls.fault) == (pulls.expected_responses, ""), case

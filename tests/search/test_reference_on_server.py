@@ -137,6 +137,32 @@ def test_queue_order_after_a_max_bytes_rejection_matches_nats_server(judge: Serv
     assert not judge.known
 
 
+@pytest.mark.req("CON-ACK-013", "CON-PRI-002")
+def test_nakked_last_delivery_stops_counting_towards_min_ack_pending_in_its_turn(judge: ServerJudge) -> None:
+    """Message 1 has reached ``max_deliver`` and message 2 has not. The naks arrive while no request is waiting."""
+    traces = []
+    for naks, threshold, limit in product([(4,), (4, 2), (2, 4)], (2, 3), (3, 4)):
+        builder = TraceBuilder()
+        builder.create(storage="memory")
+        config = {"ack_policy": "explicit", "max_deliver": 2, "max_ack_pending": limit}
+        config |= {"durable_name": "C", "priority_policy": "overflow", "priority_groups": ["g"]}
+        builder.ask("CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": config})
+        for _ in range(5):
+            builder.publish("%.a")
+        builder.ask("CONSUMER.MSG.NEXT.%S.C", {"batch": 3, "group": "g"}, kind="pull")
+        builder.ack("%S.C", 0, "-NAK")
+        builder.ask("CONSUMER.MSG.NEXT.%S.C", {"batch": 1, "group": "g"}, kind="pull")
+        for consumer_seq in naks:
+            builder.ack("%S.C", consumer_seq - 1, "-NAK")
+        builder.ask("CONSUMER.MSG.NEXT.%S.C", {"batch": 3, "group": "g", "min_ack_pending": threshold}, kind="pull")
+        traces.append(builder.trace())
+    expected = [Verdict(trace) for trace in traces]
+    with ThreadPoolExecutor(4) as pool:
+        assert list(pool.map(judge.decide, traces, range(len(traces)))) == expected
+    assert [JUDGE.decide(trace, 0) for trace in traces] == expected
+    assert not judge.known
+
+
 @pytest.mark.req("STR-CFG-028", "STR-MIR-015")
 def test_consumer_limits_below_the_consumer_of_a_copy_are_refused(judge: ServerJudge) -> None:
     """Each limit is just below or equal to a setting that the consumer has by default or has inherited."""

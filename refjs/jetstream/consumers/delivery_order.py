@@ -163,7 +163,9 @@ class DeliveryOrder:
         """
         consumer = self.consumer
         new = self._new - self._is_new
-        acks = 0 if consumer.config.ack_policy is AckPolicy.NONE else len(consumer.pending) + new
+        # Exhausted messages stay in ``pending`` until their log entries are applied, but no longer count (CON-ACK-013).
+        unacked = len(consumer.pending) - len(self.exhausted) + new
+        acks = 0 if consumer.config.ack_policy is AckPolicy.NONE else unacked
         return consumer.num_pending - new + (not self._is_new), acks
 
     def _next_redelivery(self) -> StoredMessage | None:
