@@ -80,9 +80,9 @@ def print_report(console: Console, report: Report) -> None:
     console.print(_build_impact_table(report))
     if report.not_applicable:
         skipped = f"Not possible with so few servers or replicas: {join_with_and(report.not_applicable)}."
-        _print_paragraph(
-            console, f"{skipped} If your cluster is larger, pass `--servers` or the stream's configuration."
-        )
+        if all(used.origin != "--servers" for used in report.used):
+            skipped += " If your cluster is larger, pass `--servers` or the stream's configuration."
+        _print_paragraph(console, skipped)
     _print_heading(console, "Failures, and the changes that help")
     rules = list(dict.fromkeys(rule for answer in report.failures for rule in answer.rules))
     for answer in report.failures:

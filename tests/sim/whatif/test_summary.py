@@ -98,3 +98,19 @@ def test_crash_with_max_ack_pending_of_one_stalls_only_the_consumer() -> None:
     assert figure_or_infinity(answer.nats_server.stall_seconds.worst) < 0.1
     assert answer.nats_server.consumer_stall_seconds.worst == pytest.approx(30, abs=1)
     assert [change.change for change in answer.changes] == ["max_ack_pending: 1000", "ack_wait: 8s"]
+
+
+@pytest.mark.parametrize("size", [[], ["--servers", "1"]], ids=["inferred", "given"])
+def test_report_suggests_the_servers_flag_only_if_it_was_not_passed(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], size: list[str]
+) -> None:
+    """A single server cannot be partitioned, so the report skips that failure."""
+    config = tmp_path / "nats.conf"
+    config.write_text("jetstream {}")
+    words = ["--failure", "partition", "--failure", "kill", "--seeds", "1", "--down", "1", "--jobs", "1"]
+
+    assert main(["sim", "whatif", str(config), *words, *size]) == 0
+
+    report = " ".join(capsys.readouterr().out.split())
+    assert "Not possible with so few servers or replicas: partition." in report
+    assert ("pass `--servers`" in report) == (not size)
