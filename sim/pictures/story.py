@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from dataclasses import dataclass
-from itertools import pairwise
+from itertools import pairwise, takewhile
 from typing import Final, final
 
 from refjs.types.units import MILLISECOND, SECOND, Nanos
@@ -25,7 +25,7 @@ from sim.histories.history import History
 from sim.histories.records import Began, Completed, Ended, Mark, Marked, Outcome, Quieted, Requested
 from sim.plans.actions import Converse, Play, describe_action
 from sim.plans.plan import Plan, plan_of
-from sim.wording import format_count
+from sim.wording import format_count, join_with_and
 from sim.world.world import NEVER
 
 INCIDENTS_MAX: Final = 9
@@ -210,10 +210,9 @@ def _describe_fault_period(
     begin, end = stretch
     fault_text = [fault for fault in found if begin <= fault.begin <= end]
     sentences = [f"{_format_time_prefix(begin)} {_describe_faults(fault_text, leaders, begin)}."]
-    after = [(span, server) for span, server in leaders if begin < span.begin < until]
-    if after:
-        names = [f"{server} at {_format_seconds(span.begin)} (term {span.term})" for span, server in after]
-        sentences.append(f"Leadership passes to {', then '.join(names)}.")
+    if unsynced := _find_servers_that_lost_writes(evidence, begin, end):
+        sentences.append(f"Writes that had not been fsynced are lost on {join_with_and(unsynced)}.")
+    sentences += _describe_elections(leaders, begin, until)
     met = [
         publish
         for publishes in evidence.publishes.values()
@@ -228,6 +227,26 @@ def _describe_fault_period(
     if unanswered:
         sentences.append(f"{format_count(unanswered, 'publish')} got no response.")
     return Incident(begin, " ".join(sentences), max(waits, default=0) + unanswered * _RECOVERY_NS)
+
+
+def _find_servers_that_lost_writes(evidence: Evidence, begin: Nanos, end: Nanos) -> list[str]:
+    failures = (mark for mark in evidence.marks if mark.mark is Mark.POWER_FAILED and begin <= mark.at <= end)
+    return sorted({mark.server for mark in failures if re.fullmatch(r"[1-9]\d* writes lost", mark.detail)})
+
+
+def _describe_elections(leaders: list[tuple[Span, str]], begin: Nanos, until: Nanos) -> list[str]:
+    """Return sentences that name the leaders that were elected between ``begin`` and ``until``."""
+    previous = next((server for span, server in reversed(leaders) if span.begin <= begin), None)
+    elected = [
+        (server, f"at {_format_seconds(span.begin)} (term {span.term})")
+        for span, server in leaders
+        if begin < span.begin < until
+    ]
+    again = [when for _, when in takewhile(lambda each: each[0] == previous, elected)]
+    sentences = [f"{previous} leads again {join_with_and(again)}."] if again else []
+    if successors := [f"{server} {when}" for server, when in elected[len(again) :]]:
+        sentences.append(f"Leadership passes to {', then '.join(successors)}.")
+    return sentences
 
 
 def _describe_faults(fault_text: list[FaultInterval], leaders: list[tuple[Span, str]], begin: Nanos) -> str:

@@ -176,3 +176,31 @@ def test_long_story_shows_only_the_worst_faults() -> None:
 
     assert len(lines) == INCIDENTS_MAX + 5
     assert "Not shown: 21 more fault periods with less impact." in lines
+
+
+@pytest.mark.parametrize(
+    ("successors", "sentence"),
+    [
+        (["n1"], "n1 leads again at 9.0 s (term 2)."),
+        (["n1", "n2"], "n1 leads again at 9.0 s (term 2). Leadership passes to n2 at 10.0 s (term 3)."),
+        (["n2", "n1"], "Leadership passes to n2 at 9.0 s (term 2), then n1 at 10.0 s (term 3)."),
+    ],
+)
+def test_re_elected_leader_is_not_described_as_a_new_leader(successors: list[str], sentence: str) -> None:
+    """A stream with one replica has the same leader after every restart."""
+    outage = Marked(5 * SECOND, Mark.KILLED, "n1"), Marked(8 * SECOND, Mark.STARTED, "n1")
+    elections = [led((7 + term) * SECOND, server, term) for term, server in enumerate(successors, 2)]
+
+    lines = told(history(led(SECOND, "n1", 1), *outage, *elections, quiet(20 * SECOND, 30 * SECOND)))
+
+    assert lines[1] == f"5.0 s: n1 (leader) is killed for 3.0 s. {sentence}"
+
+
+@pytest.mark.parametrize("writes", [0, 10])
+def test_story_says_when_a_power_failure_discards_unsynced_writes(writes: int) -> None:
+    """Such writes are the usual reason why an acknowledged message is lost."""
+    failure = Marked(5 * SECOND, Mark.POWER_FAILED, "n1", detail=f"{writes} writes lost")
+
+    lines = told(history(failure, Marked(8 * SECOND, Mark.STARTED, "n1"), quiet(20 * SECOND, 30 * SECOND)))
+
+    assert ("Writes that had not been fsynced are lost on n1." in lines[1]) == bool(writes)
