@@ -59,11 +59,13 @@ class Delivery:
 class Applied:
     """The messages that were delivered, were acknowledged or reached ``max_deliver`` when a log entry was applied."""
 
-    __slots__ = ("at_limit", "deliveries", "exhausted", "removed", "requeued")
+    __slots__ = ("at_limit", "deliveries", "exhausted", "freed", "removed", "requeued")
 
     def __init__(self) -> None:
         self.deliveries: list[Delivery] = []
         self.removed: list[Seq] = []
+        self.freed = 0
+        """The number of acknowledged messages that were still pending. ``removed`` also includes repeated acks."""
         self.exhausted: list[Seq] = []
         self.at_limit: list[Seq] | None = None
         """The messages whose last allowed delivery timed out and that are still pending (CON-ACK-013)."""
@@ -264,6 +266,7 @@ class Consumer:
             for pending_seq in acked:
                 self._forget_delivery(pending_seq)
             applied.removed += acked
+            applied.freed += len(acked)
             # Move the ack floor only to the first delivery of the acknowledged message. Messages with higher stream
             # sequences may have been delivered before the redelivery, and may still be unacknowledged.
             first = consumer_seq if acknowledged is None else acknowledged.consumer_seq
@@ -281,6 +284,7 @@ class Consumer:
         self.ack_floor.last_active = timestamp
         if self._remove_pending(seq):
             applied.removed.append(seq)
+            applied.freed += 1
         elif seq in self.exhausted:
             del self.exhausted[seq]
             self.deliveries.pop(seq, None)

@@ -175,13 +175,17 @@ class Consumer:
         """
         while self.redelivery_queue:
             seq = self.redelivery_queue[0]
-            if not 0 < self.config.max_deliver <= self.ack_pending[seq].num_delivered:
+            if not self.has_reached_max_deliver(seq):
                 return seq
             self.exhaust(seq)
         undelivered = self.undelivered()
         if not undelivered or self.is_full() or self.delay_for_replay(undelivered[0], now):
             return None
         return undelivered[0].seq
+
+    def has_reached_max_deliver(self, seq: int) -> bool:
+        """Return whether an unacknowledged message has had its last allowed delivery."""
+        return 0 < self.config.max_deliver <= self.ack_pending[seq].num_delivered
 
     def is_full(self) -> bool:
         """Return whether ``max_ack_pending``, which all clients of the consumer share, blocks new deliveries."""
@@ -341,7 +345,7 @@ class Consumer:
         A message that has reached ``max_deliver`` is abandoned instead (CON-ACK-013).
         """
         for seq in sorted(seq for seq, deadline in self.timers().items() if deadline <= now):
-            if 0 < self.config.max_deliver <= self.ack_pending[seq].num_delivered:
+            if self.has_reached_max_deliver(seq):
                 self.exhaust(seq)
             else:
                 self.requeue(seq, now)

@@ -44,6 +44,8 @@ class JetStream:
         self._known: list[int] = []
         """The sequences of the messages that the stream held when the consumers were last notified of removals."""
         self._new_subjects: list[str] = []
+        self._unblocked: list[str] = []
+        """The consumers for which a removed message has just made room under ``max_ack_pending`` (CON-DLV-010)."""
         """The subjects of the messages that have arrived since the consumers were last served."""
 
         # The further chapters of the guide explain the remaining attributes.
@@ -116,7 +118,7 @@ class JetStream:
 
         A purge is the only kind of message removal that changes a consumer's ``delivered`` position.
         """
-        self._notify_consumers_of_removals()
+        self._notify_consumers_of_removals(purged=True)
         stream = self.stream
         for consumer in self.consumers():
             filters = consumer.config.filters() or (">",)
@@ -300,10 +302,10 @@ class JetStream:
     def ack(self, delivery: Delivery) -> None:
         """Acknowledge a delivery (``+ACK``)."""
         if queue := self._find_consumer_for_ack(delivery):
-            was_full = queue.consumer.is_full()
+            was_full, pending = queue.consumer.is_full(), len(queue.consumer.ack_pending)
             seqs = queue.consumer.ack(delivery.stream_seq, delivery.consumer_seq)
             retention.after_ack(self.stream, self.consumers(), seqs)
-            self.propagate(woken=[delivery.consumer] if was_full and seqs else [])
+            self.propagate(woken=[delivery.consumer] if was_full and len(queue.consumer.ack_pending) < pending else [])
 
     def term(self, delivery: Delivery) -> None:
         """Terminate a delivery (``+TERM``), which acts like an ack except that a server also sends an advisory.
@@ -318,7 +320,7 @@ class JetStream:
             consumer = queue.consumer
             if consumer.ack_floor.consumer_seq < delivery.consumer_seq <= consumer.delivered.consumer_seq + 1:
                 consumer.nak(delivery.stream_seq, delay, self.now)
-                self.propagate(woken=[] if delay else [delivery.consumer])
+                self.propagate(woken=[delivery.consumer] if delivery.stream_seq in consumer.redelivery_queue else [])
 
     def in_progress(self, delivery: Delivery) -> None:
         """Request more time to process a delivery (``+WPI``)."""
@@ -478,9 +480,10 @@ class JetStream:
         """Notify the consumers of new and removed messages, and serve their waiting requests (CON-PRG-008)."""
         self.process_accepted_messages()
         subjects, self._new_subjects = self._new_subjects, []
+        woken, self._unblocked = [*(woken or []), *self._unblocked], []
         for name, queue in self.queues.items():
             before = queue.consumer.undelivered()
-            queue.serve(self.now, woken=name in (woken or []) or any(map(queue.consumer.config.accepts, subjects)))
+            queue.serve(self.now, woken=name in woken or any(map(queue.consumer.config.accepts, subjects)))
             self._apply_ack_none_retention(queue.consumer, before)
         self.on_change()
 
@@ -504,9 +507,11 @@ class JetStream:
             retention.after_ack(self.stream, self.consumers(), [message.seq for message in undelivered_before])
             self._notify_consumers_of_removals()
 
-    def _notify_consumers_of_removals(self) -> None:
+    def _notify_consumers_of_removals(self, *, purged: bool = False) -> None:
         stored = self.stored()
         removed = [seq for seq in self._known if seq not in stored]
         self._known = stored
-        for consumer in self.consumers():
-            consumer.on_removed(removed)
+        for name, queue in self.queues.items():
+            if not purged and queue.consumer.is_full() and queue.consumer.ack_pending.keys() & removed:
+                self._unblocked.append(name)
+            queue.consumer.on_removed(removed)

@@ -84,6 +84,13 @@ class PullPlannerMachine(RuleBasedStateMachine):
         assert self.pulls.heard == self.pulls.expected_responses
         assert self.pulls.fault == ""
 
+    @invariant()
+    def redelivery_queue_matches_the_reference(self) -> None:
+        """A wrong queue needs several particular steps before it changes a response."""
+        core, model = self.pulls.consumer, self.pulls.queue.consumer
+        assert list(core.pending.iter_redelivery_queue()) == model.redelivery_queue
+        assert len(core.pending) == len(model.ack_pending)
+
 
 class OverflowRedeliveryMachine(PullPlannerMachine):
     """Starts with several pending messages and an ineligible request, which random steps rarely produce."""

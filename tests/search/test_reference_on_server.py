@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from refjs.conform.generator.generate import random_trace
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import TraceBuilder
-from refjs.conform.traces.trace import read
+from refjs.conform.traces.trace import Trace, read
 from refjs.reference import SECOND, Stream
 from refjs.testing.peer import RealServer
 from tests.search.judge import Verdict
@@ -137,30 +137,82 @@ def test_queue_order_after_a_max_bytes_rejection_matches_nats_server(judge: Serv
     assert not judge.known
 
 
-@pytest.mark.req("CON-ACK-013", "CON-PRI-002")
-def test_nakked_last_delivery_stops_counting_towards_min_ack_pending_in_its_turn(judge: ServerJudge) -> None:
-    """Message 1 has reached ``max_deliver`` and message 2 has not. The naks arrive while no request is waiting."""
-    traces = []
-    for naks, threshold, limit in product([(4,), (4, 2), (2, 4)], (2, 3), (3, 4)):
-        builder = TraceBuilder()
-        builder.create(storage="memory")
-        config = {"ack_policy": "explicit", "max_deliver": 2, "max_ack_pending": limit}
-        config |= {"durable_name": "C", "priority_policy": "overflow", "priority_groups": ["g"]}
-        builder.ask("CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": config})
-        for _ in range(5):
-            builder.publish("%.a")
-        builder.ask("CONSUMER.MSG.NEXT.%S.C", {"batch": 3, "group": "g"}, kind="pull")
-        builder.ack("%S.C", 0, "-NAK")
-        builder.ask("CONSUMER.MSG.NEXT.%S.C", {"batch": 1, "group": "g"}, kind="pull")
-        for consumer_seq in naks:
-            builder.ack("%S.C", consumer_seq - 1, "-NAK")
-        builder.ask("CONSUMER.MSG.NEXT.%S.C", {"batch": 3, "group": "g", "min_ack_pending": threshold}, kind="pull")
-        traces.append(builder.trace())
+def start_overflow_trace(limit: int) -> TraceBuilder:
+    """Deliver three of five messages, and redeliver the first for the last time. ``limit`` is ``max_ack_pending``."""
+    builder = TraceBuilder()
+    builder.create(storage="memory")
+    config = {"ack_policy": "explicit", "max_deliver": 2, "max_ack_pending": limit}
+    config |= {"durable_name": "C", "priority_policy": "overflow", "priority_groups": ["g"]}
+    builder.ask("CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": config})
+    for _ in range(5):
+        builder.publish("%.a")
+    builder.ask("CONSUMER.MSG.NEXT.%S.C", {"batch": 3, "group": "g"}, kind="pull")
+    builder.ack("%S.C", 0, "-NAK")
+    builder.ask("CONSUMER.MSG.NEXT.%S.C", {"batch": 1, "group": "g"}, kind="pull")
+    return builder
+
+
+def start_trace_with_blocked_redeliveries(limit: int) -> TraceBuilder:
+    """Queue messages 2 and 3 for redelivery, and add a request that is not eligible for them."""
+    builder = start_overflow_trace(limit)
+    builder.ack("%S.C", 1, "-NAK")
+    builder.ack("%S.C", 2, "-NAK")
+    builder.ask("CONSUMER.MSG.NEXT.%S.C", {"batch": 1, "group": "g", "min_pending": 9}, kind="pull")
+    return builder
+
+
+def assert_server_and_core_match_the_reference(judge: ServerJudge, traces: list[Trace]) -> None:
+    """Check that every step is compared, and that no known bug excuses a difference."""
     expected = [Verdict(trace) for trace in traces]
     with ThreadPoolExecutor(4) as pool:
         assert list(pool.map(judge.decide, traces, range(len(traces)))) == expected
     assert [JUDGE.decide(trace, 0) for trace in traces] == expected
     assert not judge.known
+
+
+@pytest.mark.req("CON-ACK-013", "CON-PRI-002")
+def test_nakked_last_delivery_stops_counting_towards_min_ack_pending_in_its_turn(judge: ServerJudge) -> None:
+    """Message 1 has reached ``max_deliver`` and message 2 has not. The naks arrive while no request is waiting."""
+    traces = []
+    for naks, threshold, limit in product([(4,), (4, 2), (2, 4)], (2, 3), (3, 4)):
+        builder = start_overflow_trace(limit)
+        for consumer_seq in naks:
+            builder.ack("%S.C", consumer_seq - 1, "-NAK")
+        builder.ask("CONSUMER.MSG.NEXT.%S.C", {"batch": 3, "group": "g", "min_ack_pending": threshold}, kind="pull")
+        traces.append(builder.trace())
+    assert_server_and_core_match_the_reference(judge, traces)
+
+
+@pytest.mark.req("CON-ACK-013", "CON-DLV-010")
+@pytest.mark.parametrize("limit", [3, 4])
+def test_nakked_last_delivery_stays_pending_until_the_next_delivery_attempt(judge: ServerJudge, limit: int) -> None:
+    """While an ineligible request waits, a rotation or an ack moves the message to the front of the queue."""
+    traces = []
+    for answers in product([(2, "-NAK"), (3, "-NAK"), (2, "+ACK"), (3, "+ACK")], repeat=2):
+        builder = start_trace_with_blocked_redeliveries(limit)
+        for consumer_seq, text in [(4, "-NAK"), *answers]:
+            builder.ack("%S.C", consumer_seq - 1, text)
+            builder.ask("CONSUMER.INFO.%S.C")
+        builder.ask("CONSUMER.MSG.NEXT.%S.C", {"batch": 3, "group": "g"}, kind="pull")
+        traces.append(builder.trace())
+    assert_server_and_core_match_the_reference(judge, traces)
+
+
+@pytest.mark.req("CON-DLV-010", "CON-PRG-004")
+def test_redeliveries_rotate_only_after_events_that_cause_a_delivery_attempt(judge: ServerJudge) -> None:
+    """Every pair of events affects message 1, while messages 2 and 3 are queued and no request is eligible."""
+    removals = {"MSG.DELETE": {"seq": 1}, "PURGE": {"seq": 2}}
+    traces = []
+    for limit, events in product((3, 4), product(["+ACK", "-NAK", "+WPI", *removals], repeat=2)):
+        builder = start_trace_with_blocked_redeliveries(limit)
+        for event in events:
+            if event in removals:
+                builder.ask(f"STREAM.{event}.%S", removals[event])
+            else:
+                builder.ack("%S.C", 3, event)
+        builder.ask("CONSUMER.MSG.NEXT.%S.C", {"batch": 2, "group": "g"}, kind="pull")
+        traces.append(builder.trace())
+    assert_server_and_core_match_the_reference(judge, traces)
 
 
 @pytest.mark.req("STR-CFG-028", "STR-MIR-015")

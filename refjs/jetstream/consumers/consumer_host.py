@@ -416,6 +416,11 @@ class ConsumerHost(Worker):
             self._changes.retry = True
             self.wake()
 
+    def on_pending_message_removed(self, ended: Delivery) -> None:
+        """Treat the removal of a pending message from the stream as the termination of its delivery (CON-PRG-004)."""
+        self._changes.record_terminated_delivery(self.consumer)
+        self.group.advisories.publish_unacked_deleted(self.name, ended.seq, ended.consumer_seq, ended.deliveries)
+
     # -- delivering ---------------------------------------------------------------------------------------------
 
     def wake(self) -> None:

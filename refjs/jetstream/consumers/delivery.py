@@ -31,7 +31,7 @@ Status: TypeAlias = tuple[Subject, bytes]
 class Changes:
     """The events that have affected a consumer since the consumer last looked for messages to deliver."""
 
-    __slots__ = ("anything", "last_seq", "pin_over", "request_due", "request_joined", "retry")
+    __slots__ = ("_terminated", "anything", "last_seq", "pin_over", "request_due", "request_joined", "retry")
 
     def __init__(self) -> None:
         self.anything = True
@@ -54,11 +54,18 @@ class Changes:
         """Whether the pinned client has timed out because it sent no pull requests."""
         self.last_seq: Seq = 0
         """The stream's last sequence at the time when the consumer last looked for messages to deliver."""
+        self._terminated = 0
 
     def clear_events(self, last_seq: Seq) -> None:
         """Clear the recorded events after the consumer has processed them, and remember the stream's ``last_seq``."""
         self.anything = self.request_joined = self.request_due = self.retry = self.pin_over = False
         self.last_seq = last_seq
+        self._terminated = 0
+
+    def record_terminated_delivery(self, consumer: Consumer) -> None:
+        """Record that the stream has removed a pending message, which makes room as an ack does (CON-DLV-010)."""
+        self._terminated += 1  # One log entry can remove several messages before the first is recorded here.
+        self.retry |= _was_at_max_ack_pending(consumer, self._terminated)
 
     def record_applied_entry(self, consumer: Consumer, entry: ConsumerEntry, outcome: Applied, requeued: int) -> bool:
         """Record an applied log entry, and return whether to retry the queued redeliveries (CON-DLV-010).
@@ -68,13 +75,12 @@ class Changes:
         if not consumer.pending.redelivery_queue_length():
             return False
         if isinstance(entry, Nak):
-            retry = entry.delay <= 0
+            retry = entry.delay <= 0 and entry.seq in consumer.pending
         elif isinstance(entry, AdvanceTime):
-            was_full = 0 < consumer.config.max_ack_pending <= len(consumer.pending) + len(outcome.exhausted)
+            was_full = _was_at_max_ack_pending(consumer, len(outcome.exhausted))
             retry = requeued > 0 or (was_full and bool(outcome.exhausted or outcome.at_limit))
         else:
-            acked, limit = len(outcome.removed), consumer.config.max_ack_pending
-            makes_room = acked > 0 and 0 < limit <= len(consumer.pending) + acked
+            makes_room = outcome.freed > 0 and _was_at_max_ack_pending(consumer, outcome.freed)
             retry = makes_room or isinstance(entry, Deliver)
         self.retry |= retry
         return retry
@@ -91,6 +97,11 @@ class Changes:
         if self.request_joined or self.retry:
             return True
         return next_matching_message(store, consumer.filters, self.last_seq + 1) is not None
+
+
+def _was_at_max_ack_pending(consumer: Consumer, freed: int) -> bool:
+    """Return whether the consumer was at ``max_ack_pending`` before ``freed`` messages stopped being pending."""
+    return 0 < consumer.config.max_ack_pending <= len(consumer.pending) + freed
 
 
 @final

@@ -103,7 +103,7 @@ class Waiting:
 def plan(order: DeliveryOrder, waiting: Waiting, changes: Changes) -> Decision:
     """Decide which messages and statuses to send to the waiting pull requests, given the recent events."""
     decision, queue = Decision(order), waiting.queue
-    if len(queue):
+    if len(queue) and not _must_wait_for_next_attempt(order, waiting, changes):
         is_over = _serve(decision, order, waiting)
         if is_over and not order.will_continue_without_client():
             _end_no_wait_requests(decision, order, waiting, changes)
@@ -112,6 +112,19 @@ def plan(order: DeliveryOrder, waiting: Waiting, changes: Changes) -> Decision:
         if order.unserved_redelivery_seq() and _should_requeue_redelivery(decision, order, queue, changes):
             decision.put_back = order.unserved_redelivery_seq()
     return decision
+
+
+def _must_wait_for_next_attempt(order: DeliveryOrder, waiting: Waiting, changes: Changes) -> bool:
+    """Return whether planning now would give up on a message earlier than nats-server does (CON-DLV-010).
+
+    While no request is eligible, a rotation or an ack can move a message that has reached ``max_deliver`` to the front
+    of the redelivery queue. The message stays pending until an event causes another delivery attempt.
+    """
+    if waiting.groups is None or order.paused:
+        return False
+    consumer = order.consumer
+    front = next(consumer.pending.iter_redelivery_queue(), 0)
+    return front > 0 and consumer.is_exhausted(front) and not changes.should_retry_redelivery(consumer, order.store)
 
 
 def _serve(decision: Decision, order: DeliveryOrder, waiting: Waiting) -> bool:

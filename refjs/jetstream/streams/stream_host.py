@@ -682,7 +682,7 @@ class StreamHost(SweptStream):
             if host is not None:
                 host.wake()
                 if ended is not None and not purged:
-                    self.advisories.publish_unacked_deleted(name, ended.seq, ended.consumer_seq, ended.deliveries)
+                    host.on_pending_message_removed(ended)
         self.replica.terminated.clear()
 
 
