@@ -72,7 +72,7 @@ examples:
   refjs conform run nats://127.0.0.1:4222,nats://127.0.0.1:4223,nats://127.0.0.1:4224
   refjs conform run --start 'nats-server -c {config}'
   refjs conform run --start 'my-server --config {config.toml:./adapter.py}'
-  refjs conform run --start 'nats-server -js -p {port} -sd {store}'
+  refjs conform run --start 'nats-server -js -a 127.0.0.1 -p {port} -sd {store}'
   refjs conform run in-process
   refjs conform run in-process:2.12.0
   refjs conform run nats://127.0.0.1:4222 --as 2.12

@@ -33,7 +33,7 @@ _SECONDS: Final = (3600, 60, 1)
 _EXAMPLES: Final = """
 examples:
   refjs conform hunt nats://127.0.0.1:4222 --budget 10m
-  refjs conform hunt --start 'nats-server -js -p {port} -sd {store}' --budget 10m --html found.html
+  refjs conform hunt --start 'nats-server -js -a 127.0.0.1 -p {port} -sd {store}' --budget 10m --html found.html
   refjs conform hunt nats://127.0.0.1:4222 --as 2.12 --baseline excused.json
   refjs conform hunt --start 'nats-server -c {config}' --level clustering
 
