@@ -129,9 +129,10 @@ class DeliveryOrder:
 
         A consumer that replays messages at their original speed continues when the current delay ends (CON-DLV-008).
         Delivery also continues when a message reaches ``max_deliver`` and so stops counting toward ``max_ack_pending``
-        (CON-ACK-012).
+        (CON-ACK-012), unless a redelivery that no request can take comes next.
         """
-        return bool(self.exhausted) or (self._pace is not None and self._pace.next_at is not None)
+        makes_room = bool(self.exhausted) and not self.unserved_redelivery_seq()
+        return makes_room or (self._pace is not None and self._pace.next_at is not None)
 
     def is_at_max_ack_pending(self) -> bool:
         """Return whether ``max_ack_pending`` blocks the delivery of new messages (CON-DLV-007)."""
