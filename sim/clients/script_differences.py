@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Final, NamedTuple
 
 import msgspec
@@ -20,7 +21,7 @@ from refjs.conform.traces.compare import (
 )
 from refjs.conform.traces.differences import find_unmatched_messages, first_mismatch_per_lane
 from refjs.conform.traces.run import TOLERANCE, refjs_replies_or_error, with_jitter
-from refjs.conform.traces.trace import Request, Restart, Trace
+from refjs.conform.traces.trace import Request, Restart, Trace, decode
 from refjs.types.profile import DEFAULT
 from sim.clients.scripts import STEP_DOWN, has_subsecond_timeouts, has_timers, override_stream_configs
 
@@ -28,6 +29,8 @@ _SHIFTS: Final = 4
 _SLIGHT: Final = (12, 12)
 _WIDE: Final = (40, 60)
 """How many ms early and late a step may be sent to test whether its timing matters."""
+_SHORT_INACTIVITY: Final = re.compile(rb'"inactive_threshold":[1-9]\d{0,9}\b')
+"""Matches an ``inactive_threshold`` of less than ten seconds."""
 
 
 class Difference(NamedTuple):
@@ -101,6 +104,28 @@ def first_expiry_timer_shift_time(baseline: Trace, faulted: Trace, tolerance: in
     """
     if not has_message_or_id_expiry(baseline) and b"TTL" not in msgspec.json.encode(baseline):
         return ANY_TIME
+    return _find_first_effect_of_restarts(baseline, faulted, tolerance)
+
+
+def first_inactivity_timer_shift_time(baseline: Trace, faulted: Trace, tolerance: int) -> int:
+    """Return the time from which the faults change responses by restarting a consumer's inactivity timer (CON-POS-013).
+
+    Return ``ANY_TIME`` if restarts change nothing, or if they also change a response with much longer thresholds.
+    """
+    if not _SHORT_INACTIVITY.search(msgspec.json.encode(baseline)):
+        return ANY_TIME
+    if _find_first_effect_of_restarts(_extend_inactivity(baseline), _extend_inactivity(faulted), tolerance) != ANY_TIME:
+        return ANY_TIME
+    return _find_first_effect_of_restarts(baseline, faulted, tolerance)
+
+
+def _extend_inactivity(trace: Trace) -> Trace:
+    """Return a copy of the trace in which each short ``inactive_threshold`` is a thousand times as long."""
+    return decode(_SHORT_INACTIVITY.sub(rb"\g<0>000", msgspec.json.encode(trace)))
+
+
+def _find_first_effect_of_restarts(baseline: Trace, faulted: Trace, tolerance: int) -> int:
+    """Return when restarts at the times of the faults first change the reference server's responses."""
     steps = [
         Restart(at=step.at) if isinstance(step, Request) and step.lane.startswith(STEP_DOWN) else step
         for step in faulted.steps

@@ -36,7 +36,12 @@ from sim.clients.cluster_scripts import adapt_trace_to_cluster, as_standalone_re
 from sim.clients.link import SimulatedLink
 from sim.clients.recorded_responses import load_script_responses
 from sim.clients.requester import RunOverError
-from sim.clients.script_differences import first_difference, first_expiry_timer_shift_time, first_timing_sensitive_time
+from sim.clients.script_differences import (
+    first_difference,
+    first_expiry_timer_shift_time,
+    first_inactivity_timer_shift_time,
+    first_timing_sensitive_time,
+)
 from sim.clients.script_excuses import is_allowed_difference
 from sim.clients.script_steps import (
     WrongResponse,
@@ -225,7 +230,8 @@ class ScriptPlayer:
             baseline, expected, restarts=restarts, has_exact_clocks=self._operator.has_exact_clocks
         )
         if pair.restarts and not (script.is_recorded and self._is_standalone):
-            until = min(until, first_expiry_timer_shift_time(baseline, pair.faulted, min(self._tolerance, TOLERANCE)))
+            for find_shift in (first_expiry_timer_shift_time, first_inactivity_timer_shift_time):
+                until = min(until, find_shift(baseline, pair.faulted, min(self._tolerance, TOLERANCE)))
         if is_allowed_difference(pair.faulted, found, is_recorded=known is not None):
             until = min(until, found.at)
         if until <= found.at:

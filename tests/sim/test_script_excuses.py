@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from refjs.conform.traces.builder import TraceBuilder
-from refjs.conform.traces.compare import Mismatch
-from refjs.conform.traces.run import refjs_replies_or_error
+from refjs.conform.traces.compare import ANY_TIME, Mismatch
+from refjs.conform.traces.run import TOLERANCE, refjs_replies_or_error
 from refjs.conform.traces.trace import Restart
-from sim.clients.script_differences import Difference
+from sim.clients.script_differences import Difference, first_inactivity_timer_shift_time
 from sim.clients.script_excuses import is_allowed_difference
-from sim.clients.scripts import ADDED
+from sim.clients.scripts import ADDED, with_pauses
 
 
 @pytest.mark.parametrize(
@@ -56,3 +56,26 @@ def test_lag_after_a_fault_is_excused_only_if_waiting_changes_it_too(setting: di
     builder.add(Restart(at=builder.now, kill=True, client=ADDED))
     found = Difference(builder.now, Mismatch(builder.request_stream_info("%C"), "[0].json.sources[0].lag", 0, 1))
     assert is_allowed_difference(builder.trace(), found, is_recorded=True) is (lags == [0, 1])
+
+
+@pytest.mark.req("CON-POS-013")
+@pytest.mark.parametrize(
+    ("seconds", "in_memory", "is_excused"), [(1, False, False), (4, False, True), (9, False, False), (9, True, False)]
+)
+def test_restart_excuses_a_difference_only_if_it_postpones_an_idle_consumers_deletion(
+    seconds: int, *, in_memory: bool, is_excused: bool
+) -> None:
+    """The server restarts after 3 s, and the consumers are listed after 6 s. A lost consumer is not excused."""
+    builder = TraceBuilder()
+    builder.create(storage="file")
+    config = {"durable_name": "C", "inactive_threshold": seconds * 10**9, "mem_storage": in_memory}
+    builder.ask("CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": config})
+    for _ in range(2):
+        builder.wait(3_000)
+        builder.ask("CONSUMER.NAMES.%S")
+    baseline = builder.trace()
+    faulted = with_pauses(baseline, [2], 0, lambda n: [Restart(at=baseline.steps[n].at, kill=True, client=ADDED)])
+
+    since = first_inactivity_timer_shift_time(baseline, faulted, TOLERANCE)
+
+    assert since == (baseline.steps[-1].at - TOLERANCE if is_excused else ANY_TIME)
