@@ -129,12 +129,8 @@ def test_queue_order_after_a_max_bytes_rejection_matches_nats_server(judge: Serv
         for _ in requests:
             builder.publish("%.a")
         traces.append(builder.trace())
-    verdicts = [JUDGE.decide(trace, 0) for trace in traces]
-    with ThreadPoolExecutor(4) as pool:
-        verdicts += pool.map(judge.decide, traces, range(len(traces)))
-    assert [(number, each.failure) for number, each in enumerate(verdicts) if each.failure] == []
-    assert {len(each.judged.steps) for each in verdicts} == {10}
-    assert not judge.known
+    assert {len(trace.steps) for trace in traces} == {10}
+    assert_server_and_core_match_the_reference(judge, traces)
 
 
 def start_overflow_trace(limit: int) -> TraceBuilder:
@@ -186,7 +182,7 @@ def test_nakked_last_delivery_stops_counting_towards_min_ack_pending_in_its_turn
 @pytest.mark.req("CON-ACK-013", "CON-DLV-010")
 @pytest.mark.parametrize("limit", [3, 4])
 def test_nakked_last_delivery_stays_pending_until_the_next_delivery_attempt(judge: ServerJudge, limit: int) -> None:
-    """While an ineligible request waits, a rotation or an ack moves the message to the front of the queue."""
+    """Acks and naks of other messages move message 1 to the front of the queue while no request is eligible."""
     traces = []
     for answers in product([(2, "-NAK"), (3, "-NAK"), (2, "+ACK"), (3, "+ACK")], repeat=2):
         builder = start_trace_with_blocked_redeliveries(limit)
@@ -200,7 +196,7 @@ def test_nakked_last_delivery_stays_pending_until_the_next_delivery_attempt(judg
 
 @pytest.mark.req("CON-DLV-010", "CON-PRG-004")
 def test_redeliveries_rotate_only_after_events_that_cause_a_delivery_attempt(judge: ServerJudge) -> None:
-    """Every pair of events affects message 1, while messages 2 and 3 are queued and no request is eligible."""
+    """Each trace applies two events to message 1. Messages 2 and 3 await redelivery, and no request is eligible."""
     removals = {"MSG.DELETE": {"seq": 1}, "PURGE": {"seq": 2}}
     traces = []
     for limit, events in product((3, 4), product(["+ACK", "-NAK", "+WPI", *removals], repeat=2)):
