@@ -44,9 +44,9 @@ class JetStream:
         self._known: list[int] = []
         """The sequences of the messages that the stream held when the consumers were last notified of removals."""
         self._new_subjects: list[str] = []
-        self._unblocked: list[str] = []
-        """The consumers for which a removed message has just made room under ``max_ack_pending`` (CON-DLV-010)."""
         """The subjects of the messages that have arrived since the consumers were last served."""
+        self._unblocked: list[str] = []
+        """The consumers that were at ``max_ack_pending`` when the stream removed a pending message (CON-DLV-010)."""
 
         # The further chapters of the guide explain the remaining attributes.
         self.pubsub = PubSub()

@@ -164,7 +164,7 @@ class PullQueue:
         consumer = self.consumer
         queued = consumer.redelivery_queue if consumer.config.priority_policy != "none" else []
         if not woken and queued and consumer.has_reached_max_deliver(queued[0]):
-            return  # The server gives up on this message only at its next attempt (CON-DLV-010).
+            return  # The server gives up on this message only at its next delivery attempt (CON-DLV-010).
         while self.requests and (seq := consumer.next_to_deliver(now)) is not None:
             request = self._choose_request(is_redelivery=seq in consumer.ack_pending)
             if request is None:  # The priority policy excludes every waiting request.

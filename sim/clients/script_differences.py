@@ -110,7 +110,8 @@ def first_expiry_timer_shift_time(baseline: Trace, faulted: Trace, tolerance: in
 def first_inactivity_timer_shift_time(baseline: Trace, faulted: Trace, tolerance: int) -> int:
     """Return the time from which the faults change responses by restarting a consumer's inactivity timer (CON-POS-013).
 
-    Return ``ANY_TIME`` if restarts change nothing, or if they also change a response with much longer thresholds.
+    Return ``ANY_TIME`` if the restarts change no response. Also return ``ANY_TIME`` if a response still changes with
+    a much longer ``inactive_threshold``, because that difference has another cause.
     """
     if not _SHORT_INACTIVITY.search(msgspec.json.encode(baseline)):
         return ANY_TIME

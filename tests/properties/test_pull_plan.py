@@ -86,7 +86,7 @@ class PullPlannerMachine(RuleBasedStateMachine):
 
     @invariant()
     def redelivery_queue_matches_the_reference(self) -> None:
-        """A wrong queue needs several particular steps before it changes a response."""
+        """The queues are compared directly, because random steps rarely expose a wrong order in a response."""
         core, model = self.pulls.consumer, self.pulls.queue.consumer
         assert list(core.pending.iter_redelivery_queue()) == model.redelivery_queue
         assert len(core.pending) == len(model.ack_pending)

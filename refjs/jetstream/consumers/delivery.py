@@ -63,8 +63,9 @@ class Changes:
         self._terminated = 0
 
     def record_terminated_delivery(self, consumer: Consumer) -> None:
-        """Record that the stream has removed a pending message, which makes room as an ack does (CON-DLV-010)."""
-        self._terminated += 1  # One log entry can remove several messages before the first is recorded here.
+        """Record that the stream removed a pending message, which frees a ``max_ack_pending`` slot (CON-DLV-010)."""
+        # One log entry can remove several pending messages. Their number is needed to compute how many were pending.
+        self._terminated += 1
         self.retry |= _was_at_max_ack_pending(consumer, self._terminated)
 
     def record_applied_entry(self, consumer: Consumer, entry: ConsumerEntry, outcome: Applied, requeued: int) -> bool:

@@ -129,7 +129,8 @@ class DeliveryOrder:
 
         A consumer that replays messages at their original speed continues when the current delay ends (CON-DLV-008).
         Delivery also continues when a message reaches ``max_deliver`` and so stops counting toward ``max_ack_pending``
-        (CON-ACK-012), unless a redelivery that no request can take comes next.
+        (CON-ACK-012). However, delivery stays blocked if the next message is a redelivery and no waiting pull request
+        is eligible for it.
         """
         makes_room = bool(self.exhausted) and not self.unserved_redelivery_seq()
         return makes_room or (self._pace is not None and self._pace.next_at is not None)

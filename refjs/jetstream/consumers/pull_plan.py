@@ -115,10 +115,11 @@ def plan(order: DeliveryOrder, waiting: Waiting, changes: Changes) -> Decision:
 
 
 def _must_wait_for_next_attempt(order: DeliveryOrder, waiting: Waiting, changes: Changes) -> bool:
-    """Return whether planning now would give up on a message earlier than nats-server does (CON-DLV-010).
+    """Return whether the consumer must wait for a new event before it attempts another delivery (CON-DLV-010).
 
-    While no request is eligible, a rotation or an ack can move a message that has reached ``max_deliver`` to the front
-    of the redelivery queue. The message stays pending until an event causes another delivery attempt.
+    A message that has reached ``max_deliver`` can become the first in the redelivery queue, because the message ahead
+    of it was acknowledged or moved to the back. nats-server keeps such a message pending until an event, such as a new
+    pull request, causes the next delivery attempt.
     """
     if waiting.groups is None or order.paused:
         return False
