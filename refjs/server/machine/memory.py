@@ -13,7 +13,7 @@ import asyncio
 import ctypes
 import gc
 from collections.abc import Callable
-from time import perf_counter
+from time import thread_time
 from typing import Final, final
 
 from refjs.server.machine.gauges import resident
@@ -81,35 +81,41 @@ class MemoryTrimmer:
         loop: asyncio.AbstractEventLoop,
         trim: Callable[[], None] = return_free_memory_to_os,
         measure: Callable[[], int] = resident,
-        clock: Callable[[], float] = perf_counter,
+        clock: Callable[[], float] = thread_time,
     ) -> None:
         self._loop = loop
         self._trim = trim
         self._measure = measure
         self._clock = clock
+        """Measures CPU time. On a busy machine, waiting for the CPU would otherwise lengthen the next pause."""
         self._share = _SHARE
         self._waiting = False
-        self._first = self._last = self._next = 0.0
-        """The times of the first and last recent disconnects, and the earliest time to release memory again."""
+        self._is_quiet = True
+        """Whether no client has disconnected since the timer was set.
+
+        A comparison of times would mistake a stall during a burst of disconnects for the end of that burst.
+        """
+        self._first = self._next = 0.0
+        """The time of the first recent disconnect, and the earliest time to release memory again."""
 
     def schedule_trim_on_disconnect(self) -> None:
         """Record a client disconnect, and schedule the release of free memory to the OS."""
-        self._last = self._loop.time()
+        self._is_quiet = False
         if not self._waiting:
-            self._first = self._last
-            self._schedule_trim(max(_QUIET_SECONDS, self._next - self._last))
+            self._first = self._loop.time()
+            self._schedule_trim(max(_QUIET_SECONDS, self._next - self._first))
 
     def _schedule_trim(self, seconds: float) -> None:
-        self._waiting = True
+        self._waiting = self._is_quiet = True
         self._loop.call_later(seconds, self._trim_if_due)
 
     def _trim_if_due(self) -> None:
         now = self._loop.time()
-        if now - self._last < _QUIET_SECONDS and now - self._first < _TIMEOUT_SECONDS:
+        if not self._is_quiet and now - self._first < _TIMEOUT_SECONDS:
             self._schedule_trim(_QUIET_SECONDS)
             return
         self._waiting = False
-        began, before = self._clock(), self._measure()  # The event loop's clock does not advance during a callback.
+        began, before = self._clock(), self._measure()
         self._trim()
         in_vain = self._measure() > before - before // 20
         self._share = min(2 * self._share, _SHARE_MAX) if in_vain else _SHARE

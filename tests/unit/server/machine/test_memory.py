@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Callable
 from itertools import pairwise
 from typing import cast
+
+from hypothesis import given
+from hypothesis import strategies as st
 
 from refjs.server.machine.gauges import resident
 from refjs.server.machine.memory import MemoryTrimmer, retain_freed_memory, return_free_memory_to_os
@@ -29,7 +33,7 @@ class Loop:
         while self.timers and min(self.timers)[0] <= until:
             due = min(self.timers)
             self.timers.remove(due)
-            self.now = due[0]
+            self.now = max(self.now, due[0])
             due[1]()
         self.now = until
 
@@ -54,8 +58,8 @@ class Scene:
         self.spent += self.takes
 
     def leave(self, *times: float) -> None:
-        for time in times:
-            self.loop.turn(time)
+        for moment in times:
+            self.loop.turn(moment)
             self.tidier.schedule_trim_on_disconnect()
 
 
@@ -66,6 +70,31 @@ def test_burst_of_disconnects_triggers_one_cleanup() -> None:
     scene.loop.turn(10)
     assert len(scene.tidied) == 1
     assert 1.5 <= scene.tidied[0] <= 1.7
+
+
+@given(st.lists(st.sampled_from([0.001, 0.1, 0.3, 0.9]), min_size=1, max_size=10))
+def test_stalls_during_a_burst_of_disconnects_cause_no_early_cleanup(stalls: list[float]) -> None:
+    """The event loop handles one disconnect in each iteration, and a busy machine delays the timers that follow it."""
+    scene = Scene()
+    scene.leave(0)
+    for stall in stalls:
+        scene.tidier.schedule_trim_on_disconnect()
+        scene.loop.now += stall
+        scene.loop.turn(scene.loop.now)
+    assert scene.tidied == []
+    scene.loop.turn(scene.loop.now + 0.5)
+    assert len(scene.tidied) == 1
+
+
+def test_stall_during_a_cleanup_does_not_delay_the_next_cleanup() -> None:
+    """A cleanup that waits 50 ms for the CPU would be followed by a pause of 10 s if waiting counted as its cost."""
+    loop = Loop()
+    trimmer = MemoryTrimmer(cast("asyncio.AbstractEventLoop", loop), lambda: time.sleep(0.05), lambda: 1000)
+    trimmer.schedule_trim_on_disconnect()
+    loop.turn(1)
+    trimmer.schedule_trim_on_disconnect()
+    [(due, _)] = loop.timers
+    assert due < 10
 
 
 def test_continuous_disconnects_trigger_a_cleanup_every_ten_seconds() -> None:
