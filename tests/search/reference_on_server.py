@@ -110,9 +110,10 @@ class ServerComparison(Comparison):
     def _pass_timers(self, until: int) -> None:
         """Wait for the reference's timers until ``until``, and until no further timer is close."""
         for _ in range(_TIMERS_AVOIDED):
-            self._account.advance_to(self._playback.now)
-            due = self._reference.next_deadline()
-            if due is None or due > max(until, self._playback.now) + _MARGIN:
+            # The reference advances afterwards, because a timer that has just become due needs its margin too.
+            due, now = self._reference.next_deadline(), self._playback.now
+            if due is None or due > max(until, now) + _MARGIN:
+                self._account.advance_to(now)
                 return
             self._check_races(due)
             self._playback.wait_until(due + _MARGIN)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from itertools import combinations, product
 from pathlib import Path
 
@@ -14,11 +15,11 @@ from refjs.conform.generator.generate import random_trace
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.trace import Trace, read
-from refjs.reference import SECOND, Stream
+from refjs.reference import MILLISECOND, SECOND, Stream
 from refjs.testing.peer import RealServer
 from tests.search.judge import Verdict
 from tests.search.reference import JUDGE
-from tests.search.reference_on_server import ServerJudge
+from tests.search.reference_on_server import ServerComparison, ServerJudge, ServerPlayback
 
 pytestmark = [pytest.mark.long, pytest.mark.peer("2.15.4")]
 
@@ -90,6 +91,34 @@ def test_late_expiry_of_a_new_copy_is_not_reported_as_a_difference(judge: Server
     """nats-server connects a source up to 200 ms later than the reference, so the first copy also expires later."""
     found = read(Path(__file__).with_name("found") / "reference-copy-expires-while-source-connects.json")
     assert (judge.decide(found, 0), judge.known) == (Verdict(found), {})
+
+
+class StalledComparison(ServerComparison):
+    """Stalls once, from the end of a comparison until the next timer of the reference is due."""
+
+    stalled_until = 0
+
+    def _settle(self) -> None:
+        super()._settle()
+        if not self.stalled_until and (due := self._reference.next_deadline()):
+            self.stalled_until = due
+            self._playback.wait_until(due)
+
+
+def test_step_keeps_away_from_a_timer_that_became_due_while_the_judge_was_stalled(judge: ServerJudge) -> None:
+    """Otherwise the ack could reach nats-server before a redelivery that the reference has already made."""
+    builder = TraceBuilder()
+    builder.create(storage="memory")
+    builder.subscribe("p%.S.C")
+    config = {"durable_name": "C", "ack_policy": "explicit", "deliver_subject": "p%.S.C", "ack_wait": 300 * MILLISECOND}
+    builder.ask("CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": config})
+    builder.publish("%.a")
+    builder.ack("%S.C", 0)
+    with closing(ServerPlayback(builder.trace(), judge.url)) as playback:
+        comparison = StalledComparison(builder.trace(), playback)
+        assert comparison.decide() == Verdict(builder.trace())
+    published, acked = comparison.times[-2:]
+    assert published < comparison.stalled_until <= acked - 30 * MILLISECOND
 
 
 @pytest.mark.req("STR-FST-007")
