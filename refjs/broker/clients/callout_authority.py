@@ -13,7 +13,6 @@ from refjs.account.account import Account
 from refjs.account.claims.claim_fields import ClaimsError
 from refjs.account.claims.claim_token import AccountClaims, UserClaims, UserLimits
 from refjs.account.claims.claimed_config import effective_user_limits
-from refjs.account.claims.trust import validity_period_error
 from refjs.account.config import GLOBAL, CalloutConfig, Permissions
 from refjs.broker.clients.claim_lookups import ClaimLookups
 from refjs.broker.clients.claimed_accounts import MISSING, ClaimedAccounts, has_expired_operator
@@ -141,9 +140,7 @@ class ClaimedAuthority(CalloutAuthority):
         found = self._claimed.find(wanted)
         if isinstance(found, str):
             raise _invalid_account_error(wanted, name, found)
-        if validity_period_error(found.claims, self._engine.now) or has_expired_operator(
-            self._engine, self._claimed, found
-        ):
+        if self._claimed.is_expired(wanted) or has_expired_operator(self._engine, self._claimed, found):
             raise _invalid_account_error(wanted, name, "account expired")
         return UserAssignment(wanted, effective_user_limits(user, found), found.default_permissions)
 

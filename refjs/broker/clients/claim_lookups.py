@@ -11,7 +11,6 @@ from collections.abc import Callable
 from typing import Final, final
 
 from refjs.account.claims.nkey import Role, is_public_key
-from refjs.account.claims.trust import validity_period_error
 from refjs.account.external_services import ClaimStore
 from refjs.account.subscription import Subscription
 from refjs.broker.clients.claim_ledger import ClaimRecord
@@ -73,7 +72,7 @@ class ClaimLookups(Worker):
         If the result is False, ``resume`` is called later, whether or not the account could be loaded.
         """
         found = self._accounts.find(name)
-        if isinstance(found, str) or validity_period_error(found.claims, self._engine.now):
+        if isinstance(found, str) or self._accounts.is_expired(name):
             self._start_lookup(name)
         if self._is_account_ready(name):
             return True

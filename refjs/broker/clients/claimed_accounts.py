@@ -53,6 +53,8 @@ class ClaimedAccounts:
         self._wanted: dict[str, None] = {}
         """The accounts that are not loaded but must be loaded as soon as a valid JWT is stored."""
         self._timers: dict[str, Timer] = {}
+        self._deadlines: dict[str, Nanos | None] = {}
+        """The time for which each account's expiry timer was last set."""
         self._renewals: dict[str, Timer] = {}
         """Per-account timers that recheck the imports when an activation token expires."""
         self._temporary = ""
@@ -71,17 +73,25 @@ class ClaimedAccounts:
         """Return the claims of an account, or None if the account has not been loaded."""
         return self._claims.get(name)
 
+    def is_expired(self, name: str) -> bool:
+        """Return whether the loaded account ``name`` has expired, and so admits no more users."""
+        # The JWT is still valid in the second in which the timer fires, but nothing would close a later connection.
+        deadline, now = self._deadlines[name], self._engine.now
+        return (deadline is not None and deadline <= now) or bool(validity_period_error(self._claims[name].claims, now))
+
     def find(self, name: str) -> AccountClaims | str:
         """Load and register the account ``name``, and return its JWT claims or an error message.
 
         If the account JWT has expired and no newer valid JWT is available, the expired claims are returned.
         """
         known = self._claims.get(name)
-        if known is not None and name != self._temporary and not validity_period_error(known.claims, self._engine.now):
+        if known is not None and name != self._temporary and not self.is_expired(name):
             return known
         token = self.store.load(name)
         if not token:
             return MISSING if known is None else known
+        if known is not None and token == known.claims.token:
+            return known  # Applying the same JWT again would make its importers look it up again, without end.
         found = self._read_valid_claims(name, token)
         if found is None:
             return INVALID if known is None else known
@@ -328,6 +338,7 @@ class ClaimedAccounts:
         timer = self._timers.get(name)
         if timer is None:
             timer = self._timers[name] = Timer(_Expiry(self, name).on_timeout)
+        self._deadlines[name] = deadline
         self._engine.timers.set(timer, deadline)
 
     def expire_account(self, name: str) -> None:

@@ -14,7 +14,6 @@ from refjs.account.claims.claimed_config import NOTHING, effective_user_limits
 from refjs.account.claims.jwt import require_allowed_algorithm
 from refjs.account.claims.nkey import NkeyError, decode_public_key
 from refjs.account.claims.signature import decode_signature
-from refjs.account.claims.trust import validity_period_error
 from refjs.account.claims.user_errors import find_user_errors
 from refjs.account.config import TrustConfig
 from refjs.account.connection_kind import is_kind_allowed_by_jwt
@@ -126,7 +125,7 @@ class OperatorUsers(Authenticator):
         return self.user_exclusion_reason(user)
 
     def _account_claims_error(self, user: UserClaims, account: AccountClaims, limits: UserLimits) -> str:
-        if validity_period_error(account.claims, self._engine.now):
+        if self._accounts.is_expired(user.account):
             return "Account JWT has expired"
         if limits.bearer and account.limits.disallow_bearer:
             return "Account does not allow bearer tokens"

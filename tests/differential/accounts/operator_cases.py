@@ -262,14 +262,16 @@ def _scopes() -> Script:
     return realm.script("scoped signing keys", steps, "PRO-AUT-014", log=False)
 
 
-def _ends() -> Script:
+def build_expiry_script(lifetime: int = 1) -> Script:
+    """Return a script in which a user and an account expire after ``lifetime`` seconds, and a client reconnects."""
     realm, key = Realm(), user_key()
-    soon: dict[str, object] = {"exp": int(time.time()) + 1}
+    soon: dict[str, object] = {"exp": int(time.time()) + lifetime}
     account, short = realm.account(), realm.account(claims=soon)
     steps: list[Step] = [
         Say("user", shows(user_token(key, account, claims=soon), key)),
         Say("account", shows(user_token(key, short), key)),
-        Wait(1_300 * MILLISECOND),
+        Wait((1_000 * lifetime + 300) * MILLISECOND),
+        Say("reconnected", shows(user_token(key, short), key)),
     ]
     return realm.script("claims that run out", steps, "PRO-AUT-004")
 
@@ -389,5 +391,15 @@ def _create(client: str, stream: str, **config: object) -> Ask:
     return Ask(client, f"$JS.API.STREAM.CREATE.{stream}", json.dumps(body).encode())
 
 
-BUILDERS: Final = (_logins, _first_version, _rights, _entries, _scopes, _ends, _activations, _sharing, _jetstream)
+BUILDERS: Final = (
+    _logins,
+    _first_version,
+    _rights,
+    _entries,
+    _scopes,
+    build_expiry_script,
+    _activations,
+    _sharing,
+    _jetstream,
+)
 """The functions that build the scripts. Each use builds a new script, because some JWTs expire quickly."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from functools import partial
 
 import pytest
 
@@ -28,6 +29,8 @@ ALL = [
 @pytest.mark.parametrize("build", ALL)
 def test_operator_mode_responses_and_logs_match_nats_server(servers: Servers, build: Callable[[], Script]) -> None:
     """With the same claims, the same clients get the same responses and the logs have the same lines."""
+    if build is operator_cases.build_expiry_script and not servers.standalone:
+        build = partial(operator_cases.build_expiry_script, 8)  # The claims must outlast the start of two clusters.
     ours, theirs = on_both(servers, lambda: _timely(build))
     assert ours.received == theirs.received
     assert ours.log == theirs.log
