@@ -196,6 +196,8 @@ class ConsumerConfig:
 
     def accepts(self, subject: str) -> bool:
         """Return whether ``subject`` passes the consumer's filters (CON-CFG-010, CON-CFG-011)."""
+        if "" in subject.split("."):  # Only a transform can store a subject with an empty token (STR-TRF-006).
+            return not self.filters()
         return not self.filters() or any(matches(pattern, subject) for pattern in self.filters())
 
     def wait_after(self, num_delivered: int) -> int:

@@ -95,7 +95,9 @@ def start_position(config: ConsumerConfig, stream: Stream, now: int) -> tuple[li
             # If the stream's last message was deleted, deliver policy "last" delivers no existing message.
             if config.filters() in ((), (">",)):
                 return [], max(last, first)
-            return [], matching[-1].seq if matching else first
+            # Unlike a delivery, this search also finds a subject with an empty token (STR-TRF-006).
+            found = [message.seq for pattern in config.filters() for message in stream.matching(pattern)]
+            return [], max(found, default=first)
         case "last_per_subject":  # CON-POS-006
             if stream.config.max_msgs_per_subject == 1:
                 return [], first

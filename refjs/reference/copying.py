@@ -74,7 +74,9 @@ class Copier:
         The consumer is hidden, unless the origin must keep messages for it (CON-SRC-001, STR-INF-009).
         """
         source, is_durable = self.source, origin.stream.config.retention != "limits"
-        config = ConsumerConfig(filter_subjects=source.filters(), durable=is_durable)
+        is_filtered = source.filter_subject or any(each.src for each in source.subject_transforms)
+        filters = source.filters() if is_filtered else ()  # ">" would skip a subject with an empty token.
+        config = ConsumerConfig(filter_subjects=filters, durable=is_durable)
         if self.last_copied and self.copied_from is not origin and not self.is_mirror:
             return config  # The origin was deleted and created again, so a source starts over (STR-SRC-008).
         if self.last_copied or source.opt_start_seq:  # The start options apply only at first (STR-SRC-012).
