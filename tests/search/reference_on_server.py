@@ -110,7 +110,7 @@ class ServerComparison(Comparison):
     def _pass_timers(self, until: int) -> None:
         """Wait for the reference's timers until ``until``, and until no further timer is close."""
         for _ in range(_TIMERS_AVOIDED):
-            # The reference advances afterwards, because a timer that has just become due needs its margin too.
+            # Advancing the reference first would fire an overdue timer, and the next step would not wait for it.
             due, now = self._reference.next_deadline(), self._playback.now
             if due is None or due > max(until, now) + _MARGIN:
                 self._account.advance_to(now)

@@ -75,7 +75,8 @@ class ClaimedAccounts:
 
     def is_expired(self, name: str) -> bool:
         """Return whether the loaded account ``name`` has expired, and so admits no more users."""
-        # The JWT is still valid in the second in which the timer fires, but nothing would close a later connection.
+        # The JWT passes validation for up to a second after the expiry timer has fired. The timer fires only once, so
+        # a client that was admitted during that time would never be disconnected.
         deadline, now = self._deadlines[name], self._engine.now
         return (deadline is not None and deadline <= now) or bool(validity_period_error(self._claims[name].claims, now))
 
@@ -91,7 +92,7 @@ class ClaimedAccounts:
         if not token:
             return MISSING if known is None else known
         if known is not None and token == known.claims.token:
-            return known  # Applying the same JWT again would make its importers look it up again, without end.
+            return known  # Reapplying an expired JWT would recurse, because importing accounts call this method.
         found = self._read_valid_claims(name, token)
         if found is None:
             return INVALID if known is None else known

@@ -87,13 +87,13 @@ class MemoryTrimmer:
         self._trim = trim
         self._measure = measure
         self._clock = clock
-        """Measures CPU time. On a busy machine, waiting for the CPU would otherwise lengthen the next pause."""
+        """A CPU clock. On a busy machine, a wall clock would overstate the cost of releasing memory."""
         self._share = _SHARE
         self._waiting = False
         self._is_quiet = True
         """Whether no client has disconnected since the timer was set.
 
-        A comparison of times would mistake a stall during a burst of disconnects for the end of that burst.
+        The time since the last disconnect is unreliable, because the process can stall while disconnects are queued.
         """
         self._first = self._next = 0.0
         """The time of the first recent disconnect, and the earliest time to release memory again."""

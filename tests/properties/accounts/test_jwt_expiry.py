@@ -73,7 +73,7 @@ class ExpiringAccount:
 def test_connections_are_open_until_a_jwt_expires_and_closed_one_second_later(
     account_lifetime: int, user_lifetime: int, logins: dict[int, bool]
 ) -> None:
-    """An expiry timer runs for whole seconds, so it fires at some moment of the second that ``exp`` names."""
+    """An expiry timer runs for whole seconds, so it fires less than one second after ``exp``."""
     account, clients = ExpiringAccount(account_lifetime), []
     expiry = min(account_lifetime, user_lifetime)
     for tick in range(LAST_SECOND * TICKS):
