@@ -13,6 +13,7 @@ from refjs.errors.table import ApiError
 from refjs.jetstream.account_quota import AccountQuota
 from refjs.jetstream.disk_space import has_disk_space
 from refjs.replica.replica import Replica
+from refjs.stream import schedules
 from refjs.stream.entries import Publish
 from refjs.stream.store import stored_size
 from refjs.types.config import StorageKind, StreamConfig
@@ -34,6 +35,22 @@ def strip_headers_for_storage(block: bytes, *, is_traced: bool = False) -> bytes
     if not block or block.startswith(headers.VERSION_LINE):
         return block
     return headers.without_status(block)
+
+
+def check_storage_limits(
+    engine: Engine, account: Account, quota: AccountQuota, replica: Replica, messages: list[Publish], *, is_atomic: bool
+) -> ApiError | None:
+    """Return an error if storing the messages would exceed the account's or the server's storage limit."""
+    config = replica.stream.config
+    if config.allow_msg_counter:
+        messages = [replica.stream.with_counter_total(each) for each in messages]
+    size = sum(stored_size(config.storage, each.subject, each.header_size, each.body) for each in messages)
+    if config.allow_msg_schedules:
+        size += sum([schedules.added_rollup_header_size(each) for each in messages])
+    # A standalone server drops a message without interest before it checks the account's limit (STR-ACC-002).
+    if not is_atomic and engine.cluster_view.is_standalone and not replica.would_retain_subject(messages[0].subject):
+        return check_server_storage(engine, quota, config.storage, size)
+    return check_storage_quota(engine, account, quota, config, size)
 
 
 def check_storage_quota(

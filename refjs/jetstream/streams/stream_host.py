@@ -23,8 +23,7 @@ from refjs.jetstream.consumers.consumer_host import ConsumerHost, PendingChanges
 from refjs.jetstream.streams import atomic_batches
 from refjs.jetstream.streams.admission import (
     check_file_message_size,
-    check_server_storage,
-    check_storage_quota,
+    check_storage_limits,
     strip_headers_for_storage,
     validate_no_interest_message,
 )
@@ -61,7 +60,7 @@ from refjs.replica.metadata_entries import AssignStream
 from refjs.replica.outcomes import BatchStored, ConsumerMade, GroupOutcome, PublishOutcomes, is_rollup
 from refjs.storage.body_store import LostBodyError
 from refjs.storage.log import Log
-from refjs.stream import copying, counter, schedules
+from refjs.stream import copying, counter
 from refjs.stream.copied import Copied, PassOver
 from refjs.stream.entries import (
     Configure,
@@ -379,21 +378,7 @@ class StreamHost(SweptStream):
             self._acks.send_error(reply, error)
 
     def _check_storage_limits(self, messages: list[Publish], *, is_atomic: bool = False) -> ApiError | None:
-        """Return an error if storing the messages would exceed the account's or the server's storage limit."""
-        config = self.replica.stream.config
-        if config.allow_msg_counter:
-            messages = [self.replica.stream.with_counter_total(each) for each in messages]
-        size = sum(stored_size(config.storage, each.subject, each.header_size, each.body) for each in messages)
-        if config.allow_msg_schedules:
-            size += sum([schedules.added_rollup_header_size(each) for each in messages])
-        # A standalone server drops a message without interest before it checks the account's limit (STR-ACC-002).
-        if (
-            not is_atomic
-            and self.engine.cluster_view.is_standalone
-            and not self.replica.would_retain_subject(messages[0].subject)
-        ):
-            return check_server_storage(self.engine, self.quota, config.storage, size)
-        return check_storage_quota(self.engine, self.account, self.quota, config, size)
+        return check_storage_limits(self.engine, self.account, self.quota, self.replica, messages, is_atomic=is_atomic)
 
     def transformed_subject(self, subject: Subject) -> Subject:
         return subject if self._mapping is None else self._mapping.stored_as(subject)
