@@ -40,7 +40,9 @@ from refjs.storage.memory import MemoryDisk
 from refjs.storage.records import FRAME_SIZE
 from refjs.stream.copied import PassOver
 from refjs.stream.entries import Expire, Fire, Publish, Purge
+from refjs.stream.stream import Stream
 from refjs.types.config import Retention, StreamConfig
+from refjs.types.message import StoredMessage
 from refjs.types.plain import decode_stream_config
 from refjs.types.profile import DEFAULT
 from refjs.types.units import Nanos, Seq
@@ -175,7 +177,31 @@ def _find_violation(moment: _Moment, damaged: list[_Entry]) -> tuple[str, list[S
         "a complete restore would be discarded": list(after) * (log.replica.restoring and is_created),
         "the state has changed": [last_seq] * (is_no_op and (after, _read_unacked(log)) != (before, moment.unacked)),
     }
+    if violations["intact messages are lost"] and _has_longer_counter_total(moment, damaged, configs):
+        del violations["intact messages are lost"]
     return next(((what, seqs) for what, seqs in violations.items() if seqs), None)
+
+
+def _has_longer_counter_total(moment: _Moment, damaged: list[_Entry], configs: list[StreamConfig]) -> bool:
+    """Return whether a recomputed total makes its message larger, so that ``max_bytes`` can remove intact messages."""
+    if not any(each.allow_msg_counter and each.max_bytes > 0 for each in configs):
+        return False
+    original = _measure_replayed_messages(moment, [])
+    return any(size > original.get(seq, size) for seq, size in _measure_replayed_messages(moment, damaged).items())
+
+
+def _measure_replayed_messages(moment: _Moment, damaged: list[_Entry]) -> dict[Seq, int]:
+    """Return the size of each message that a restart stores, even if a limit then removes the message."""
+    sizes, enforce_limits = dict[Seq, int](), Stream.enforce_limits
+
+    def record_size(stream: Stream, message: StoredMessage, rollup: bytes) -> None:
+        sizes[message.seq] = message.size
+        enforce_limits(stream, message, rollup)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Stream, "enforce_limits", record_size)
+        _restart_with_damage(moment, damaged)
+    return sizes
 
 
 def _find_revived_acks(moment: _Moment, damaged: list[_Entry], consumer: str) -> set[Seq]:
