@@ -493,7 +493,7 @@ class JetStream:
         for each in accepted:
             self._new_subjects.append(each.message.subject)
             # A rollup affects consumers in the same way as a purge (STR-ROL-004).
-            if each.rollup == "all" or (each.rollup == "sub" and each.is_stored):
+            if each.rollup:
                 self.notify_purged(each.message.subject if each.rollup == "sub" else "")
             if each.is_stored:
                 republish(self.stream, self.pubsub, each)

@@ -162,8 +162,7 @@ class Stream:
             self.enforce_stream_limits()
         if self.config.allow_rollup_hdrs and not self.config.deny_purge and (ended := schedules.find_ended(message)):
             self.remove(self.matching(ended))  # STR-SCH-010
-        if has_interest or rollup == "all":  # STR-ROL-005
-            self.roll_up(message)
+        self.roll_up(message)  # A rollup needs no interest (STR-ROL-005).
         self.accepted = [*self.accepted, Accepted(message, has_interest, rollup, previous.seq if previous else 0)]
         return PubAck(message.seq, val=counters.read_total(message) if self.config.allow_msg_counter else None)
 

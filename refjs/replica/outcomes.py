@@ -6,7 +6,7 @@ from typing import TypeAlias, final
 
 from refjs.consumer.consumer import Applied, Consumer
 from refjs.stream.copied import Unexpected
-from refjs.stream.entries import Outcome, Skipped, Stored
+from refjs.stream.entries import Outcome, Purge, Skipped, Stored
 
 
 @final
@@ -36,11 +36,12 @@ class BatchStored:
     ``replaced`` is true if a rollup in the batch replaced other messages.
     """
 
-    __slots__ = ("count", "last_seq", "messages", "replaced")
+    __slots__ = ("count", "last_seq", "messages", "replaced", "skipped")
 
     def __init__(self, outcomes: list[Outcome]) -> None:
         self.count = len(outcomes)
         self.messages = [outcome for outcome in outcomes if isinstance(outcome, Stored)]
+        self.skipped = [outcome for outcome in outcomes if isinstance(outcome, Skipped)]
         self.replaced = any(map(is_rollup, outcomes))
         last = outcomes[-1]
         assert isinstance(last, Stored | Skipped), "every message of a validated batch must be stored or skipped"
@@ -58,6 +59,12 @@ class PublishOutcomes:
 
 
 GroupOutcome: TypeAlias = Outcome | PublishOutcomes | BatchStored | Applied | ConsumerMade | ConsumerGone | Unexpected
+
+
+def list_rollup_purges(outcome: Skipped | BatchStored) -> list[Purge]:
+    """Return the entries that complete the rollups of messages without interest (STR-ROL-005)."""
+    skipped = [outcome] if isinstance(outcome, Skipped) else outcome.skipped
+    return [each.purge for each in skipped if each.purge is not None]
 
 
 def is_rollup(outcome: GroupOutcome) -> bool:

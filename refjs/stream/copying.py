@@ -66,7 +66,7 @@ def copy(
         stream.window.remember(msg_id, stream.store.last_seq + 1, entry.timestamp)
     if not wanted:
         stream.remove_ended_schedule(entry)
-        return stream.skip(entry.timestamp, rollup)
+        return stream.skip(entry.subject, entry.timestamp, rollup)
     message = stream.store.append(entry.subject, entry.header_size, entry.body, entry.timestamp, entry.location)
     previous = message.older_seq
     stream.enforce_limits(message, rollup)

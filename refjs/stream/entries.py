@@ -407,14 +407,16 @@ class Skipped:
     """The result of a publish that consumed the sequence ``seq`` but was not stored (STR-SEQ-002).
 
     A stream with interest retention does not store a message that no consumer is interested in. ``empties`` is true if
-    the message was a rollup of the whole stream, which leaves the stream empty (STR-ROL-005).
+    the message was a rollup of the whole stream, which leaves the stream empty (STR-ROL-005). If the message was a
+    rollup of its subject, ``purge`` is the entry that the leader must propose to remove the earlier messages.
     """
 
-    __slots__ = ("empties", "seq")
+    __slots__ = ("empties", "purge", "seq")
 
-    def __init__(self, seq: Seq, *, empties: bool = False) -> None:
+    def __init__(self, seq: Seq, *, empties: bool = False, purge: Purge | None = None) -> None:
         self.seq = seq
         self.empties = empties
+        self.purge = purge
 
 
 @final

@@ -269,6 +269,12 @@ def build_scheduled_message(store: MessageStore, schedule: StoredMessage, entry:
     return Publish(entry.target or target_subject(schedule), len(made), made + origin.payload(), entry.timestamp)
 
 
+def find_rollup_subject(schedule: StoredMessage, entry: Fire) -> Subject:
+    """Return the subject that a firing of ``schedule`` rolls up, or an empty subject if it rolls up nothing."""
+    rolls_up = schedule.find_loss() is None and get(schedule.headers(), _ROLLUP) == b"sub"
+    return (entry.target or target_subject(schedule)) if rolls_up else b""
+
+
 def _is_omitted_header(name: bytes) -> bool:
     return name.startswith(_LEFT_OUT) or name in _LEFT_OUT_WHOLE
 

@@ -293,19 +293,22 @@ class Stream:
         if not wanted:
             self._remember(conditions, self.store.last_seq + 1, entry.timestamp)
             self.remove_ended_schedule(entry)
-            return self.skip(entry.timestamp, b"" if conditions is None else conditions.rollup)
+            return self.skip(entry.subject, entry.timestamp, b"" if conditions is None else conditions.rollup)
         entry_stored = entry if conditions is None else self._to_stored_form(entry, conditions)
         if isinstance(entry_stored, Refused):
             return entry_stored
         refused = None if checked else self._check_storable(entry_stored, conditions)
         return self._keep(entry_stored, conditions) if refused is None else refused
 
-    def skip(self, timestamp: Nanos, rollup: bytes) -> Skipped:
+    def skip(self, subject: Subject, timestamp: Nanos, rollup: bytes) -> Skipped:
         """Use up a sequence for a message that no consumer is interested in.
 
-        If the message is a rollup of the whole stream, all stored messages are still removed (STR-ROL-005).
+        If the message is a rollup, it still replaces the earlier messages (STR-ROL-005).
         """
         seq = self.store.skip(timestamp)
+        if rollup == b"sub" and (has_wildcards(subject) or self.store.subjects.get(subject) is not None):
+            # Older versions remove nothing here, and every version must apply an entry in the same way.
+            return Skipped(seq, purge=Purge(subject, seq, 0, timestamp))
         for message in list(self.store.messages()) if rollup == b"all" else ():
             self._remove_message(message)
         return Skipped(seq, empties=rollup == b"all")
@@ -361,11 +364,13 @@ class Stream:
         if wanted and schedules.find_loss(self.store, schedule) is None:
             made = schedules.build_scheduled_message(self.store, schedule, entry)
             return self._keep(made, _parse_publish_headers(made))
+        # A message that cannot be built, because its content is unreadable, must not replace anything.
+        replaced = b"" if wanted else schedules.find_rollup_subject(schedule, entry)
         if entry.ends_schedule:
             self._remove_schedule(schedule.subject)
         elif entry.following == schedules.ONCE:
             self._remove_message(schedule)
-        return Skipped(self.store.skip(entry.timestamp))
+        return self.skip(replaced, entry.timestamp, b"sub" if replaced else b"")
 
     def _to_stored_form(self, entry: Publish, conditions: Conditions) -> Publish | Refused:
         """Return ``entry`` in the form in which it is stored.

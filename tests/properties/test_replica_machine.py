@@ -35,7 +35,7 @@ from refjs.replica.entries import CreateConsumer, DeleteConsumer, ForConsumer, G
 from refjs.replica.outcomes import BatchStored, ConsumerGone, ConsumerMade, GroupOutcome, PublishOutcomes
 from refjs.replica.replica import Replica
 from refjs.stream.copied import Unexpected
-from refjs.stream.entries import Configure, DeleteMessage, Expire, Purge
+from refjs.stream.entries import Configure, DeleteMessage, Expire, Purge, Skipped
 from refjs.types.config import AckPolicy, ConsumerConfig, DeliverPolicy
 from refjs.types.plain import encode_config
 from refjs.types.profile import DEFAULT
@@ -138,7 +138,10 @@ class ReplicaMachine(RuleBasedStateMachine):
         data = codec.encode(entry)
         assert codec.encode(codec.decode(data)) == data
         self.twin.apply(codec.decode(data))
-        return self.replica.apply(entry)
+        outcome = self.replica.apply(entry)
+        if isinstance(outcome, Skipped) and outcome.purge is not None:
+            self.apply(outcome.purge)  # The leader proposes this entry next.
+        return outcome
 
     def answer(self, entry: GroupEntry) -> Reply:
         """Apply a stream entry, and return its reply."""

@@ -57,7 +57,14 @@ from refjs.replica.entries import (
 )
 from refjs.replica.locations import publish_batch_boundaries
 from refjs.replica.metadata_entries import AssignStream
-from refjs.replica.outcomes import BatchStored, ConsumerMade, GroupOutcome, PublishOutcomes, is_rollup
+from refjs.replica.outcomes import (
+    BatchStored,
+    ConsumerMade,
+    GroupOutcome,
+    PublishOutcomes,
+    is_rollup,
+    list_rollup_purges,
+)
 from refjs.storage.body_store import LostBodyError
 from refjs.storage.log import Log
 from refjs.stream import copying, counter
@@ -529,6 +536,9 @@ class StreamHost(SweptStream):
                 self._on_message_stored(outcome)
         else:
             self._on_rare_entry_applied(entry, outcome)
+        if isinstance(outcome, (Skipped, BatchStored)):
+            for purge in list_rollup_purges(outcome):
+                self.log.propose(purge)  # The loop in ``drain`` applies it.
         if self.replica.terminated:
             self._publish_terminated(entry, outcome)
         if self._answers:

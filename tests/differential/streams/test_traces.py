@@ -25,6 +25,7 @@ from tests.search.test_empty_tokens import ANY_REST, search_empty_tokens
 from tests.search.test_expiry_order import HEADERS, expire_together
 from tests.search.test_header_pairs import WAYS, generate_header_pairs
 from tests.search.test_schedule_endings import generate_endings
+from tests.search.test_skipped_rollups import TRACES as SKIPPED_ROLLUPS
 
 CORPUS: Final = sorted((Path(__file__).parent / "traces").glob("*.json"))
 MIXED: Final = Path(__file__).with_name("mixed_traces.jsonl.gz")
@@ -97,6 +98,14 @@ def test_message_with_two_faults_gets_the_same_error(target: Target) -> None:
     """The traces send every pair of faulty headers in a publish, an atomic batch and a fast batch."""
     traces = {name: each for way in WAYS for name, each in generate_header_pairs(way)}
     _assert_same(target._replace(factors=UNSTRETCHED), traces)
+
+
+@pytest.mark.peer("2.15.4")
+@pytest.mark.req("STR-ROL-005")
+@pytest.mark.long
+def test_rollup_without_interest_leaves_the_same_messages(target: Target) -> None:
+    """The rollup is published alone, in a batch or by a schedule, or it is copied from another stream."""
+    _assert_same(target._replace(factors=UNSTRETCHED), SKIPPED_ROLLUPS)
 
 
 def test_trace_round_trips_through_json() -> None:

@@ -177,7 +177,7 @@ def test_config_update_reports_the_number_of_removed_messages() -> None:
 @pytest.mark.req("STR-ROL-005")
 @pytest.mark.parametrize(("rollup", "left"), [(b"", [1, 2]), (b"sub", [1, 2]), (b"all", [])])
 def test_message_without_interest_takes_a_sequence_but_is_not_stored(rollup: bytes, left: list[int]) -> None:
-    """A skipped message removes other messages only if it is a rollup of the whole stream."""
+    """A rollup of the whole stream removes the other messages at once. A rollup of one subject needs a purge."""
     stream = Stream(StreamConfig("S", subjects=["*"], allow_rollup_hdrs=True), 0, DEFAULT)
     for subject in (b"a", b"b"):
         stream.publish(Publish(subject, 0, b"x", 1), wanted=True)
@@ -186,6 +186,8 @@ def test_message_without_interest_takes_a_sequence_but_is_not_stored(rollup: byt
     assert isinstance(outcome, Skipped)
     assert (outcome.seq, outcome.empties) == (3, not left)
     assert [seq for seq, _ in held(stream)] == left
+    purge = outcome.purge and (outcome.purge.subject, outcome.purge.seq, outcome.purge.keep)
+    assert purge == ((b"a", 3, 0) if rollup == b"sub" else None)
 
 
 @pytest.mark.req("STR-LIM-001", "STR-LIM-002")
