@@ -157,7 +157,10 @@ async def check_reading(client: Client, site: Site, total: int) -> None:
     await api(client, site, f"CONSUMER.CREATE.S.{name}", stream_name="S", config=config)
     assert (await client.request(f"$JS.{site.name}.API.DIRECT.GET.KV_B.$KV.B.key", timeout=SECONDS)).data == b"x"
     await client.publish(f"$JS.{site.name}.API.CONSUMER.MSG.NEXT.S.{name}", b"2", reply=replies.subject)
-    assert [(await replies.next_msg(SECONDS)).metadata.sequence.stream for _ in range(2)] == [total - 5, total - 4]
+    pulled = [await replies.next_msg(SECONDS)]
+    assert pulled[0].reply, f"the pull request got the status {pulled[0].headers}"
+    pulled.append(await replies.next_msg(SECONDS))
+    assert [each.metadata.sequence.stream for each in pulled] == [total - 5, total - 4]
     assert (await api(client, site, f"CONSUMER.INFO.S.{name}"))["num_pending"] == 4
     await api(client, site, f"CONSUMER.DELETE.S.{name}")
 
