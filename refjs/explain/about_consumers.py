@@ -93,7 +93,7 @@ class ConsumerState:
         notes = [latest[cause] for cause in _NOTEWORTHY if cause in latest and cause != "started_later"]
         done = [each for each in past if each.cause in ("acked", "delivered", "max_deliver")]
         if unacked is not None and seq in unacked.exhausted:
-            found = [consumer_log.max_deliver_decision(consumer.name, self._config.max_deliver, [seq]), *notes]
+            found = [self._explain_exhausted_messages([seq], past), *notes]
         elif unacked is not None and seq in unacked.due:
             found = [*notes, *self._blockers.find_all(is_new=False)]
         elif unacked is not None and seq in unacked.deadlines:
@@ -137,11 +137,17 @@ class ConsumerState:
         said = f"Consumer {self._name} has finished with message {seq}."
         return found or [Decision("acked", said, "CON-ACK-001").mark_as_inferred(seen)]
 
+    def _explain_exhausted_messages(self, seqs: list[Seq], history: list[Decision]) -> Decision:
+        """Return the reason for ``seqs``, with the time at which the last of them reached ``max_deliver``, if known."""
+        decision = consumer_log.max_deliver_decision(self._consumer.name, self._config.max_deliver, seqs)
+        decision.at = max([each.at for each in history if each.cause == "max_deliver"], default=0)
+        return decision
+
     def _explain_max_deliver(self) -> list[Decision]:
         consumer, limit = self._consumer, self._config.max_deliver
         heard = [each.seqs[0].start for each in self._history if each.cause == "max_deliver"]
         if seqs := heard if consumer.unacked is None else consumer.unacked.exhausted:
-            return [consumer_log.max_deliver_decision(consumer.name, limit, seqs)]
+            return [self._explain_exhausted_messages(seqs, self._history)]
         if consumer.unacked is not None or limit <= 0 or not consumer.ack_wait:
             return []
         if consumer.num_redelivered > consumer.num_ack_pending:

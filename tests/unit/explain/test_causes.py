@@ -47,6 +47,19 @@ def test_removed_message_is_explained_by_its_limit_or_request(
     assert scene.why(seq=1).cause == f"removed_by_{cause}"
 
 
+@pytest.mark.parametrize("question", [{"seq": 1}, {"consumer": "C"}], ids=str)
+def test_max_deliver_reason_has_the_time_when_the_limit_was_reached(scene: Scene, question: dict[str, object]) -> None:
+    """The time does not change with the time of the question."""
+    scene.app.stream(1)
+    scene.app.consumer(max_deliver=1, ack_wait=SECOND)
+    scene.app.pull()
+    delivered_at = scene.server.broker.engine.now
+    scene.server.advance("1h")
+
+    [reason] = [each for each in explain(scene.recorder, Question(**question)).reasons if each.cause == "max_deliver"]
+    assert round((reason.at - delivered_at) / SECOND) == 1
+
+
 def test_a_ttl_is_not_mistaken_for_max_age(scene: Scene) -> None:
     """A message that expires before the stream's maximum age was removed by its TTL."""
     scene.app.stream(allow_msg_ttl=True, max_age=3600 * SECOND)
