@@ -63,7 +63,7 @@ def _describe_worst_case(answers: Sequence[Answer], figure: Figure) -> str:
     worst = max(values.values(), key=figure_or_infinity)
     shown = format_metric_value(figure, worst)
     if shown == format_metric_value(figure, 0):
-        return "none"
+        return "none in the simulated failures"
     names = [name for name, value in values.items() if format_metric_value(figure, value) == shown]
     text = f"{'' if worst is None else 'up to '}{shown} in {_format_failure_names(names)}"
     others = [name for name in values if name not in names]
@@ -74,7 +74,7 @@ def _describe_worst_case(answers: Sequence[Answer], figure: Figure) -> str:
         text += f" ({seconds:.0f} s of publishing)" if worst and seconds >= 1 else ""
         if smaller := [name for name in others if values[name]]:
             return f"{text}; fewer in {_format_failure_names(smaller)}"
-        return f"{text}; none in any other failure" if others else text
+        return f"{text}; none in the other simulated failures" if others else text
     # The worst stall usually equals the assumed outage, so the most common failure is shown too.
     if figure.endswith("_seconds") and "kill" in others:
         text += f"; {format_metric_value(figure, values['kill'])} in kill"
