@@ -290,7 +290,8 @@ def _list_vectors(args: argparse.Namespace, console: Console) -> int:
     with Progress("Listing vectors"):
         written = corpus.choose(corpus.load_vectors(args.file), args.vector, args.requirement)
         written = [each for each in written if not args.level or level_of_vector(each.vector) in args.level]
-        cases = _select_generated_cases(args, DEFAULT, Selection(wanted=frozenset(args.level)))
+        profile = DEFAULT if args.release is None else _parse_release(args.release)
+        cases = _select_generated_cases(args, profile, Selection(wanted=frozenset(args.level)))
         lines = [f"{each.vector.id:18} {each.path:40} {each.vector.title}" for each in written]
         lines += [f"{stable_vector_id(case):18} {case.name:40} {case.title}" for case in cases]
     _require_nonempty_selection(args, lines)

@@ -222,6 +222,12 @@ def test_list_option_prints_vectors_without_a_server(capsys: pytest.CaptureFixtu
     assert capsys.readouterr().out.splitlines()[0].startswith("STR-DUP-003/1")
 
 
+def test_list_option_rejects_an_unknown_release(capsys: pytest.CaptureFixture[str]) -> None:
+    """The release selects the generated vectors, so ``--list`` checks it as a run does."""
+    assert main(["conform", "run", "--list", "--as", "latest", "--requirement", "STR-DUP-003"]) == 2
+    assert "Unknown release latest" in capsys.readouterr().err
+
+
 def test_targets_are_compared_side_by_side(capsys: pytest.CaptureFixture[str]) -> None:
     """A comparison has a column for each target, under the name it was given."""
     assert main(["conform", "compare", "one=in-process", "in-process", "--vector", GOOD]) == MET

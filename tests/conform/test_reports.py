@@ -27,7 +27,8 @@ from refjs.conform.inprocess import EPOCH, BrokerLink, new_broker
 from refjs.conform.internal_error import INTERNAL_ERROR, InternalError
 from refjs.conform.interpreter import VectorRun
 from refjs.conform.link import CANNOT_CONNECT, Arrival, Link
-from refjs.conform.reports import failures, output, scripts
+from refjs.conform.report import truncate_rule_text
+from refjs.conform.reports import failures, output, rules, scripts
 from refjs.conform.reports.as_vector import convert_to_vector
 from refjs.conform.reports.old_rule_search import ORIGINAL_PHRASES
 from refjs.conform.reports.steps import describe_steps_to_failure
@@ -334,6 +335,9 @@ def test_report_on_a_naive_server_gives_rules_and_steps(tmp_path: Path, capsys: 
     assert re.search(r"\d\. Purge stream S with seq \d\.", reported)
     assert all(each["reproduced"] for each in report["deviations"])
     assert "<b>STR-LIM-001</b>" in (tmp_path / "report.html").read_text()
+    quoted = re.findall(r"^  rule +([A-Z0-9-]+)[^:]*: (.*)$", reported, re.MULTILINE)
+    assert [text for _, text in quoted] == [rules.rule_text(rule) for rule, _ in quoted]
+    assert any(truncate_rule_text(text) != text for _, text in quoted), "--verbose must quote a long rule in full"
 
 
 @pytest.mark.long

@@ -113,7 +113,10 @@ def _whole(release: str) -> str:
 
 def _changes(rules: Mapping[str, Requirement], changes: Sequence[Change]) -> str:
     lines = ["| rule | release | behaviour |", "|---|---|---|"]
-    ordered = sorted(changes, key=lambda each: each.rule)
+    distinct: dict[tuple[str, str, str], Change] = {}
+    for each in changes:  # A profile field and a vector can describe a change in the same words.
+        distinct.setdefault((each.rule, each.when, each.words.replace("`", "")), each)
+    ordered = sorted(distinct.values(), key=lambda each: each.rule)
     lines += [f"| {_link(rules, each.rule)} | {each.when} | {_cell(each.words)} |" for each in ordered]
     return "\n".join(lines)
 

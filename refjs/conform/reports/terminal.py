@@ -44,6 +44,8 @@ def print_findings(console: Console, judged: Judgement, *, verbose: bool) -> Non
     while wrong and (verbose or left > 0):
         left -= _print_finding_details(console, wrong.pop(0), verbose=verbose)
     _print_finding_list(console, wrong, _IN_BRIEF)
+    if 0 < len(wrong) <= _IN_BRIEF:
+        _print_line(console, "Add --verbose to see the vector and the rule of every deviation.", "dim")
     if missing := [each.title for each in judged.new if each.missing]:
         _print_line(console, f"The server does not support: {', '.join(missing)}.")
     if judged.unconfirmed:
@@ -101,7 +103,8 @@ def _print_finding_details(console: Console, finding: Deviation, *, verbose: boo
 def _format_details(finding: Deviation, *, verbose: bool) -> Iterator[tuple[str, Sequence[str]]]:
     for rule in finding.rules[:1]:
         guess = " (found by keyword search)" if finding.guessed else ""
-        yield "rule", [f"{rule}{guess}: {truncate_rule_text(rules.rule_text(rule))}"]
+        text = rules.rule_text(rule)
+        yield "rule", [f"{rule}{guess}: {text if verbose else truncate_rule_text(text)}"]
     if finding.vector:
         yield "vector", [f"{finding.vector} {'' if finding.missing else failed_test_title(finding)}".rstrip()]
     steps = [f"{number}. {step}" for number, step in enumerate(describe_steps_to_failure(finding), 1)]
