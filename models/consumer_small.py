@@ -211,11 +211,11 @@ class ConsumerModel(Model[State]):
     def _advance_clock(self, state: State) -> State:
         after = replace(state, now=state.now + TICK)
         for which, name in enumerate(NAMES[: self.scope.consumers]):
-            for entry in self._timeout_entries(after, name):
+            for entry in self._build_clock_tick_entries(after, name):
                 after = self._apply_and_record_deliveries(after, which, name, entry)
         return replace(after, step=f"the clock advances to tick {after.now // TICK}")
 
-    def _timeout_entries(self, state: State, name: str) -> list[ConsumerEntry]:
+    def _build_clock_tick_entries(self, state: State, name: str) -> list[ConsumerEntry]:
         """Return the log entries to propose after the clock advances by one tick.
 
         If the scope injects a bug, the returned entries deliberately mishandle each expired ack wait.
@@ -231,7 +231,7 @@ class ConsumerModel(Model[State]):
     def _delete_message(self, state: State, seq: Seq) -> State:
         number, _ = self._apply_entry(state.replica, DeleteMessage(seq, state.now))
         after = replace(state, replica=number, deleted=state.deleted | {seq})
-        return replace(self._check_invariants(after), step=f"message {seq} is deleted")
+        return replace(self._check_invariants_and_track_floors(after), step=f"message {seq} is deleted")
 
     def _apply_and_record_deliveries(
         self, state: State, which: int, name: str, entry: ConsumerEntry, *, by_client: bool = False
@@ -254,7 +254,7 @@ class ConsumerModel(Model[State]):
         client = replace(client, acked=client.acked.union(said), given_up=client.given_up.union(applied.exhausted))
         clients = (*state.clients[:which], client, *state.clients[which + 1 :])
         after = replace(state, replica=number, clients=clients)
-        return replace(after, fault=fault) if fault else self._check_invariants(after)
+        return replace(after, fault=fault) if fault else self._check_invariants_and_track_floors(after)
 
     def _intern_state(self, data: bytes) -> int:
         number = self._numbers.setdefault(data, len(self._known))
@@ -277,7 +277,7 @@ class ConsumerModel(Model[State]):
     def violated_property(self, state: State) -> str:
         return state.fault
 
-    def _check_invariants(self, state: State) -> State:
+    def _check_invariants_and_track_floors(self, state: State) -> State:
         """Check the consumer invariants, and return ``state`` updated with any violation and the current ack floors."""
         known = self._known[state.replica]
         if not known.valid:
@@ -293,9 +293,9 @@ class ConsumerModel(Model[State]):
             if 0 < self.scope.max_ack_pending < view.pending:
                 return replace(state, fault="C5")
             clients.append(client if client.floor == view.floor else replace(client, floor=view.floor))
-        return replace(state, clients=tuple(clients), fault=self._retention_violation(state, known.stored))
+        return replace(state, clients=tuple(clients), fault=self._find_retention_violation(state, known.stored))
 
-    def _retention_violation(self, state: State, stored: frozenset[Seq]) -> str:
+    def _find_retention_violation(self, state: State, stored: frozenset[Seq]) -> str:
         if self.scope.retention is Retention.LIMITS:
             return ""
         everything = set(range(1, self.scope.messages + 1)) - state.deleted

@@ -173,12 +173,12 @@ def explore(
     if not levels[-1]:
         del levels[-1]
     violation = (
-        None if bad is None else Violation(model.violated_property(bad), _counterexample_steps(model, levels, bad))
+        None if bad is None else Violation(model.violated_property(bad), _trace_counterexample(model, levels, bad))
     )
     return Exploration(len(seen), transitions, len(levels) - 1, complete, violation)
 
 
-def _counterexample_steps(model: Model[S], levels: list[list[S]], bad: S) -> tuple[str, ...]:
+def _trace_counterexample(model: Model[S], levels: list[list[S]], bad: S) -> tuple[str, ...]:
     """Return the steps from the initial state to ``bad``, which must be in the last of ``levels``.
 
     The path is built backwards from the violating state, by choosing a predecessor at each earlier search depth.

@@ -315,15 +315,15 @@ class GroupTable:
                 cell = cells[index]
                 change = cell.absorbed.get(sends, -1)
                 if change == -1:
-                    change = cell.absorbed[sends] = self._inbox_delta(index, cell, sends)
+                    change = cell.absorbed[sends] = self._compute_inbox_state_delta(index, cell, sends)
                 if change == CONFLICTS:
-                    return self._with_violation(
+                    return self._mark_state_as_violating(
                         state, self.get_or_add_violation_code(self._find_inbox_conflict(sends, index, cell.inbox))
                     )
                 state += change
         return state
 
-    def _inbox_delta(self, position: int, cell: Cell, sends: int) -> int:
+    def _compute_inbox_state_delta(self, position: int, cell: Cell, sends: int) -> int:
         """Return the delta to the group state when the messages in ``sends`` enter the inbox of ``cell``."""
         if self._find_inbox_conflict(sends, position, cell.inbox):
             return CONFLICTS
@@ -335,7 +335,7 @@ class GroupTable:
     def _update_commit_history(self, before: int, after: int, edge: Edge) -> int:
         """Return the state ``after`` with its commit history updated, or an error state if a property is violated."""
         if edge.fault:
-            return self._with_violation(before, edge.fault)
+            return self._mark_state_as_violating(before, edge.fault)
         if after >> self.end:
             return after
         history = self.history_id_of(after)
@@ -363,7 +363,7 @@ class GroupTable:
                     state = self._add_to_inboxes(state, cells, index, cell.answers)
         return state
 
-    def _with_violation(self, state: int, fault: int) -> int:
+    def _mark_state_as_violating(self, state: int, fault: int) -> int:
         return state & ((1 << self.end) - 1) | fault << self.end
 
     # --- transitions out of a cell -----------------------------------------------------------------------------

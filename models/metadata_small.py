@@ -134,8 +134,12 @@ class MetadataModel(Model[State]):
     def successors(self, state: State) -> list[State]:
         if state.fault:
             return []
-        progress = [each for each in self._progress_steps(state) if each != state]
-        return [*(progress or self._check_idle_state(state)), *self._operation_steps(state), *self._fault_steps(state)]
+        progress = [each for each in self._states_after_protocol_step(state) if each != state]
+        return [
+            *(progress or self._check_idle_or_cancel_move(state)),
+            *self._states_after_admin_request(state),
+            *self._states_after_fault(state),
+        ]
 
     def violated_property(self, state: State) -> str:
         has_copy = any(each.length > 1 for each in state.servers)
@@ -172,7 +176,7 @@ class MetadataModel(Model[State]):
             return Members(*changes[-1])
         return Members(_to_sorted_server_ids(self.scope.first) if server.is_founder or server.length else ())
 
-    def _quorum_voters(self, state: State, name: str) -> Peers:
+    def _voters_counted_for_quorum(self, state: State, name: str) -> Peers:
         """Return the voters of which a server needs a majority, which excludes a partner that it may give up."""
         server, members = self._server_state(state, name), self._members_in_log(state, name)
         known, mutant = self._stream_assignment_at(state, server.applied), self.scope.mutant
@@ -195,7 +199,7 @@ class MetadataModel(Model[State]):
 
     # -- what operators and faults do ---------------------------------------------------------------------------
 
-    def _operation_steps(self, state: State) -> Iterator[State]:
+    def _states_after_admin_request(self, state: State) -> Iterator[State]:
         known = self._stream_assignment_at(state)
         if state.operations == self.scope.operations or len(state.proposals) > self.scope.competing:
             return
@@ -225,7 +229,7 @@ class MetadataModel(Model[State]):
     def _propose_entry(self, state: State, entry: MetaEntry, step: str) -> State:
         return replace(state, proposals=state.proposals | {self._codec.encode(entry)}, step=step)
 
-    def _fault_steps(self, state: State) -> Iterator[State]:
+    def _states_after_fault(self, state: State) -> Iterator[State]:
         if state.leader and state.elections < self.scope.elections:
             yield replace(state, leader="", elections=state.elections + 1, step=f"{state.leader} loses its leadership")
         for name in self._running if state.restarts < self.scope.restarts else ():
@@ -237,7 +241,7 @@ class MetadataModel(Model[State]):
 
     # -- what the servers do ------------------------------------------------------------------------------------
 
-    def _progress_steps(self, state: State) -> Iterator[State]:
+    def _states_after_protocol_step(self, state: State) -> Iterator[State]:
         for data in sorted(state.proposals):
             yield self._commit_metadata_entry(
                 replace(state, proposals=state.proposals - {data}), self._decode_entry(data)
@@ -248,8 +252,8 @@ class MetadataModel(Model[State]):
             if not state.leader and self._can_win_election(state, name):
                 yield self._elect_leader(state, name, f"{name} wins an election")
         if state.leader:
-            yield from self._replication_steps(state)
-            yield from self._leader_steps(state) if state.commit == len(state.log) else ()
+            yield from self._states_after_replication(state)
+            yield from self._states_after_leader_action(state) if state.commit == len(state.log) else ()
 
     def _commit_metadata_entry(self, state: State, entry: MetaEntry) -> State:
         """Commit a metadata entry. The history omits an entry that has no effect."""
@@ -297,7 +301,7 @@ class MetadataModel(Model[State]):
         return replace(state, servers=servers, leader=leader, step=f"{step}, and deletes its replica")
 
     def _can_win_election(self, state: State, name: str) -> bool:
-        candidate, voters = self._server_state(state, name), self._quorum_voters(state, name)
+        candidate, voters = self._server_state(state, name), self._voters_counted_for_quorum(state, name)
         if not candidate.is_open or name not in voters:
             return False
         others = [self._server_state(state, each) for each in voters if each in self._running]
@@ -316,11 +320,11 @@ class MetadataModel(Model[State]):
         return self._commit_if_majority(replace(state, leader=name, log=state.log[:length], servers=servers, step=step))
 
     def _commit_if_majority(self, state: State) -> State:
-        voters = self._quorum_voters(state, state.leader)
+        voters = self._voters_counted_for_quorum(state, state.leader)
         stored = sum(self._server_state(state, each).length == len(state.log) for each in voters)
         return replace(state, commit=len(state.log)) if 2 * stored > len(voters) else state
 
-    def _replication_steps(self, state: State) -> Iterator[State]:
+    def _states_after_replication(self, state: State) -> Iterator[State]:
         yield replace(self._commit_if_majority(state), step=f"{state.leader} commits the entry alone")
         for name in self._members_in_log(state, state.leader).everybody():
             server = self._server_state(state, name)
@@ -330,7 +334,7 @@ class MetadataModel(Model[State]):
                     replace(state, servers=servers, step=f"{name} receives the stream's log")
                 )
 
-    def _leader_steps(self, state: State) -> Iterator[State]:
+    def _states_after_leader_action(self, state: State) -> Iterator[State]:
         name = state.leader
         known, adopted = (
             self._stream_assignment_at(state, self._server_state(state, name).applied),
@@ -339,9 +343,9 @@ class MetadataModel(Model[State]):
         if known is not None and adopted < known.revision:
             yield self._append_entry(state, known.revision, f"{name} adopts revision {known.revision}")
         elif known is not None and adopted == known.revision and known.move is not None:
-            yield from self._membership_steps(state, known)
+            yield from self._states_after_membership_step(state, known)
 
-    def _membership_steps(self, state: State, known: AssignStream) -> Iterator[State]:
+    def _states_after_membership_step(self, state: State, known: AssignStream) -> Iterator[State]:
         name, wanted, members = (
             state.leader,
             _to_sorted_server_ids(known.peers),
@@ -356,20 +360,20 @@ class MetadataModel(Model[State]):
             return
         current = [each for each in members.everybody() if self._server_state(state, each).length == len(state.log)]
         others = sorted((each for each in members.voters if each != name), key=self._running.__contains__)
-        is_alone = len(self._quorum_voters(state, name)) < len(members.voters)
+        is_alone = len(self._voters_counted_for_quorum(state, name)) < len(members.voters)
         for alone in {False, is_alone}:
             after = next_membership_step(members, wanted, tuple(current), tuple(others), is_alone=alone)
             if after is None:
                 successors = [each for each in wanted if each in current and self._server_state(state, each).is_open]
                 yield from (self._elect_leader(state, each, f"{name} hands over to {each}") for each in successors)
-            elif after != members and (alone or self._has_unreduced_majority(state, members)):
+            elif after != members and (alone or self._is_voter_majority_running(state, members)):
                 words = (
                     f"the voters {', '.join(after.voters)}"
                     + f" and the learner {', '.join(after.learners)}" * bool(after.learners)
                 )
                 yield self._append_entry(state, (after.voters, after.learners), f"{name} appends {words}")
 
-    def _has_unreduced_majority(self, state: State, members: Members) -> bool:
+    def _is_voter_majority_running(self, state: State, members: Members) -> bool:
         """Return whether the leader can have been elected without giving up a partner."""
         return 2 * sum(each in self._running for each in members.voters) > len(members.voters)
 
@@ -380,7 +384,7 @@ class MetadataModel(Model[State]):
 
     # -- the end ------------------------------------------------------------------------------------------------
 
-    def _check_idle_state(self, state: State) -> list[State]:
+    def _check_idle_or_cancel_move(self, state: State) -> list[State]:
         """Check a state in which no server has anything to do. An unfinished change gets one cancellation."""
         known = self._stream_assignment_at(state)
         holders = [name for name in self._running if self._server_state(state, name).placed_in]

@@ -353,7 +353,7 @@ class PullsModel(Model[int]):
         what, which = event
         match what:
             case "asks":
-                pulls.add_pull_request(self._pull_request_at(pulls, which))
+                pulls.add_pull_request(self._get_request_with_latest_pin(pulls, which))
             case "is published":
                 pulls.publish_and_compare()
             case "is acknowledged" | "is nakked":
@@ -365,7 +365,7 @@ class PullsModel(Model[int]):
             case _:
                 pulls.set_pause_and_compare(TICK // SECOND)
 
-    def _pull_request_at(self, pulls: Pulls, which: int) -> Asking:
+    def _get_request_with_latest_pin(self, pulls: Pulls, which: int) -> Asking:
         """Return the pull request at index ``which``, with the latest pin ID if the request is from a pinned client."""
         request = self.scope.requests[which]
         pin = list(pulls.pins)[-1] if request.pin and pulls.pins else ""

@@ -101,7 +101,7 @@ class PlainRaft:
 
     def _iter_successor_states(self, servers: _Servers, network: int) -> Iterator[tuple[_Servers, int]]:
         for index, server in enumerate(servers):
-            for after, sent in self._sends_and_steps(server, network)[1]:
+            for after, sent in self._compute_sends_and_transitions(server, network)[1]:
                 others = (*servers[:index], after, *servers[index + 1 :])
                 yield others, self._send_until_fixpoint(others, network | sent)
 
@@ -111,21 +111,21 @@ class PlainRaft:
         while before != network:
             before = network
             for server in servers:
-                network |= self._sends_and_steps(server, network)[0]
+                network |= self._compute_sends_and_transitions(server, network)[0]
         return network
 
-    def _sends_and_steps(self, server: int, network: int) -> tuple[int, list[_Step]]:
+    def _compute_sends_and_transitions(self, server: int, network: int) -> tuple[int, list[_Step]]:
         """Return the messages that a server can send without changing state, and the steps that change its state."""
         heard = network & self._accepted[server]
         options = self._known_options.get((server, heard))
         if options is None:
-            steps = self._local_steps(server) + self._receive_steps(server, heard)
+            steps = self._compute_local_transitions(server) + self._compute_message_transitions(server, heard)
             sends = reduce(or_, [sent for after, sent in steps if after == server], 0)
             changes = [step for step in dict.fromkeys(steps) if step[0] != server]
             options = self._known_options[server, heard] = sends, changes
         return options
 
-    def _receive_steps(self, server: int, network: int) -> list[_Step]:
+    def _compute_message_transitions(self, server: int, network: int) -> list[_Step]:
         """Return the step that each message in ``network`` causes, and record which messages the server ignores."""
         steps: list[_Step] = []
         while network:
@@ -142,7 +142,7 @@ class PlainRaft:
             steps.append(step)
         return steps
 
-    def _local_steps(self, server: int) -> list[_Step]:
+    def _compute_local_transitions(self, server: int) -> list[_Step]:
         moves = self._moves.get(server)
         if moves is None:
             raft, scope = self._servers[server], self._scope

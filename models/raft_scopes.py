@@ -212,13 +212,15 @@ def counterexample_to_yaml_plan(scope: Scope, violation: Violation) -> str:
         "scenario: raft_steps",
     ]
     lines += ["seed: 1", "clients:"]
-    for at_ms, event in [(0, event) for event in _simulator_setup_steps(scope)] + _assign_step_times(violation.steps):
+    for at_ms, event in [(0, event) for event in _build_simulator_setup_steps(scope)] + _assign_step_times(
+        violation.steps
+    ):
         lines.append(f"- {{at_ms: {at_ms}, do: step, event: {json.dumps(event)}}}")
     heal_ms = (len(violation.steps) + 1) * STEP_MS
     return "\n".join([*lines, f"heal_ms: {heal_ms}", f"end_ms: {heal_ms + STEP_MS}", ""])
 
 
-def _simulator_setup_steps(scope: Scope) -> list[str]:
+def _build_simulator_setup_steps(scope: Scope) -> list[str]:
     """Return the plan steps that configure the simulated servers to match ``scope``."""
     broken = [rule.name for rule in fields(scope.rules) if getattr(scope.rules, rule.name) is True]
     terms = [f"all break {name}" for name in broken]

@@ -136,7 +136,12 @@ class RaftModel(Model[int]):
         self._matching: dict[tuple[int, int], bool] = {}
         self.table = GroupTable(
             scope.servers,
-            Behaviour(self._receive_message, self._local_steps, self._extend_commit_history, self._find_log_violation),
+            Behaviour(
+                self._receive_message,
+                self._compute_local_transitions,
+                self._extend_commit_history,
+                self._find_log_violation,
+            ),
             symmetric=not (scope.candidates or scope.members or scope.fed),
             eager=scope.eager,
         )
@@ -185,7 +190,7 @@ class RaftModel(Model[int]):
             if len(question) == _HEARS:
                 self._receive_message(*question)
             elif len(question) == _MOVES:
-                self._local_steps(*question)
+                self._compute_local_transitions(*question)
             else:
                 history, server, damages = question
                 self._extend_commit_history(history, server, damages > 0)
@@ -205,7 +210,7 @@ class RaftModel(Model[int]):
 
         return self._run_event(server, f"{message.target} receives {describe_message(message)}", receive)
 
-    def _local_steps(self, server: int) -> list[Step]:
+    def _compute_local_transitions(self, server: int) -> list[Step]:
         """Return the steps that a server can take without receiving a message."""
         self.asked.append((server,))
         subject = self._servers[server]
@@ -362,7 +367,7 @@ class RaftModel(Model[int]):
     def _find_log_violation(self, servers: list[int], history: int) -> str:
         """Check each server's log against the committed entries and the other logs, and return any violation."""
         for index, server in enumerate(servers):
-            unfit = self._check_against_committed(history, server)
+            unfit = self._find_committed_entry_violation(history, server)
             if unfit:
                 return unfit
             if not all(self._satisfies_log_matching(other, server) for other in servers[:index]):
@@ -373,7 +378,7 @@ class RaftModel(Model[int]):
             return self._recovery.find_liveness_violation([self._servers[server] for server in servers])
         return ""
 
-    def _check_against_committed(self, history: int, server: int) -> str:
+    def _find_committed_entry_violation(self, history: int, server: int) -> str:
         """Check R4, R5 and R10 by comparing one server's log and state machine with all committed entries."""
         committed, _ = self._histories[history]
         subject, log = self._servers[server], self._logs[server]

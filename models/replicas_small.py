@@ -140,7 +140,7 @@ class ReplicasModel(Model[State]):
         if state.in_flight:
             found.append(self._commit_and_respond(state))
         for server in sorted(set(state.servers[1:]) - {state.newest}):
-            others = _without_server(state.servers[1:], server)
+            others = _remove_server(state.servers[1:], server)
             servers = (state.servers[0], *sorted((*others, state.newest)))
             found.append(replace(state, servers=servers, step="a follower applies the committed entries"))
         if state.changed < self.scope.changes:
@@ -156,7 +156,7 @@ class ReplicasModel(Model[State]):
             self._propose_entry(
                 more, Publish(b"s", len(block), block, state.expired * ACK_WAIT), f"ID {number} is published"
             )
-            for number, block in enumerate(map(_message_with_id, range(self.scope.ids)))
+            for number, block in enumerate(map(_build_msg_id_headers, range(self.scope.ids)))
         ]
 
     def _consumer_steps(self, state: State) -> list[State]:
@@ -197,7 +197,7 @@ class ReplicasModel(Model[State]):
             number = state.newest
             for earlier in state.in_flight:
                 number, _ = self._apply_entry(number, earlier)
-            client, fault = self._client_after_commit(
+            client, fault = self._update_and_check_client(
                 state.client, data, self._apply_entry(number, data)[1], hears=True
             )
             return replace(after, client=replace(client, sent=state.client.sent), fault=fault)
@@ -207,12 +207,12 @@ class ReplicasModel(Model[State]):
         """Commit the oldest entry in flight. The leader applies the entry and responds to the client."""
         after = self._commit_oldest_entry(state, hears=True)
         after = replace(after, servers=(after.newest, *state.servers[1:]), step="an entry is committed")
-        return self._check_invariants(after)
+        return self._check_invariants_and_track_floor(after)
 
     def _commit_oldest_entry(self, state: State, *, hears: bool) -> State:
         data = state.in_flight[0]
         newest, outcome = self._apply_entry(state.newest, data)
-        client, fault = self._client_after_commit(state.client, data, outcome, hears=hears)
+        client, fault = self._update_and_check_client(state.client, data, outcome, hears=hears)
         return replace(state, newest=newest, in_flight=state.in_flight[1:], client=client, fault=fault)
 
     def _states_after_election(self, state: State) -> list[State]:
@@ -228,19 +228,19 @@ class ReplicasModel(Model[State]):
                 return [*found, after]
             for server in sorted(set(state.servers[1:])):
                 leader = server if self.scope.mutant == TOO_EARLY else after.newest
-                servers = (leader, *sorted((state.servers[0], *_without_server(state.servers[1:], server))))
+                servers = (leader, *sorted((state.servers[0], *_remove_server(state.servers[1:], server))))
                 label = f"a new leader takes over and commits {kept} of the entries in flight"
                 led = replace(after, servers=servers, in_flight=(), changed=state.changed + 1, step=label)
-                found.append(self._check_invariants(led))
+                found.append(self._check_invariants_and_track_floor(led))
         return found
 
-    def _client_after_commit(
+    def _update_and_check_client(
         self, client: Client, data: bytes, outcome: GroupOutcome, *, hears: bool
     ) -> tuple[Client, str]:
         """Return the client's state after an entry is committed, and the ID of any violated property."""
         entry = self._codec.decode(data)
         if isinstance(entry, Publish) and isinstance(outcome, Stored | Duplicate):
-            number, seq = _msg_id_of(entry), outcome.message.seq if isinstance(outcome, Stored) else outcome.seq
+            number, seq = _parse_msg_id(entry), outcome.message.seq if isinstance(outcome, Stored) else outcome.seq
             if dict(client.stored).get(number, seq) != seq:
                 return client, "P6"
             return (replace(client, stored=tuple(sorted({*client.stored, (number, seq)}))) if hears else client), ""
@@ -285,7 +285,7 @@ class ReplicasModel(Model[State]):
     def violated_property(self, state: State) -> str:
         return state.fault
 
-    def _check_invariants(self, state: State) -> State:
+    def _check_invariants_and_track_floor(self, state: State) -> State:
         """Check that the leader's state is consistent with the responses that the client has received.
 
         Return ``state``, updated with any violation and with the current ack floor.
@@ -300,7 +300,7 @@ class ReplicasModel(Model[State]):
             message = store.get(seq)
             if message is None and (self.scope.retention is Retention.LIMITS or seq not in client.acked):
                 return replace(state, fault="P3")
-            if message is not None and message.body != _message_with_id(number):
+            if message is not None and message.body != _build_msg_id_headers(number):
                 return replace(state, fault="P2")
         if not known.stored - view.open <= client.acked:
             return replace(state, fault="C4")
@@ -314,16 +314,16 @@ class ReplicasModel(Model[State]):
         return after.step
 
 
-def _message_with_id(number: int) -> bytes:
+def _build_msg_id_headers(number: int) -> bytes:
     """Return a message that has no payload and whose ``Nats-Msg-Id`` header is ``number``."""
     return headers.build(b"", [(b"Nats-Msg-Id", b"%d" % number)])
 
 
-def _msg_id_of(entry: Publish) -> int:
+def _parse_msg_id(entry: Publish) -> int:
     return int(entry.body.partition(b"Nats-Msg-Id:")[2])
 
 
-def _without_server(servers: tuple[int, ...], server: int) -> tuple[int, ...]:
+def _remove_server(servers: tuple[int, ...], server: int) -> tuple[int, ...]:
     at = servers.index(server)
     return (*servers[:at], *servers[at + 1 :])
 

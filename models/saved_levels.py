@@ -52,7 +52,7 @@ class SavedLevels(LevelStore[int]):
             self._file.close()
             raise
         self._file.seek(0)
-        head, found = _file_header(model), self._file.readline()
+        head, found = _build_checkpoint_header(model), self._file.readline()
         if found != head:
             if found:
                 on_progress(f"{path} was saved for another scope or by different code, so the exploration restarts")
@@ -107,7 +107,7 @@ class SavedLevels(LevelStore[int]):
         self._file.close()
 
 
-def _file_header(model: RaftModel) -> bytes:
+def _build_checkpoint_header(model: RaftModel) -> bytes:
     """Return the file header, which contains the scope and a hash of the Raft and model source code."""
     code = sha256()
     for folder in (Path(refjs.raft.__file__).parent, Path(__file__).parent):

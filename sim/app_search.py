@@ -73,7 +73,7 @@ def _check_first_run_still_passes(scenario: Scenario) -> None:
                 raise NotSimulatedError(f"the application passes only its first run ({ran.detail}); {advice}")
 
 
-def _exception_locations(outcome: Run) -> list[str]:
+def _find_exception_locations(outcome: Run) -> list[str]:
     """Return the file and line of the unhandled exception that ended a run, if any. Assertions do not count."""
     if all(each.ok for each in outcome.result.verdicts if each.property_id == "exception"):
         return []
@@ -91,7 +91,7 @@ def _shrink_failing_run(scenario: Scenario, failing: Run) -> Run:
             return scenario.rehearsal()
         outcome = run(scenario, plan.seed or 0, plan)
         # A fault that has moved can hit another request, which is another failure too.
-        if scenario.rehearsal is not None and _exception_locations(outcome) != _exception_locations(failing):
+        if scenario.rehearsal is not None and _find_exception_locations(outcome) != _find_exception_locations(failing):
             return scenario.rehearsal()
         return outcome
 

@@ -235,7 +235,11 @@ class _Search:
             return None
         # The steps that remain of a script could get another wrong response for an unrelated reason.
         is_excerpt = any(isinstance(action, Play) and action.steps for action in plan.clients or ())
-        if is_excerpt and self.failure.property_id == "M5" and _wrong_responses(outcome) != _wrong_responses(self.best):
+        if (
+            is_excerpt
+            and self.failure.property_id == "M5"
+            and _list_wrong_responses(outcome) != _list_wrong_responses(self.best)
+        ):
             return None
         self.best = outcome
         return outcome
@@ -304,14 +308,14 @@ def _try_fewer_scripts(best: Run, quiet_ms: int) -> Steps:
     del quiet_ms
     wrong = [talk for talk in best.history.of(VectorPlayed) if talk.place][:1]
     for index, action in enumerate(best.plan.clients or ()):
-        for less in _fewer_script_variants(action, wrong):
+        for less in _yield_variants_with_fewer_scripts(action, wrong):
             smaller = yield _replace_action(best.plan, index, less)
             if smaller is not None:
                 best = smaller
                 break
 
 
-def _fewer_script_variants(action: Action, wrong: list[VectorPlayed]) -> Iterator[Action]:
+def _yield_variants_with_fewer_scripts(action: Action, wrong: list[VectorPlayed]) -> Iterator[Action]:
     """Yield variants of an action that run fewer scripts or vectors, or that fix the positions of random restarts."""
     names = _script_or_vector_names(action)
     if isinstance(action, Play) and action.restarts:
@@ -323,7 +327,7 @@ def _fewer_script_variants(action: Action, wrong: list[VectorPlayed]) -> Iterato
         yield replace(action, scripts=fewer) if isinstance(action, Play) else replace(action, vectors=fewer)
 
 
-def _wrong_responses(outcome: Run) -> list[tuple[str, str]]:
+def _list_wrong_responses(outcome: Run) -> list[tuple[str, str]]:
     """Return the script and the location of each wrong response in a run."""
     return [(talk.vector, talk.place) for talk in outcome.history.of(VectorPlayed) if talk.place]
 
@@ -347,13 +351,13 @@ def _try_fewer_steps(best: Run, quiet_ms: int) -> Steps:
                 smaller = yield _replace_action(best.plan, index, less)
                 best, play = (best, play) if smaller is None else (smaller, less)
             for end in range(len(play.steps), 0, -chunk):
-                less = _without_steps(play, max(0, end - chunk), end)
+                less = _remove_step_range(play, max(0, end - chunk), end)
                 smaller = (yield _replace_action(best.plan, index, less)) if less.steps else None
                 best, play = (best, play) if smaller is None else (smaller, less)
             chunk //= 2
 
 
-def _without_steps(play: Play, begin: int, end: int) -> Play:
+def _remove_step_range(play: Play, begin: int, end: int) -> Play:
     """Remove a range of steps. A restart before a removed step moves to the next step that remains."""
     steps = play.steps[:begin] + play.steps[end:]
     moved = {min((step for step in steps if step >= number), default=0) for number in play.restart_before}
@@ -366,7 +370,7 @@ def _try_fewer_publishes(best: Run, quiet_ms: int) -> Steps:
     for index in range(len(best.plan.clients or ())):
         part = _write_count(best.plan, index) - 1
         while part > 0:
-            for less in _fewer_publish_variants((best.plan.clients or ())[index], part):
+            for less in _yield_variants_with_fewer_writes((best.plan.clients or ())[index], part):
                 smaller = yield _replace_action(best.plan, index, less)
                 if smaller is not None:
                     best = smaller
@@ -380,7 +384,7 @@ def _write_count(plan: Plan, index: int) -> int:
     return action.count if isinstance(action, Writing) else 0
 
 
-def _fewer_publish_variants(action: Action, part: int) -> Iterator[Action]:
+def _yield_variants_with_fewer_writes(action: Action, part: int) -> Iterator[Action]:
     """Yield variants of an action that omit its last messages, omit its first messages, or halve its rate."""
     if isinstance(action, Writing):
         kept, pace = action.count - part, action.every_ms

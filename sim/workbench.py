@@ -173,7 +173,7 @@ class Workbench:
         """
         pairs = [(name.encode(), value.encode()) for name, value in (head or {}).items()]
         block = headers.build(b"", pairs) if pairs else b""
-        return msgspec.json.decode(self._request_first_reply(subject.encode(), text.encode(), block), type=Stored)
+        return msgspec.json.decode(self._request_payload_or_raise(subject.encode(), text.encode(), block), type=Stored)
 
     def pull(self, stream: str, consumer: str, batch: int = 100) -> list[Received]:
         """Fetch up to ``batch`` messages from a consumer, without waiting for new messages."""
@@ -194,9 +194,9 @@ class Workbench:
         self._dispatch_received_messages()
 
     def _request_api(self, operation: str, body: Mapping[str, object]) -> bytes:
-        return self._request_first_reply(f"$JS.API.{operation}".encode(), msgspec.json.encode(body), b"")
+        return self._request_payload_or_raise(f"$JS.API.{operation}".encode(), msgspec.json.encode(body), b"")
 
-    def _request_first_reply(self, subject: bytes, body: bytes, block: bytes) -> bytes:
+    def _request_payload_or_raise(self, subject: bytes, body: bytes, block: bytes) -> bytes:
         answer, *_ = self._request_all_replies(subject, body, block)
         if headers.status_text(answer.headers):
             raise RefusedError(f"no responders on {subject.decode()}")

@@ -84,7 +84,7 @@ def run_spin_search(scope: SpinScope, edits: Sequence[Edit] = (), *, views: bool
     """
     switches = [f"-D{word}" for word in scope.switches.split()] + ["-DVIEWS"] * views
     with TemporaryDirectory() as folder:
-        for name, text in _edited_specification_files(edits).items():
+        for name, text in _read_spec_files_with_edits(edits).items():
             (Path(folder) / name).write_text(text, encoding="utf-8")
         _run_command(folder, "spin", *switches, "-a", scope.source, must_succeed=True)
         _run_command(
@@ -114,7 +114,7 @@ def parse_verifier_output(said: str) -> Explored:
     return Explored(int(states[1]), views, broken)
 
 
-def _edited_specification_files(edits: Sequence[Edit]) -> dict[str, str]:
+def _read_spec_files_with_edits(edits: Sequence[Edit]) -> dict[str, str]:
     """Return the text of each specification file with ``edits`` applied, keyed by file name."""
     files = {path.name: path.read_text(encoding="utf-8") for path in sorted(SOURCES.glob("*.pml"))}
     for old, new in edits:

@@ -266,7 +266,7 @@ class Account:
         If every subject with the same prefix has the same subscribers, the result is cached under that prefix.
         """
         if self.links is not None or self.service_routes is not None:
-            return self._find_cross_account_route(subject)
+            return self._build_and_cache_cross_account_route(subject)
         subscriptions, decided = self._interest.find(subject)
         is_bound = any(subscription.rights is not None for subscription in subscriptions)
         if is_bound:
@@ -293,7 +293,7 @@ class Account:
             self._routes.pop(pattern, None)
             self._routes_below.pop(_strip_last_token(pattern), None)
 
-    def _find_cross_account_route(self, subject: Subject) -> Route:
+    def _build_and_cache_cross_account_route(self, subject: Subject) -> Route:
         """Compute and cache the route for ``subject`` in an account that exchanges messages with other accounts."""
         if len(self._routes) >= _ROUTES_MAX:
             self._routes.clear()

@@ -45,7 +45,7 @@ class _Patterns:
             self._open_ended = _Patterns(tuple(entries), names_queues=self._names_queues)
         return self._open_ended
 
-    def _build_index(self) -> Interest[bytes]:
+    def _get_or_build_subject_index(self) -> Interest[bytes]:
         """Return an index from each subject in the permission list to its queue group patterns.
 
         The index is built on first use, because a reload can create thousands of permission lists.
@@ -64,7 +64,7 @@ class _Patterns:
 
         Wildcards in ``subject`` are treated as literal tokens.
         """
-        return self._build_index().has_interest(subject)
+        return self._get_or_build_subject_index().has_interest(subject)
 
     def allows_subscription(self, subject: Subject, queue: bytes) -> bool:
         """Return whether the allow list permits a subscription.
@@ -72,7 +72,7 @@ class _Patterns:
         If the allow list names specific queue groups for a subject, a queue subscription on that subject must use one
         of those groups.
         """
-        found = self._build_index().match(subject)
+        found = self._get_or_build_subject_index().match(subject)
         named = [pattern for pattern in found if pattern]
         if queue and named:
             return any(is_subset(queue, pattern) for pattern in named)
@@ -81,7 +81,8 @@ class _Patterns:
     def denies_subscription(self, subject: Subject, queue: bytes) -> bool:
         """Return whether ``subject`` matches a deny entry that has either no queue or a matching queue pattern."""
         return any(
-            not pattern or (queue and is_subset(queue, pattern)) for pattern in self._build_index().match(subject)
+            not pattern or (queue and is_subset(queue, pattern))
+            for pattern in self._get_or_build_subject_index().match(subject)
         )
 
 

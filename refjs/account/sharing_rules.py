@@ -95,25 +95,25 @@ def _export_allows_import(export: StreamExport | ServiceExport, subject: Subject
 def find_import_export_errors(configs: Sequence[AccountConfig]) -> list[str]:
     """Return nats-server's error messages for all invalid exports and imports in the given accounts."""
     accounts = {config.name: config for config in configs}
-    unknown = [fault for config in configs for fault in _unknown_account_errors(config, accounts)]
+    unknown = [fault for config in configs for fault in _find_unknown_account_errors(config, accounts)]
     if unknown:
         return unknown
-    faults = [fault for config in configs for fault in _export_errors(config)]
+    faults = [fault for config in configs for fault in _find_export_errors(config)]
     made: dict[str, list[ServiceImport]] = {}
     for config in configs:
         seen: set[tuple[str, str]] = set()
         for item in config.stream_imports:
-            fault = _stream_import_error(config, item, accounts, seen)
+            fault = _find_stream_import_error(config, item, accounts, seen)
             seen.add((item.account, item.subject))
             faults += [fault] if fault else []
         for service in config.service_imports:
-            fault = _service_import_error(config, service, accounts, made)
+            fault = _find_service_import_error(config, service, accounts, made)
             faults += [fault] if fault else []
             made.setdefault(config.name, []).append(service)
     return faults
 
 
-def _unknown_account_errors(config: AccountConfig, accounts: Mapping[str, AccountConfig]) -> list[str]:
+def _find_unknown_account_errors(config: AccountConfig, accounts: Mapping[str, AccountConfig]) -> list[str]:
     faults: list[str] = []
     for kind, exports in (("stream", config.stream_exports), ("service", config.service_exports)):
         names = [name for export in exports for name in export.accounts or ()]
@@ -121,14 +121,14 @@ def _unknown_account_errors(config: AccountConfig, accounts: Mapping[str, Accoun
     return faults
 
 
-def _export_errors(config: AccountConfig) -> list[str]:
+def _find_export_errors(config: AccountConfig) -> list[str]:
     faults = [
         f"Error adding {kind} export {go_quote(export.subject)}: sublist: invalid subject"
         for kind, exports in (("stream", config.stream_exports), ("service", config.service_exports))
         for export in exports
         if export.account_token_position and not has_account_token_wildcard(export)
     ]
-    latencies = [_latency_config_error(service) for service in config.service_exports]
+    latencies = [_find_latency_config_error(service) for service in config.service_exports]
     return faults + [fault for fault in latencies if fault]
 
 
@@ -139,7 +139,7 @@ def has_account_token_wildcard(export: StreamExport | ServiceExport) -> bool:
     return 0 < position <= len(tokens) and tokens[position - 1] == ANY_TOKEN
 
 
-def _latency_config_error(export: ServiceExport) -> str:
+def _find_latency_config_error(export: ServiceExport) -> str:
     if export.latency is None:
         return ""
     subject = export.latency.subject.encode()
@@ -152,7 +152,7 @@ def _latency_config_error(export: ServiceExport) -> str:
     return ""
 
 
-def _stream_import_error(
+def _find_stream_import_error(
     config: AccountConfig, item: StreamImport, accounts: Mapping[str, AccountConfig], seen: set[tuple[str, str]]
 ) -> str:
     exporter = accounts.get(item.account)
@@ -175,7 +175,7 @@ def _stream_import_error(
     return ""
 
 
-def _service_import_error(
+def _find_service_import_error(
     config: AccountConfig,
     item: ServiceImport,
     accounts: Mapping[str, AccountConfig],

@@ -98,7 +98,7 @@ def decode_pull_request(body: bytes) -> PullDemand:
         max_bytes=record.get_integer("max_bytes"),
         no_wait=record.get_bool("no_wait"),
         idle_heartbeat=record.get_integer("idle_heartbeat"),
-        error=_pull_heartbeat_error(record),
+        error=_find_pull_heartbeat_error(record),
         is_json=True,
         group=record.get_string("group"),
         min_pending=record.get_integer("min_pending"),
@@ -129,7 +129,7 @@ def decode_direct_get(body: bytes) -> DirectGetRequest:
         return DirectGetRequest(refusal="408 Empty Request")
     request = _decode_direct_get(body)
     if not request.refusal:
-        request.refusal = _direct_get_selector_error(request)
+        request.refusal = _find_direct_get_selector_error(request)
     return request
 
 
@@ -143,7 +143,7 @@ def decode_direct_get_by_subject(body: bytes, subject: str) -> DirectGetRequest:
     return request
 
 
-def _pull_heartbeat_error(record: Record) -> str:
+def _find_pull_heartbeat_error(record: Record) -> str:
     """Return an error message if a pull request's heartbeat interval exceeds half of its expiry (CON-PUL-010).
 
     Return an empty string if the heartbeat interval is valid.
@@ -170,7 +170,7 @@ def _decode_direct_get(body: bytes) -> DirectGetRequest:
     )
 
 
-def _direct_get_selector_error(request: DirectGetRequest) -> str:
+def _find_direct_get_selector_error(request: DirectGetRequest) -> str:
     """Return the error status for a direct get request with missing or conflicting selectors (STR-DIR-004).
 
     Return an empty string if the request is valid.

@@ -112,7 +112,7 @@ class Kind(ABC):
     def type_mismatch_error(self, node: Json, path: str) -> FieldError:
         """Return the error for a JSON value of the wrong type."""
         return FieldError(
-            f"json: cannot unmarshal {node.kind} into {_json_error_location(path)} of type {self.go_type}"
+            f"json: cannot unmarshal {node.kind} into {_format_json_error_location(path)} of type {self.go_type}"
         )
 
 
@@ -163,7 +163,7 @@ class Integer(Kind):
 
     def _bad_number_error(self, node: Json, path: str) -> FieldError:
         return FieldError(
-            f"json: cannot unmarshal number {node.text} into {_json_error_location(path)} of type {self.go_type}"
+            f"json: cannot unmarshal number {node.text} into {_format_json_error_location(path)} of type {self.go_type}"
         )
 
 
@@ -359,13 +359,13 @@ def decode_request_body(body: bytes, request: Struct, profile: Profile) -> Recor
             elif value.kind != "null":
                 raise request.type_mismatch_error(value, "")
         if profile.newer_members:
-            _mark_newer_fields_unknown(record, profile)
+            _reject_or_drop_newer_fields(record, profile)
     except FieldError as error:
         return _invalid_json_error(str(error), profile)
     return _invalid_json_error(fault, profile) if fault else record
 
 
-def _mark_newer_fields_unknown(record: Record, profile: Profile) -> None:
+def _reject_or_drop_newer_fields(record: Record, profile: Profile) -> None:
     """Treat fields that are newer than the emulated nats-server version as unknown fields.
 
     Raise ``FieldError`` if the emulated version rejects unknown fields. Otherwise remove the newer fields from
@@ -378,7 +378,7 @@ def _mark_newer_fields_unknown(record: Record, profile: Profile) -> None:
             del record.values[name]
         for part in value if isinstance(value, list) else [value]:
             if isinstance(part, Record):
-                _mark_newer_fields_unknown(part, profile)
+                _reject_or_drop_newer_fields(part, profile)
 
 
 def decode_leniently(body: bytes, request: Struct) -> Record | str:
@@ -424,7 +424,7 @@ def _casefold_key(name: str) -> str:
     return name.lower().replace("\u017f", "s")
 
 
-def _json_error_location(path: str) -> str:
+def _format_json_error_location(path: str) -> str:
     """Return the phrase that identifies the location of an invalid JSON value in nats-server's error messages."""
     if not path:
         return "Go value"

@@ -188,9 +188,9 @@ class Broker:
         """
         self.engine.now = max(self.engine.now, now)
         if now >= self._measure_at:
-            self._measure_free_disk_space(now)
+            self._refill_disk_reserve(now)
 
-    def _measure_free_disk_space(self, now: Nanos) -> None:
+    def _refill_disk_reserve(self, now: Nanos) -> None:
         """Measure the free disk space, which other programs change too."""
         self._measure_at = now + _MEASURE_INTERVAL
         if self.jetstream is not None and not self.jetstream.ended:
@@ -200,7 +200,7 @@ class Broker:
         """Handle ``event``, but leave any follow-up work for a later call to ``run_until_idle``."""
         self.engine.now = max(self.engine.now, now)
         if now >= self._measure_at:
-            self._measure_free_disk_space(now)
+            self._refill_disk_reserve(now)
         if isinstance(event, Received):  # Under mypyc, isinstance is faster than a match statement.
             self.clients.receive(event.conn, event.operations)
             self.engine.router.speaker = None
@@ -209,9 +209,9 @@ class Broker:
                 self.engine.logs.synced()
         # A deadline event needs no handler, since ``run_until_idle`` fires all due timers.
         elif not isinstance(event, DeadlineReached):
-            self._handle_rare_event(event)
+            self._dispatch_infrequent_event(event)
 
-    def _handle_rare_event(self, event: RareEvent) -> None:
+    def _dispatch_infrequent_event(self, event: RareEvent) -> None:
         match event:
             case ConnectionOpened():
                 self.clients.open(event)
@@ -232,7 +232,7 @@ class Broker:
             case SecurityChanged() | LimitsChanged() | JetStreamSwitched():
                 self._apply_config_change(event)
             case Reloaded() | Stopping():
-                self._handle_lifecycle_event(event)
+                self._handle_reload_or_shutdown(event)
             case LeafReceived() | LeafOpened() | HubReached():
                 self._handle_leaf_event(event)
             case _:
@@ -335,7 +335,7 @@ class Broker:
         syncs = options.jetstream and options.sync_interval
         self.engine.timers.set(self._sync_timer, self.engine.now + options.sync_interval if syncs else None)
 
-    def _handle_lifecycle_event(self, event: Reloaded | Stopping) -> None:
+    def _handle_reload_or_shutdown(self, event: Reloaded | Stopping) -> None:
         match event:
             case Reloaded():
                 self.requests.respond_to_reload(event.ticket, event.error)
@@ -397,7 +397,7 @@ class Broker:
             effects += self.requests.reloads
             self.requests.reloads = []
         if self.engine.router.dirty:
-            self._flush_connections(effects)
+            self._flush_and_close_connections(effects)
         elif self.engine.lines:
             effects += self.engine.take_log_lines()
         if self.engine.checks:
@@ -407,7 +407,7 @@ class Broker:
             self.engine.backlog.renew_budget_at_turn_end(self.engine.now)
         return effects
 
-    def _flush_connections(self, effects: list[Effect]) -> None:
+    def _flush_and_close_connections(self, effects: list[Effect]) -> None:
         """Write all pending output, and then close the connections that are marked for closing."""
         router = self.engine.router
         ended: list[Effect] = []

@@ -55,16 +55,20 @@ def run(args: argparse.Namespace) -> int:
     try:
         out.mkdir(parents=True, exist_ok=True)
     except OSError as error:
-        return _print_error(f"cannot create the folder {out} ({error.strerror}); choose another one with --out")
+        return _print_error_and_return_exit_code(
+            f"cannot create the folder {out} ({error.strerror}); choose another one with --out"
+        )
     try:
         with RefjsServer() as server:
             passed = [_run_client_demo(server.url), _run_simulation_demo(out), _run_conformance_demo(server.url)]
     except (ServerNotReadyError, TargetError, nats.errors.Error) as error:
-        return _print_error(
+        return _print_error_and_return_exit_code(
             f"a server did not respond ({error}); check that local TCP ports can be opened, then try again"
         )
     if not all(passed):
-        return _print_error(f"refjs failed in part {passed.index(False) + 1}; please report this with the output above")
+        return _print_error_and_return_exit_code(
+            f"refjs failed in part {passed.index(False) + 1}; please report this with the output above"
+        )
     _print_line("\nThe demo passed. README.md shows how to try each part on your own application or server.")
     return _OK
 
@@ -73,7 +77,7 @@ def _print_line(text: str) -> None:
     print(text, flush=True)
 
 
-def _print_error(text: str) -> int:
+def _print_error_and_return_exit_code(text: str) -> int:
     print(f"refjs demo: {escape_control_chars(text)}.", file=sys.stderr)
     return _FAILED
 

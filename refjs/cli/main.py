@@ -116,11 +116,11 @@ def _dispatch_command(arguments: list[str]) -> int:
         sys.stderr.write(f"refjs {words} needs Unix signals and file locks: run it on Linux, macOS or WSL\n")
         return WRONG_USAGE
     if name == SERVE:
-        _install_startup_signals()
+        _install_startup_signal_handlers()
     try:
         return _run_subcommand(name, rest)
     except ModuleNotFoundError as error:
-        sys.stderr.write(f"{_missing_module_message(name, error)}\n")
+        sys.stderr.write(f"{_explain_missing_module_or_raise(name, error)}\n")
         return WRONG_USAGE
 
 
@@ -133,7 +133,7 @@ def _is_unix() -> bool:
     return hasattr(signal, "SIGHUP") and hasattr(signal, "pthread_sigmask")
 
 
-def _install_startup_signals() -> None:
+def _install_startup_signal_handlers() -> None:
     """Install temporary signal handling for the time until the server has finished loading (CFG-CLI-008).
 
     While the server is loading, SIGINT and SIGTERM make the process exit cleanly. The server's other control signals
@@ -162,7 +162,7 @@ def _run_testing_server(options: object, flags: object) -> int:
     return int(importlib.import_module("refjs.control.serve").serve(options, flags))
 
 
-def _missing_module_message(name: str, error: ModuleNotFoundError) -> str:
+def _explain_missing_module_or_raise(name: str, error: ModuleNotFoundError) -> str:
     """Return a message that names the missing module and explains how to install it.
 
     Re-raise ``error`` if the missing module is part of refjs.

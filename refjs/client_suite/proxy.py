@@ -219,11 +219,11 @@ class Proxy:
             link.to_server.write(frame)
             await link.to_server.drain()
         elif effect.do in ("status", "refuse") and isinstance(operation, Message):
-            await self._refuse_request(link, effect, operation)
+            await self._send_injected_error_response(link, effect, operation)
         elif effect.do != "drop":
             await self.inject_connection_fault(effect, [link])
 
-    async def _refuse_request(self, link: Link, effect: Effect, request: Message) -> None:
+    async def _send_injected_error_response(self, link: Link, effect: Effect, request: Message) -> None:
         if refusal := frames.build_error_response(effect, request, self._server.stream):
             for sid in [sid for sid, subject in link.subscriptions.items() if matches(subject, request.reply)]:
                 await self._pass_to_client(link, encode.message(request.reply, sid, b"", *refusal))

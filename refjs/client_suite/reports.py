@@ -67,7 +67,7 @@ class ClientReport:
             write(f"{each.scenario.name}: {each.harm}. {each.reason}", "red")
             if verbose or index < _FINDINGS_IN_FULL:
                 write(f"  {_scenario_title_with_advice(each)}")
-                for line in each.transcript if verbose else _transcript_excerpt(each.transcript):
+                for line in each.transcript if verbose else _excerpt_around_first_fault(each.transcript):
                     write(f"  {line}", "dim")
                 write(f"  To repeat it: {self._format_rerun_command(each)}")
         others = [each for each in self.outcomes if each.reason and each.verdict is not Verdict.FAILED]
@@ -145,7 +145,7 @@ def _scenario_title_with_advice(outcome: Outcome) -> str:
     return outcome.scenario.title + f" {advice} has advice on this feature." * bool(advice)
 
 
-def _transcript_excerpt(lines: list[str]) -> list[str]:
+def _excerpt_around_first_fault(lines: list[str]) -> list[str]:
     """Return the lines around the first fault, and the last lines."""
     start = max(
         0, next((index - 1 for index, line in enumerate(lines) if " s FAULT " in line[:16]), len(lines) - _LINES_SHOWN)

@@ -42,14 +42,14 @@ class CatchUp:
         """Record the commit index of a message that Raft has processed, if the message came from the leader."""
         has_commit = message.prev_index > 0 or len(message.entries) > 0  # heartbeats during a snapshot have none
         if has_commit and message.term == self._state.term and message.source == self._state.leader:
-            self._record_commit(message.commit, now)
+            self._update_catch_up_target(message.commit, now)
 
     def record_own_commit(self, now: Nanos) -> None:
         """Record a leader's own commit index, so that the replica stays current after it hands over leadership."""
         if self._state.role is Role.LEADER and _has_recent_quorum_contact(self._state, now):
-            self._record_commit(self._state.commit, now)
+            self._update_catch_up_target(self._state.commit, now)
 
-    def _record_commit(self, commit: int, now: Nanos) -> None:
+    def _update_catch_up_target(self, commit: int, now: Nanos) -> None:
         term, is_after_silence = self._state.term, self._is_leader_silent(now)
         self._heard_at = now
         if is_after_silence:  # the group may have committed any number of entries in the meantime

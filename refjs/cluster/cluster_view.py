@@ -103,7 +103,7 @@ class GroupedClusterView(ClusterView):
                 PeerInfo(each, current=False, offline=not self._roster.is_online(each, now)) for each in joining
             ]
             info.replicas.sort(key=lambda peer: peer.name)
-            info.desired = _desired_placement(assignment, group)
+            info.desired = _build_desired_placement_info(assignment, group)
         return info
 
     def understands(self, server: str, capability: Capability) -> bool:
@@ -186,7 +186,7 @@ class GroupedClusterView(ClusterView):
         refused = self._check_max_bytes_increase(assignment, wanted)
         if refused is not None or has_same_placement(decode_stream_config(assignment.config), wanted):
             return refused
-        chosen = self._logs.choose(wanted, self._servers_to_keep(assignment, wanted))
+        chosen = self._logs.choose(wanted, self._servers_to_keep_after_update(assignment, wanted))
         return chosen if isinstance(chosen, ApiError) else None
 
     def _check_max_bytes_increase(self, assignment: AssignStream, wanted: StreamConfig) -> ApiError | None:
@@ -199,7 +199,7 @@ class GroupedClusterView(ClusterView):
                 return table.MEMORY_RESOURCES_EXCEEDED if in_memory else table.STORAGE_RESOURCES_EXCEEDED
         return None
 
-    def _servers_to_keep(self, assignment: AssignStream, wanted: StreamConfig) -> list[str]:
+    def _servers_to_keep_after_update(self, assignment: AssignStream, wanted: StreamConfig) -> list[str]:
         """Return the stream's current servers that may keep their replicas after a configuration update.
 
         If a stream update adds a placement tag, servers that have never reported their tags cannot keep their replicas.
@@ -214,7 +214,7 @@ class GroupedClusterView(ClusterView):
         if complete and has_same_placement(decode_stream_config(assignment.config), wanted):
             return []
         leader = self.leader_of(assignment)
-        keep = sorted(self._servers_to_keep(assignment, wanted), key=lambda peer: peer != leader)
+        keep = sorted(self._servers_to_keep_after_update(assignment, wanted), key=lambda peer: peer != leader)
         chosen = self._logs.choose(wanted, keep)
         return [] if isinstance(chosen, ApiError) else chosen
 
@@ -299,7 +299,7 @@ class GroupedClusterView(ClusterView):
                 done()
 
 
-def _desired_placement(assignment: AssignStream, group: Group) -> DesiredInfo:
+def _build_desired_placement_info(assignment: AssignStream, group: Group) -> DesiredInfo:
     """Return the target placement and the progress of a stream that is being moved or scaled (CLU-INF-003)."""
     move = assignment.move
     assert move is not None, "the stream must have a move in progress"

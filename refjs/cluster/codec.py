@@ -89,7 +89,7 @@ def encode(message: PeerMessage, last_target: LastTarget | None = None) -> bytes
     if isinstance(message, RouteTo):
         if message.leaf_cluster or message.client or message.traced is not None:
             return _encode_with_origin(message, last_target or LastTarget())
-        return _encode_routed(message, last_target or LastTarget())
+        return _encode_routed_message(message, last_target or LastTarget())
     out = Writer()
     match message:
         case GroupMessage():
@@ -122,7 +122,7 @@ def encode(message: PeerMessage, last_target: LastTarget | None = None) -> bytes
         case ServerStatus() | LeaderQuery() | LeaderReply() | GroupMembersFinal() | GroupAbandoned():
             _write_status_or_leader_msg(out, message)
         case HandoverNotice():
-            _write_handover(out, message)
+            _write_handover_notice(out, message)
         case AccountNote() | ReplicaNote():
             _write_account_or_replica_note(out, message)
         case _:
@@ -194,7 +194,7 @@ def _write_account_or_replica_note(out: Writer, note: AccountNote | ReplicaNote)
     out.blob(note.body)
 
 
-def _write_handover(out: Writer, notice: HandoverNotice) -> None:
+def _write_handover_notice(out: Writer, notice: HandoverNotice) -> None:
     out.u64(_HANDOVER)
     out.text(notice.sender)
     out.u64(notice.stage.value)
@@ -204,7 +204,7 @@ def _write_handover(out: Writer, notice: HandoverNotice) -> None:
     out.write_blob_list(notice.scope.subjects)
 
 
-def _read_handover(reader: Reader) -> HandoverNotice:
+def _read_handover_notice(reader: Reader) -> HandoverNotice:
     sender, number, group = ServerId(reader.text()), reader.u64(), reader.text()
     scope = HandoverScope(reader.text(), reader.read_blob_list(), reader.read_blob_list())
     stages = [each for each in HandoverStage if each.value == number]
@@ -290,7 +290,7 @@ def _read_interest_message(tag: int, reader: Reader) -> PeerMessage:
         sender, birth, version = ServerId(reader.text()), reader.u64(), reader.u64()
         interest = _read_interest(reader, with_leaves=tag == _SNAPSHOT_WITH_LEAVES)
         return InterestSnapshot(sender, birth, version, interest)
-    return _read_handover(reader) if tag == _HANDOVER else _read_status_or_leader_msg(tag, reader)
+    return _read_handover_notice(reader) if tag == _HANDOVER else _read_status_or_leader_msg(tag, reader)
 
 
 def _read_status_or_leader_msg(tag: int, reader: Reader) -> PeerMessage:
@@ -322,7 +322,7 @@ def _read_status_or_leader_msg(tag: int, reader: Reader) -> PeerMessage:
     return GroupMembersFinal(sender, reader.text(), reader.u64(), reader.u64())
 
 
-def _encode_routed(message: RouteTo, last_target: LastTarget) -> bytes:
+def _encode_routed_message(message: RouteTo, last_target: LastTarget) -> bytes:
     """Encode a client message that is routed to another server.
 
     To save space, the message's subject is omitted if it equals the subject that the message is delivered to, which is
@@ -380,7 +380,7 @@ def _encode_with_origin(message: RouteTo, last_target: LastTarget) -> bytes:
         out.u64(_ROUTE_TRACED)
         out.text(message.traced.sender)
         out.write_blob_list([encode(part) for part in message.traced.parts])
-    return out.to_bytes() + _encode_routed(message, last_target)
+    return out.to_bytes() + _encode_routed_message(message, last_target)
 
 
 def _read_routed_with_prefix(reader: Reader, last_target: LastTarget) -> RouteTo:

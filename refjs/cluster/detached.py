@@ -80,7 +80,7 @@ class DetachedLogs(LocalLogs):
         self.cluster.take_lines()  # Its warning about standalone streams does not apply.
         meta = self.cluster.groups[META]
         meta.dropped = True
-        histories = [each for each in _assignment_histories(meta) if self.disk.list(f"{each[0].group}/")]
+        histories = [each for each in _read_assignment_histories(meta) if self.disk.list(f"{each[0].group}/")]
         self.member.me = self._own_server_name_in_cluster(meta, histories)
         for history in histories:
             self.stored.append(history[-1])
@@ -165,7 +165,7 @@ class DetachedLogs(LocalLogs):
         self.cluster.end()
 
 
-def _assignment_histories(meta: Group) -> list[list[AssignStream]]:
+def _read_assignment_histories(meta: Group) -> list[list[AssignStream]]:
     """Return the successive assignments of each stream in the meta log, whether or not the entries are committed."""
     state, codec = meta.raft.state, MetadataCodec()
     known = read_assignments(b"" if state.restoring is None else state.restoring.data)

@@ -149,9 +149,9 @@ class GroupBodies(BodyStore):
     def clear(self) -> None:
         """Reset the body store to an empty state."""
         self.segments.start_segment(None, beside_log=True)
-        self._reset_reclaim_plans()
+        self._reset_space_reclaim_state()
 
-    def _reset_reclaim_plans(self) -> None:
+    def _reset_space_reclaim_state(self) -> None:
         self._parts = self._sparse = self._emptied_to = 0
         self._to_empty = []
 
@@ -164,14 +164,14 @@ class GroupBodies(BodyStore):
         index, usage = _split_index_snapshot(state)
         # Open the segment files before loading the index, because loading a damaged index writes to the segments.
         self.segments.start_segment(usage, beside_log=True)
-        self._reset_reclaim_plans()
+        self._reset_space_reclaim_state()
         replica = Replica.from_index_checkpoint(index, profile, self)
         self.segments.logs.id_seqs = replica.stream.msg_id_seq_bounds()
-        self._plan_damaged_log_moves()
+        self._plan_evacuation_of_damaged_logs()
         self.gives_back |= replica.stream.store.rebuilt > 0  # The next snapshot saves the rebuilt index pages.
         return replica
 
-    def _plan_damaged_log_moves(self) -> None:
+    def _plan_evacuation_of_damaged_logs(self) -> None:
         """Plan to move the messages out of each earlier log file whose journal is damaged.
 
         Only the index still has their sequences. A moved message has its sequence in its own record.
@@ -434,14 +434,14 @@ class GroupBodies(BodyStore):
         for number in self.stream_bodies.segments_between(lowest, highest):
             is_log = self.segments.usage.raft_log_offset_and_salt(number)[0] > 0
             survivors = (
-                self._recoverable_log_messages(number)
+                self._read_recoverable_log_messages(number)
                 if is_log
                 else self.stream_bodies.intact_messages_in_segment(number)
             )
             found |= {seq: each for seq, each in survivors.items() if is_wanted(seq)}
         return found
 
-    def _recoverable_log_messages(self, number: int) -> dict[Seq, Survivor]:
+    def _read_recoverable_log_messages(self, number: int) -> dict[Seq, Survivor]:
         """Return the messages of an earlier log file that have an entry of their own and are in the journal."""
         (begin, salt), log, found = (
             self.segments.usage.raft_log_offset_and_salt(number),

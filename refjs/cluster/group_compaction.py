@@ -59,11 +59,11 @@ class GroupCompaction:
             return
         group.was_leading = leads
         try:
-            self._apply_entries_and_maintain(group, jetstream)
+            self._apply_entries_and_run_maintenance(group, jetstream)
         except LostBodyError as error:
             self._logs.mark_damaged(group, str(error), ReplicaHealth.BROKEN)
 
-    def _apply_entries_and_maintain(self, group: Group, jetstream: JetStream) -> None:
+    def _apply_entries_and_run_maintenance(self, group: Group, jetstream: JetStream) -> None:
         if group.name == META:
             jetstream.apply_committed_metadata()
         elif group.body_store is not None:
@@ -80,9 +80,9 @@ class GroupCompaction:
         # While a snapshot is being fetched or waits to be restored, the files no longer belong to the current replica.
         is_replaced = group.work.download is not None or group.raft.state.restoring is not None
         if not is_replaced and group.health < ReplicaHealth.BROKEN:
-            self._run_maintenance(group, jetstream, is_low=is_low)
+            self._run_storage_maintenance(group, jetstream, is_low=is_low)
 
-    def _run_maintenance(self, group: Group, jetstream: JetStream, *, is_low: bool) -> None:
+    def _run_storage_maintenance(self, group: Group, jetstream: JetStream, *, is_low: bool) -> None:
         """Continue an erasure, offer a snapshot, compact, reclaim disk space and compress, as far as each is due."""
         disk, bodies = self._logs.disk, group.body_store
         if (
@@ -158,10 +158,10 @@ class GroupCompaction:
     def _compact_if_worthwhile(self, group: Group, jetstream: JetStream) -> None:
         """Compact the log if compaction is worthwhile."""
         size = jetstream.stream_size_bytes(group.name)
-        if group.is_worth_a_snapshot(size) and not self._is_snapshot_being_prepared(group, jetstream):
+        if group.is_worth_a_snapshot(size) and not self._advance_snapshot_preparation(group, jetstream):
             self._compact_log(group, jetstream, size)
 
-    def _is_snapshot_being_prepared(self, group: Group, jetstream: JetStream) -> bool:
+    def _advance_snapshot_preparation(self, group: Group, jetstream: JetStream) -> bool:
         """Return whether to postpone compaction because the snapshot is still being prepared incrementally.
 
         Each call can do one step of preparing the snapshot.

@@ -102,7 +102,7 @@ class Handovers:
         If a server does not understand handovers, the Raft leadership transfer starts immediately.
         """
         now, others = self._logs.now, self._online_peers()
-        scope = self._subjects_served_by(group)
+        scope = self._build_handover_scope(group)
         departure = self._departures.get(group.name)
         if departure is not None:
             departure.successor = successor
@@ -120,7 +120,7 @@ class Handovers:
             self._pause_input(notice.group, notice.scope)
             self._send_notice([notice.sender], HandoverNotice(self._roster.me, HandoverStage.PAUSED, notice.group))
         elif notice.stage is HandoverStage.RESUME:
-            self._resume_group(notice.group, notice.sender)
+            self._resume_group_input(notice.group, notice.sender)
         elif notice.group in self._departures:
             self._departures[notice.group].awaited.pop(notice.sender, None)
 
@@ -144,9 +144,9 @@ class Handovers:
             group = self._logs.groups.get(name)
             if group is not None and group.raft.leads() and name not in self._departures:
                 has_work |= self._adopt_sessions(group)
-                self._announce_resume(name, now)
+                self._broadcast_and_resume_input(name, now)
             elif now >= until or self.input.is_full():
-                self._resume_group(name)
+                self._resume_group_input(name)
         is_due = self._has_resumed or now >= self.pulls.retry_at
         if is_due and self.pulls.orphans and self.pulls.resend_orphaned_pulls(now, self.input.is_subject_paused):
             has_work = True
@@ -166,7 +166,7 @@ class Handovers:
     def flush_paused_input(self, now: Nanos) -> None:
         """Process all delayed input, because this server is about to stop."""
         for name in list(self._paused_until):
-            self._resume_group(name)
+            self._resume_group_input(name)
         self.pulls.resend_orphaned_pulls(now, self.input.is_subject_paused)
         self.pulls.tell_clients_to_pull_again()
         self.input.release(now)
@@ -185,7 +185,7 @@ class Handovers:
             is_paused = not any(self._roster.is_online(each, now) for each in departure.awaited)
             if group.dropped:
                 del self._departures[name]
-                self._announce_resume(name, now)
+                self._broadcast_and_resume_input(name, now)
             elif not group.raft.leads():
                 del self._departures[name]
             elif (is_drained := is_paused and self._is_drained(group, now)) or now >= departure.began + DRAIN_TIMEOUT:
@@ -238,7 +238,7 @@ class Handovers:
             not self._is_querying() if group.name == META else self._broker.engine.timers.earliest_deadline() > now + 1
         )
 
-    def _subjects_served_by(self, group: Group) -> HandoverScope | None:
+    def _build_handover_scope(self, group: Group) -> HandoverScope | None:
         """Return the messages that ``group`` serves, or None if this server does not serve the group's stream."""
         if group.name == META:
             return HandoverScope("", [], [])
@@ -257,7 +257,7 @@ class Handovers:
         self.input.pause(group, scope)
         self.is_active = True
 
-    def _resume_group(self, group: str, leader: str = "") -> None:
+    def _resume_group_input(self, group: str, leader: str = "") -> None:
         scope = self.input.paused_scope_of(group)
         if leader and scope is not None and scope.streams:
             self.pulls.record_new_leader(scope.account, scope.streams[0], leader)
@@ -266,11 +266,11 @@ class Handovers:
             self.input.unpause_group(group)
             self._has_resumed = True
 
-    def _announce_resume(self, group: str, now: Nanos) -> None:
+    def _broadcast_and_resume_input(self, group: str, now: Nanos) -> None:
         self._advertise(now)  # The other servers must know this leader's subscriptions before they resume.
         others = [each for each in self._roster.others if self._all_understand([each])]
         self._send_notice(others, HandoverNotice(self._roster.me, HandoverStage.RESUME, group))
-        self._resume_group(group, self._roster.me)
+        self._resume_group_input(group, self._roster.me)
 
     def _online_peers(self) -> list[ServerId]:
         return [each for each in self._roster.others if self._roster.is_online(each, self._logs.now)]

@@ -112,14 +112,12 @@ def parse_hello(text: bytes) -> Hello | None:
         password=given.get_string("pass"),
         auth_required=given.get_bool("auth_required"),
         tls_required=given.get_bool("tls_required"),
-        capabilities=_announced_or_legacy_features(
-            given.get_strings("refjs_capabilities"), given.get_string("version")
-        ),
+        capabilities=_resolve_peer_capabilities(given.get_strings("refjs_capabilities"), given.get_string("version")),
     )
     return None if given.failed else hello
 
 
-def _announced_or_legacy_features(announced: Sequence[str], release: str) -> Capabilities:
+def _resolve_peer_capabilities(announced: Sequence[str], release: str) -> Capabilities:
     """Return a server's capabilities. refjs 0.1.0 and 0.2.0 announce none, so theirs are derived from ``release``."""
     if announced:
         return frozenset([each for each in Capability if each.value in announced])

@@ -152,11 +152,11 @@ class ClusterInterest(AccountWatcher):
         if (delta > 0 and count == delta) or (delta < 0 and count == 0):
             self._queue_interest_change(key, began=delta > 0)
         if link is not None:
-            self._update_leaf_count(key, subscription.leaf_cluster or "", delta)
+            self._update_leaf_interest_count(key, subscription.leaf_cluster or "", delta)
         if subscription.queue or link is not None or (self._leaf_counts and key in self._leaf_counts):
             self._weight_changed[key] = None
 
-    def _update_leaf_count(self, key: Key, cluster: str, delta: int) -> None:
+    def _update_leaf_interest_count(self, key: Key, cluster: str, delta: int) -> None:
         counts = self._leaf_counts.setdefault(key, {})
         counts[cluster] = counts.get(cluster, 0) + delta
         if not counts[cluster]:
@@ -177,7 +177,7 @@ class ClusterInterest(AccountWatcher):
         if now >= self.heartbeat_at:
             self.heartbeat_at = next_beat(now, HEARTBEAT_INTERVAL)
             self._broadcast(InterestHeartbeat(self._me, self._birth, self._version))
-            self._drop_silent_peers(now)
+            self._drop_interest_of_silent_peers(now)
 
     def _send_interest_changes(self) -> None:
         self.has_changed = False
@@ -199,7 +199,9 @@ class ClusterInterest(AccountWatcher):
     def _build_update(self, advertised: dict[Key, bool], *, with_leaves: bool) -> PeerMessage:
         if self._version == 1:  # this is the first update since this server started
             return self._build_snapshot(with_leaves=with_leaves)
-        added = [self._advertised_interest(key, with_leaves=with_leaves) for key, began in advertised.items() if began]
+        added = [
+            self._build_advertised_interest(key, with_leaves=with_leaves) for key, began in advertised.items() if began
+        ]
         removed = [PeerInterest(*key) for key, began in advertised.items() if not began]
         return InterestUpdate(self._me, self._birth, self._version, added, removed)
 
@@ -251,10 +253,10 @@ class ClusterInterest(AccountWatcher):
         self._advertised.append(SendPeer(server, self._build_snapshot(with_leaves=self._peers[server].reads_leaves)))
 
     def _build_snapshot(self, *, with_leaves: bool) -> InterestSnapshot:
-        interest = [self._advertised_interest(key, with_leaves=with_leaves) for key in self._counts]
+        interest = [self._build_advertised_interest(key, with_leaves=with_leaves) for key in self._counts]
         return InterestSnapshot(self._me, self._birth, self._version, interest)
 
-    def _advertised_interest(self, key: Key, *, with_leaves: bool) -> PeerInterest:
+    def _build_advertised_interest(self, key: Key, *, with_leaves: bool) -> PeerInterest:
         """Return the interest to advertise for ``key``. A queue group's interest includes its member count."""
         name, subject, queue = key
         count = self._counts[key]
@@ -356,7 +358,7 @@ class ClusterInterest(AccountWatcher):
         peer = self._peers.get(ServerId(server))
         return peer is not None and peer.is_silent
 
-    def _drop_silent_peers(self, now: Nanos) -> None:
+    def _drop_interest_of_silent_peers(self, now: Nanos) -> None:
         for server, peer in self._peers.items():
             if peer.known and now - peer.heard > SILENCE_MAX:
                 self._drop_peer_interest(peer, [key for key in peer.subscriptions if not self.outlasts_silence(key)])

@@ -215,7 +215,9 @@ class ClusterLogs(Logs):
             not is_initial_member and raft.last_index == 0
         ):  # Check the log rather than the files, because a crash may have left partly created files.
             raft.await_leader(assignment.term)
-        is_first = is_initial_member and self._first_election_candidate(assignment, is_new=is_new) == self._options.me
+        is_first = (
+            is_initial_member and self._choose_first_election_candidate(assignment, is_new=is_new) == self._options.me
+        )
         begins = is_first and raft.last_index == 0
         if (
             begins or not group.has_other_voters()
@@ -427,7 +429,7 @@ class ClusterLogs(Logs):
             group.raft.step(request, self.now)
         group.schedule_if_work_pending()
 
-    def _first_election_candidate(self, assignment: AssignStream, *, is_new: bool) -> str:
+    def _choose_first_election_candidate(self, assignment: AssignStream, *, is_new: bool) -> str:
         """Return the server that starts the first election of a new Raft group.
 
         The first candidate is chosen by hashing the group's name, which spreads stream leaders across the servers. An

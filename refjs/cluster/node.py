@@ -118,10 +118,10 @@ class Node:
         others = [server for server in cluster.servers if server != cluster.me]
         self._outgoing: list[SendPeer] = []
         """The queued messages to other servers, apart from Raft messages and routed client messages."""
-        self._roster = Roster(cluster.me, others, self._server_status, self._outgoing, now)
+        self._roster = Roster(cluster.me, others, self._build_server_status, self._outgoing, now)
         self._logs = ClusterLogs(cluster, disk, keys or NoKeys(), self._roster, rng.split(), now)
         self._leader_queries = LeaderQueries(
-            self._roster, self._outgoing, self._logs.timers, self._answer_leader_query, self._can_query_leaders
+            self._roster, self._outgoing, self._logs.timers, self._answer_leader_query, self._try_admit_leader_query
         )
         self._membership_manager = MembershipManager(self._logs, self._roster)
         self._lost_quorums = LostQuorums(self._logs, self._roster)
@@ -139,15 +139,15 @@ class Node:
             process=process,
         )
         self._storage_limits: StorageLimits | None = None
-        if self.broker.jetstream is not None:
-            self._storage_limits = StorageLimits(self._logs, self.broker.jetstream)
-            MetadataRequests(self.broker.engine, self.broker.jetstream, self.broker.jetstream.streams, self._server_id)
+        if (jetstream := self.broker.jetstream) is not None:
+            self._storage_limits = StorageLimits(self._logs, jetstream)
+            MetadataRequests(self.broker.engine, jetstream, jetstream.streams, self._find_online_server_id)
         accounts = self.broker.accounts.by_name
         self._interest = ClusterInterest(cluster.me, rng.next64(), others, accounts, self._outgoing, now)
         self.broker.accounts.watchers.append(self._interest)
         if cluster.routes_time_out:
             self._interest.outlasts_silence, self._interest.silenced = (
-                self._is_kept_for_silent_peer,
+                self._should_keep_silent_peer_interest,
                 self._fail_over_from_lost_peer,
             )
         self._accounts = SharedAccounts(self.broker, self._roster, self._outgoing, self._cluster_view.consumer_lists)
@@ -180,7 +180,7 @@ class Node:
         """Handle ``event`` and return the resulting effects. ``now`` must never decrease between calls."""
         self._logs.now = now
         if self._handovers.is_active:
-            self._handle_during_handover(event, now)
+            self._handle_event_during_handover(event, now)
         else:
             self._handle_event(event, now)
         if now >= self._logs.timers.quiet_until:
@@ -258,9 +258,9 @@ class Node:
         elif isinstance(event, (Received, DeadlineReached)):
             self.broker.take(event, now)
         else:
-            self._handle_rare_event(event, now)
+            self._dispatch_infrequent_event(event, now)
 
-    def _handle_during_handover(self, event: NodeEvent, now: Nanos) -> None:
+    def _handle_event_during_handover(self, event: NodeEvent, now: Nanos) -> None:
         self.broker.begin(now)
         if isinstance(event, (Received, LeafReceived, ConnectionClosed)):
             self._handovers.input.process_or_delay(event, now)
@@ -269,7 +269,7 @@ class Node:
             self._handovers.flush_paused_input(now)
         self._handle_event(event, now)
 
-    def _handle_rare_event(self, event: RareEvent | PeerEvent, now: Nanos) -> None:
+    def _dispatch_infrequent_event(self, event: RareEvent | PeerEvent, now: Nanos) -> None:
         match event:
             case PeerFound() | PeerLost() | ClusterBootstrapped() | Retiring():
                 self.broker.begin(now)
@@ -341,9 +341,9 @@ class Node:
 
     def _receive_peer_message(self, message: PeerMessage, now: Nanos) -> None:
         if isinstance(message, GroupMessage):
-            self._receive_raft(message, now)
+            self._receive_raft_message(message, now)
         elif isinstance(message, RouteTo):
-            self._receive_routed(message)
+            self._receive_routed_message(message)
         elif isinstance(message, (InterestUpdate, InterestHeartbeat, InterestRequest, InterestSnapshot)):
             self._interest.receive(message, now)
             self._accounts.load_advertised_accounts(message)
@@ -361,7 +361,7 @@ class Node:
         else:
             self._forward_membership_report(message)
 
-    def _receive_routed(self, routed: RouteTo) -> None:
+    def _receive_routed_message(self, routed: RouteTo) -> None:
         account = self.broker.accounts.get(routed.account)
         if self._pulls.inboxes:
             self._pulls.track_delivery_or_status(routed)
@@ -378,7 +378,7 @@ class Node:
         elif self._storage_limits is None or self._storage_limits.should_accept_replica_note(note):
             self._logs.queue_replica_note(note)
 
-    def _receive_raft(self, received: GroupMessage, now: Nanos) -> None:
+    def _receive_raft_message(self, received: GroupMessage, now: Nanos) -> None:
         """Deliver as much of a Raft message as the server has room for, and record the leader's commit index."""
         limits = self._storage_limits
         admitted: GroupMessage | None = received
@@ -419,7 +419,7 @@ class Node:
             group.raft.lose(peer, now)
             group.schedule_processing()
 
-    def _is_kept_for_silent_peer(self, key: Key) -> bool:
+    def _should_keep_silent_peer_interest(self, key: Key) -> bool:
         """Return whether an interest is a plain subscription that is neither an inbox nor part of JetStream."""
         account, subject, queue = key
         streams = None if self.broker.jetstream is None else self.broker.jetstream.streams.get(account)
@@ -450,7 +450,7 @@ class Node:
             logs.touched.clear()
             for group in touched:
                 self._send_and_apply_for_group(group, effects)
-            self._report_to_meta_leader(effects)
+            self._send_group_reports_to_meta_leader(effects)
             self._stop_jetstream_if_disk_failed()
             self.broker.run_until_idle()
 
@@ -529,7 +529,7 @@ class Node:
                 GroupMembersFinal(self.cluster.me, group.name, group.revision, group.raft.term)
             )
 
-    def _report_to_meta_leader(self, effects: list[NodeEffect]) -> None:
+    def _send_group_reports_to_meta_leader(self, effects: list[NodeEffect]) -> None:
         """Report completed membership changes and abandoned stream restores to the meta leader."""
         if not self._on_members_final and not self._cluster_view.abandoned:
             return
@@ -567,7 +567,7 @@ class Node:
                 group.progress = None  # resend the completion report in case it was lost
                 group.schedule_processing()
 
-    def _server_status(self) -> ServerStatus:
+    def _build_server_status(self) -> ServerStatus:
         """Return this server's current status report."""
         jetstream = self.broker.jetstream
         room = dict.fromkeys(StorageKind, 0) if jetstream is None else jetstream.free_space()
@@ -582,7 +582,7 @@ class Node:
             asleep=[] if jetstream is None else jetstream.disabled_accounts_with_streams(),
         )
 
-    def _server_id(self, server: str) -> str:
+    def _find_online_server_id(self, server: str) -> str:
         """Return the ID of the server called ``server``, or an empty string if that server is offline."""
         source = self.broker.source
         if server == self.cluster.me:
@@ -595,7 +595,7 @@ class Node:
         """Answer another server's query with one response for each stream of ``account`` that this server leads."""
         return [] if self.broker.jetstream is None else self.broker.jetstream.answer_meta_leader_query(account, about)
 
-    def _can_query_leaders(self, waiting: int) -> bool:
+    def _try_admit_leader_query(self, waiting: int) -> bool:
         """Return whether a client request may query the stream leaders while ``waiting`` queries are pending."""
         return self.broker.jetstream is None or self.broker.jetstream.queue.try_admit_read_request(waiting)
 

@@ -107,7 +107,7 @@ class PausedInput:
     def process_or_delay(self, event: Input, now: Nanos) -> None:
         """Pass ``event`` to the broker, except for the part that must wait."""
         waiting = self._waiting.get(event.conn)
-        rest = event if waiting is not None else self._forward_until_paused(event, now)
+        rest = event if waiting is not None else self._forward_up_to_paused_message(event, now)
         if rest is not None:
             self._waiting.setdefault(event.conn, deque()).append(rest)
             self._size += _estimated_event_bytes(rest)
@@ -116,7 +116,7 @@ class PausedInput:
         """Process the waiting input of each connection, up to its first message for a group that is still paused."""
         for conn, waiting in list(self._waiting.items()):
             while waiting:
-                rest = self._forward_until_paused(waiting[0], now)
+                rest = self._forward_up_to_paused_message(waiting[0], now)
                 if rest is not None:
                     waiting[0] = rest
                     break
@@ -126,12 +126,16 @@ class PausedInput:
         if not self._waiting:
             self._size = 0
 
-    def _forward_until_paused(self, event: Input, now: Nanos) -> Input | None:
+    def _forward_up_to_paused_message(self, event: Input, now: Nanos) -> Input | None:
         """Pass the operations before the first paused message to the broker, and return the remaining operations."""
         if isinstance(event, Received) and len(event.operations) > 1 and isinstance(event.operations[0], Connect):
             self._broker.take(Received(event.conn, event.operations[:1]), now)  # This determines the account.
             event = Received(event.conn, event.operations[1:])
-        count = -1 if isinstance(event, ConnectionClosed) else self._first_paused_index(event.conn, event.operations)
+        count = (
+            -1
+            if isinstance(event, ConnectionClosed)
+            else self._find_first_paused_message_index(event.conn, event.operations)
+        )
         if count == 0:
             return event
         if count > 0 and isinstance(event, Received):
@@ -143,16 +147,16 @@ class PausedInput:
         self._broker.take(event, now)
         return None
 
-    def _first_paused_index(self, conn: ConnId, operations: Sequence[object]) -> int:
+    def _find_first_paused_message_index(self, conn: ConnId, operations: Sequence[object]) -> int:
         """Return the index of the first message that must wait, or -1 if there is none."""
-        account = self._account_of_connection(conn) if self._scopes else None
+        account = self._account_if_connection_pausable(conn) if self._scopes else None
         if account is not None:
             for index, each in enumerate(operations):
                 if isinstance(each, (Message, LeafMessage)) and self._may_target_paused_group(account, each.subject):
                     return index
         return -1
 
-    def _account_of_connection(self, conn: ConnId) -> Account | None:
+    def _account_if_connection_pausable(self, conn: ConnId) -> Account | None:
         """Return the account of a connection that may be paused.
 
         A link to a hub is never paused. A hub sends each server of a leaf cluster its own copy of a request, so both

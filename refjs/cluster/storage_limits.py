@@ -89,7 +89,7 @@ class StorageLimits:
             backlog = self._get_or_create_backlog(group, storage)
             backlog.is_offered_snapshot = True
             if not backlog.fits or not self._has_room_for_snapshot(backlog, message, host.replica.stream.store.bytes):
-                return self._refuse_for_lack_of_space(group, storage, message)
+                return self._mark_full_and_build_heartbeat(group, storage, message)
             group.lacks_space = False
         elif isinstance(message, RequestVote) and group.lacks_space and group.raft.leader:
             # This follower does not help its leader to commit, so it must not shield the leader from an election.
@@ -140,7 +140,7 @@ class StorageLimits:
         if not entries and not commits_more:
             backlog = self._get_or_create_backlog(group, storage)
             backlog.commit, backlog.is_offered_snapshot = message.commit, False
-            heartbeat = self._refuse_for_lack_of_space(group, storage, message)
+            heartbeat = self._mark_full_and_build_heartbeat(group, storage, message)
             is_committed_elsewhere = message.commit > message.prev_index
             return heartbeat if is_committed_elsewhere else None
         if entries and is_next:
@@ -170,7 +170,7 @@ class StorageLimits:
             growth <= 0 or growth <= self._measure_disk_room()
         )
 
-    def _refuse_for_lack_of_space(
+    def _mark_full_and_build_heartbeat(
         self, group: Group, storage: StorageKind, message: AppendEntries | InstallSnapshot
     ) -> GroupMessage:
         """Mark a replica as out of space, and return a heartbeat that keeps it from starting an election."""
@@ -213,10 +213,10 @@ class StorageLimits:
 
         host = self._jetstream.local_replica_for_group(name)
         if host is not None:
-            note = partial(self._check_reported_size_fits, name, backlog, backlog.commit)
+            note = partial(self._record_whether_stream_fits, name, backlog, backlog.commit)
             host.engine.cluster_view.ask(host.account.name, USAGE, [host.name], note)
 
-    def _check_reported_size_fits(self, name: str, backlog: _Backlog, commit: int, replies: dict[str, bytes]) -> None:
+    def _record_whether_stream_fits(self, name: str, backlog: _Backlog, commit: int, replies: dict[str, bytes]) -> None:
         """Decide whether a stream fits. The leader's reply includes the effect of all entries up to ``commit``."""
         from refjs.jetstream.api.leader_info import decode_usage_reply  # noqa: PLC0415 - rarely needed
 

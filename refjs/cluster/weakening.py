@@ -78,7 +78,7 @@ class Weakening:
         self.delayed: list[NodeEffect] = []
         """The Raft messages for lagging followers."""
 
-    def _is_guarantee_disabled(self, guarantee: Guarantee) -> bool:
+    def _record_use_and_check_disabled(self, guarantee: Guarantee) -> bool:
         """Return whether a guarantee that matters now is off. If it is on, record that it was used."""
         if guarantee not in self.without:
             self._used.add(guarantee)
@@ -108,12 +108,12 @@ class Weakening:
         """Prepare a standalone server for its next event."""
         if self._forgotten_ids or Guarantee.FRESH_READS in self.without:
             for host in list_stream_hosts(broker):
-                self._intercept_requests(None, host)
+                self._install_request_interceptors(None, host)
 
     def step(self, node: Node, event: NodeEvent, now: Nanos) -> list[NodeEffect]:
         """Pass an event to a clustered server, and return the effects."""
         if isinstance(event, PeerLost) and any(each.raft.leader == event.peer for each in node.groups()):
-            self._is_guarantee_disabled(Guarantee.FAST_FAILOVER)
+            self._record_use_and_check_disabled(Guarantee.FAST_FAILOVER)
         if self.is_paused is not None:
             has_resumed, self._stepped_at = now - self._stepped_at > HEARTBEAT_INTERVAL, now
             for name, peer in node._interest._peers.items():
@@ -121,7 +121,7 @@ class Weakening:
             self._keep_silent_servers_online(node, now)
         effects = node.step(event, now)
         if node._handovers._paused_until and (node._handovers.input._waiting or node._pulls.orphans):
-            self._is_guarantee_disabled(Guarantee.SEAMLESS_STEP_DOWN)
+            self._record_use_and_check_disabled(Guarantee.SEAMLESS_STEP_DOWN)
         meta_index, self._meta_index = self._meta_index, node.group(META).raft.state.applied
         if meta_index != self._meta_index or _may_need_stream_rescan(event, effects):
             self._weaken_stream_guarantees(node, now)
@@ -139,7 +139,7 @@ class Weakening:
         for name, latest in heard.items():
             real, substituted = silent.get(name, (latest, latest))
             real = real if latest == substituted else latest
-            if SILENCE_MAX < now - real <= _ORPHAN_AFTER and _has_only_replica(node.broker, name):
+            if SILENCE_MAX < now - real <= _ORPHAN_AFTER and _hosts_single_replica_stream(node.broker, name):
                 self._silent[name], heard[name] = (real, now), now
 
     def _is_raft_message_delayed(self, effect: NodeEffect) -> bool:
@@ -156,7 +156,7 @@ class Weakening:
         for host in list_stream_hosts(node.broker):
             name, config = host.assignment.group, host.replica.stream.config
             raft = node.group(name).raft
-            self._intercept_requests(node, host)
+            self._install_request_interceptors(node, host)
             has_caught_up = name in self._followers._hosts or (raft.leader and 0 < raft.commit <= raft.state.applied)
             if Guarantee.FRESH_READS in self.without and config.allow_direct and has_caught_up and not host.leading:
                 readable[name] = host
@@ -166,36 +166,38 @@ class Weakening:
                     self._homes[key] = home
                     is_silent = home in self._silent or not node._roster.is_online(home, now)
                     is_down = home != raft.me and home in raft.peers and is_silent
-                    self._toggle_consumer_outage(host, consumer.name, is_down=is_down)
+                    self._set_consumer_outage(host, consumer.name, is_down=is_down)
         self._followers.set_direct_get_streams(readable)
 
-    def _toggle_consumer_outage(self, host: StreamHost, name: str, *, is_down: bool) -> None:
+    def _set_consumer_outage(self, host: StreamHost, name: str, *, is_down: bool) -> None:
         served = host.consumers.get(name)
         if served is None:
             return
-        if is_down and self._is_guarantee_disabled(Guarantee.REPLICATED_CONSUMERS):
+        if is_down and self._record_use_and_check_disabled(Guarantee.REPLICATED_CONSUMERS):
             served.stop_serving("Leadership Change")
         elif not served._subscriptions and Guarantee.REPLICATED_CONSUMERS in self.without:
             served.start_serving()
 
-    def _intercept_requests(self, node: Node | None, host: StreamHost) -> None:
+    def _install_request_interceptors(self, node: Node | None, host: StreamHost) -> None:
         """Put this object in front of a leader's subscriptions."""
         config = host.replica.stream.config
         for each in host._subscriptions:
             if each.sink is not None and not isinstance(each.sink, partial):
-                receive = self._intercept_publish if each.stores else self._intercept_direct_get
+                receive = self._intercept_publish if each.stores else self._record_and_serve_direct_get
                 each.sink = partial(receive, node, host, each.sink)
         if host.leading and config.mirror is not None and config.mirror_direct:
             direct = DirectGet(host.engine, host.account, host.replica.stream, host.remove_unreadable_message)
             wanted = direct_get_subscriptions(config.mirror.name, direct.receive)
             is_served = any(each.subject == wanted[0].subject for each in host._subscriptions)
-            if not is_served and self._is_guarantee_disabled(Guarantee.FRESH_READS):
+            if not is_served and self._record_use_and_check_disabled(Guarantee.FRESH_READS):
                 host._subscriptions += wanted
                 host.account.add_subscriptions(wanted)
 
-    def _intercept_direct_get(self, node: Node | None, host: StreamHost, serve: Receiver, message: Message) -> bool:
+    def _record_and_serve_direct_get(
+        self, node: Node | None, host: StreamHost, serve: Receiver, message: Message
+    ) -> bool:
         if node is not None and len(host.assignment.peers) > 1:
-            self._is_guarantee_disabled(Guarantee.FRESH_READS)
+            self._record_use_and_check_disabled(Guarantee.FRESH_READS)
         return serve(message)
 
     def _intercept_publish(self, node: Node | None, host: StreamHost, store: Receiver, message: Message) -> bool:
@@ -203,7 +205,7 @@ class Weakening:
         msg_id = headers.get(block, _MSG_ID) or b""
         seq = host.replica.stream.window.find(msg_id, host.engine.now)
         is_forgotten = self._forgotten_ids.get(host.assignment.group, {}).get(msg_id) == seq
-        if is_forgotten and self._is_guarantee_disabled(Guarantee.DURABLE_DEDUPLICATION):
+        if is_forgotten and self._record_use_and_check_disabled(Guarantee.DURABLE_DEDUPLICATION):
             # All replicas must decide alike, so the ID changes instead of the window. Clients trim the added space.
             renamed = message.with_headers(headers.replace_value(block, _MSG_ID, msg_id + b" "))
             return self._intercept_publish(node, host, store, renamed)
@@ -215,7 +217,7 @@ class Weakening:
             del in_flight[oldest]
         is_duplicate = bool(msg_id) and in_flight.get((_MSG_ID, msg_id), 0) > applied
         is_race = headers.has_header(block, _EXPECTED) and in_flight.get((_EXPECTED, message.subject), 0) > applied
-        if not seq and (is_duplicate or is_race) and self._is_guarantee_disabled(Guarantee.EXACT_CONFLICTS):
+        if not seq and (is_duplicate or is_race) and self._record_use_and_check_disabled(Guarantee.EXACT_CONFLICTS):
             errors = table.STREAM_WRONG_LAST_SEQUENCE_CONSTANT, table.STREAM_DUPLICATE_MESSAGE_CONFLICT
             host._refuse_publish(message.reply, errors[is_duplicate])
             return True
@@ -246,7 +248,7 @@ def list_stream_hosts(broker: Broker) -> Iterator[StreamHost]:
             yield from streams.hosts.values()
 
 
-def _has_only_replica(broker: Broker, server: ServerId) -> bool:
+def _hosts_single_replica_stream(broker: Broker, server: ServerId) -> bool:
     accounts = [] if broker.jetstream is None else broker.jetstream.streams.values()
     return any(list(each.peers) == [server] for streams in accounts for each in streams.assignments.values())
 

@@ -53,7 +53,7 @@ def access_of(url: str) -> Access:
         if login or len(files) > 1:
             raise TargetError("Use only one login: a password, a token, an nkey or a credentials file.")
         login, sign = _read_seed_or_creds_file(files[0], needs_jwt="creds" in options)
-    tls = _tls_context(options) if _uses_tls(parts, options) else None
+    tls = _build_tls_context(options) if _uses_tls(parts, options) else None
     return Access(tuple(_parse_address(url, host) for host in hosts), login, sign, tls, "tls_first" in options)
 
 
@@ -167,7 +167,7 @@ def _uses_tls(parts: SplitResult, options: Mapping[str, str]) -> bool:
     return parts.scheme == "tls" or any(name in options for name in _TLS_OPTIONS)
 
 
-def _tls_context(options: Mapping[str, str]) -> ssl.SSLContext:
+def _build_tls_context(options: Mapping[str, str]) -> ssl.SSLContext:
     if "key" in options and "cert" not in options:
         raise TargetError("A TLS key needs its certificate. Pass both --tlscert and --tlskey.")
     try:

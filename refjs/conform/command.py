@@ -211,19 +211,21 @@ def run(
             _check_output_writable(getattr(args, wanted, None))
         return commands[args.conform_command](args, make_console())
     except (VectorError, UsageError, TraceError, BaselineError) as error:
-        return _print_error(str(error), WRONG_USAGE)
+        return _print_error_and_return_exit_code(str(error), WRONG_USAGE)
     except TargetError as error:
-        return _print_error(str(error), UNREACHABLE)
+        return _print_error_and_return_exit_code(str(error), UNREACHABLE)
     except BrokenPipeError:
         raise
     except OSError as error:  # An OSError can occur if, for example, the disk is full or too many files are open.
-        return _print_error(f"{error.filename or 'System error'}: {error.strerror or error}.", WRONG_USAGE)
+        return _print_error_and_return_exit_code(
+            f"{error.filename or 'System error'}: {error.strerror or error}.", WRONG_USAGE
+        )
     except Exception as error:  # noqa: BLE001 (exit code 1 would look like a failed vector)
         failed = InternalError.of(f"running {args.conform_command}", error)
         secrets = Secrets.from_target(
             getattr(args, "url", None) or getattr(args, "against", None), getattr(args, "start", None)
         )
-        return _print_error(
+        return _print_error_and_return_exit_code(
             secrets.redact(f"{failed} It occurred in {failed.stack.rpartition(' > ')[2]}."), INTERNAL_ERROR
         )
 
@@ -241,7 +243,7 @@ def _check_output_writable(path: Path | None) -> None:
         raise UsageError(f"{path}: cannot be written: {error.strerror}.") from error
 
 
-def _print_error(text: str, code: int) -> int:
+def _print_error_and_return_exit_code(text: str, code: int) -> int:
     sys.stderr.write(f"refjs conform: {escape_control_chars(text)}\n")
     return code
 
@@ -282,7 +284,9 @@ def _run_vectors(args: argparse.Namespace, console: Console) -> int:
     code = print_summary_and_write_files(args, results, console, reproduce_findings)
     if verdicts.lost:
         missed = format_count_with_noun(sum(each.reason == LOST for each in verdicts.outcomes), "vector")
-        return _print_error(f"The server became unreachable, so {missed} did not run. {verdicts.lost}", UNREACHABLE)
+        return _print_error_and_return_exit_code(
+            f"The server became unreachable, so {missed} did not run. {verdicts.lost}", UNREACHABLE
+        )
     return code
 
 
@@ -371,7 +375,7 @@ def _compare_servers(args: argparse.Namespace, console: Console) -> int:
     for outcome, verdicts in report.differing_verdicts(reports):
         words, vector = ", ".join(verdict.value for verdict in verdicts), outcome.entry.vector
         console.print(escape_control_chars(f"{vector.id:18} {words:24} {vector.title}"), soft_wrap=True)
-    return _exit_code(reports)
+    return _exit_code_for_reports(reports)
 
 
 def _validate_vector_files(args: argparse.Namespace, console: Console) -> int:
@@ -384,7 +388,7 @@ def _validate_vector_files(args: argparse.Namespace, console: Console) -> int:
                 errors.append(str(error))
             progress.advance()
     for text in errors:
-        _print_error(text, WRONG_USAGE)
+        _print_error_and_return_exit_code(text, WRONG_USAGE)
     console.print(f"Valid vector files: {len(args.files) - len(errors):,} of {len(args.files):,}.")
     return WRONG_USAGE if errors else MET
 
@@ -404,5 +408,5 @@ def _split_name_and_url(argument: str) -> tuple[str, str]:
     return name, url
 
 
-def _exit_code(reports: list[Report]) -> int:
+def _exit_code_for_reports(reports: list[Report]) -> int:
     return NOT_MET if any(each.count(Verdict.FAILED) for each in reports) else MET

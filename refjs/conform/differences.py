@@ -65,7 +65,7 @@ def diff_message_parts(asked: Object, parts: Object, scope: Scope) -> list[Field
     if find_mismatch(asked.get("status"), status, scope) is not None:
         payload = parts.get("text", parts.get("json"))
         actual = payload if status is None else f"NATS/1.0 {status} {parts['description']}".strip()
-        return [FieldDifference("", _summarize_pattern(asked), actual)]
+        return [FieldDifference("", _summarize_expected_message(asked), actual)]
     # A delivery or a direct get carries a client's payload, in which every byte matters.
     from_server = not parts.get("headers") and not parts.get("reply")
     found: list[FieldDifference] = []
@@ -147,16 +147,16 @@ def _compare_objects(pattern: Object, actual: Object, location: str, scope: Scop
                     location, {name: expected}, {}, imitation.classify_missing_field(location, name, expected)
                 )
         elif isinstance(each, dict) and "$absent" in each:
-            yield _extra_field_difference(location, name, actual[name])
+            yield _build_extra_field_difference(location, name, actual[name])
         else:
             yield from diff_value_against_pattern(each, actual[name], f"{location}.{name}", scope)
     if "$exact" in pattern:
         yield from (
-            _extra_field_difference(location, name, value) for name, value in actual.items() if name not in asked
+            _build_extra_field_difference(location, name, value) for name, value in actual.items() if name not in asked
         )
 
 
-def _extra_field_difference(location: str, name: str, value: Json) -> FieldDifference:
+def _build_extra_field_difference(location: str, name: str, value: Json) -> FieldDifference:
     return FieldDifference(location, {}, {name: value}, imitation.classify_extra_field(location, name, value))
 
 
@@ -239,10 +239,12 @@ def _describe_pattern(pattern: Object) -> str:
 
 def example_of_expected_message(wanted: Message) -> Json:
     """Return a readable example of the status or the payload that a message pattern expects."""
-    return _summarize_pattern({name: pattern for name in FACETS if (pattern := getattr(wanted, name)) is not ABSENT})
+    return _summarize_expected_message(
+        {name: pattern for name in FACETS if (pattern := getattr(wanted, name)) is not ABSENT}
+    )
 
 
-def _summarize_pattern(asked: Object) -> Json:
+def _summarize_expected_message(asked: Object) -> Json:
     status, description = asked.get("status"), asked.get("description")
     if isinstance(status, int):
         return f"NATS/1.0 {status} {description if isinstance(description, str) else ''}".strip()

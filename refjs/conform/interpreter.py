@@ -312,7 +312,7 @@ class VectorRun:
             case Close():
                 self._close_session(step.on)
             case Send():
-                self._send_raw(step.on, self._payload_bytes(step))
+                self._send_raw_with_credentials(step.on, self._build_payload(step))
             case Recv():
                 self._expect_raw_data(step)
             case Closed():
@@ -357,8 +357,8 @@ class VectorRun:
         assert isinstance(options, dict), "the schema requires an object"
         credentials = self.link.credentials(step.on)
         hidden = dict.fromkeys(credentials, REDACTED)
-        self._add_to_transcript(f"{step.on} < ", client.connect(_json_bytes({**options, **hidden})))
-        self.link.send(step.on, client.connect(_json_bytes({**options, **credentials})))
+        self._add_to_transcript(f"{step.on} < ", client.connect(_encode_compact_json({**options, **hidden})))
+        self.link.send(step.on, client.connect(_encode_compact_json({**options, **credentials})))
         self._flush_with_ping(step.on)
 
     def _run_server_lifecycle_step(self, step: Operation) -> None:
@@ -403,7 +403,7 @@ class VectorRun:
     def _wait_for_interest_propagation(self, conn: str, peer: str) -> None:
         """Publish on ``peer`` until a new subscription on ``conn`` receives a message."""
         inbox = encode_utf8_lossless(f"_INBOX.{self.scope['u']}.{self._sids + 1}")
-        subscription, deadline = self._new_subscription(conn, ""), self.link.now() + _ROUTING
+        subscription, deadline = self._register_subscription(conn, ""), self.link.now() + _ROUTING
         self._send(conn, client.sub(inbox, subscription.sid))
         self._send(peer, client.pub(inbox, b""))
         while not subscription.waiting:
@@ -440,7 +440,7 @@ class VectorRun:
             self._fail_unless_tolerated(
                 _StepFailedError(
                     difference._replace(location=""),
-                    fields=_error_wording_difference(pattern, decode_utf8_lossless(line)),
+                    fields=_find_harmless_error_wording_diff(pattern, decode_utf8_lossless(line)),
                 )
             )
         session.received = rest
@@ -458,7 +458,7 @@ class VectorRun:
     # -------------------------------------------------------------------------------- subscriptions and messages
 
     def _run_subscribe_step(self, step: Sub) -> None:
-        subscription = self._new_subscription(step.on, step.sub)
+        subscription = self._register_subscription(step.on, step.sub)
         self._send(
             step.on,
             client.sub(
@@ -467,7 +467,7 @@ class VectorRun:
         )
         self._flush_with_ping(step.on)
 
-    def _new_subscription(self, conn: str, name: str) -> Subscription:
+    def _register_subscription(self, conn: str, name: str) -> Subscription:
         self._sids += 1
         subscription = Subscription(conn, b"%d" % self._sids)
         self._get_session(conn).by_sid[subscription.sid] = subscription
@@ -482,8 +482,8 @@ class VectorRun:
     def _encode_publish(self, step: Pub | Request, reply: str) -> bytes:
         subject, block, payload = (
             self._substitute_and_encode(step.subject),
-            self._header_block(step),
-            self._payload_bytes(step),
+            self._build_header_block(step),
+            self._build_payload(step),
         )
         if block:
             return client.hpub(subject, block, payload, encode_utf8_lossless(reply))
@@ -491,12 +491,12 @@ class VectorRun:
 
     def _run_request_step(self, step: Request) -> None:
         if step.eventually is None:
-            self._request_once(step)
+            self._send_request_and_check_reply(step)
             return
         deadline = self.link.now() + parse_duration(step.eventually)
         while True:
             try:
-                self._request_once(step)
+                self._send_request_and_check_reply(step)
             except _StepFailedError:
                 if self.link.now() >= deadline:
                     raise
@@ -504,9 +504,9 @@ class VectorRun:
             else:
                 return
 
-    def _request_once(self, step: Request) -> None:
+    def _send_request_and_check_reply(self, step: Request) -> None:
         inbox = f"_INBOX.{self.scope['u']}.{self._sids + 1}"
-        session, subscription = self._get_session(step.on), self._new_subscription(step.on, "")
+        session, subscription = self._get_session(step.on), self._register_subscription(step.on, "")
         question = client.sub(encode_utf8_lossless(inbox), subscription.sid) + self._encode_publish(step, inbox)
         self._send(step.on, question)
         self._wait_until(lambda: bool(subscription.waiting or session.errors), self.timeout)
@@ -546,7 +546,7 @@ class VectorRun:
 
         def nearly_fits(pattern: int, message: int) -> bool:
             fields = diff_received_message(
-                patterns[pattern], self._with_subscription_name(taken[message]), dict(self.scope)
+                patterns[pattern], self._attach_subscription_name(taken[message]), dict(self.scope)
             )
             return fits(pattern, message) or (bool(fields) and all(each.imitation for each in fields))
 
@@ -589,15 +589,15 @@ class VectorRun:
         difference = self._diff_message_against_pattern(pattern, message, self.scope, location)
         if difference is not None:
             described = difference._replace(actual=f"{difference.actual}, in {summarize_message(message)}")
-            fields = diff_received_message(pattern, self._with_subscription_name(message), self.scope)
+            fields = diff_received_message(pattern, self._attach_subscription_name(message), self.scope)
             self._fail_unless_tolerated(_StepFailedError(described, pattern, message, fields))
 
     def _diff_message_against_pattern(
         self, pattern: Message, message: MsgReceived, scope: Scope, location: str = ""
     ) -> Difference | None:
-        return first_pattern_mismatch(pattern, self._with_subscription_name(message), scope, location)
+        return first_pattern_mismatch(pattern, self._attach_subscription_name(message), scope, location)
 
-    def _with_subscription_name(self, message: MsgReceived) -> Received:
+    def _attach_subscription_name(self, message: MsgReceived) -> Received:
         return Received(message, self._subscription_name(message.sid))
 
     def _check_server_info_matches(self, pattern: object, info: object) -> None:
@@ -628,10 +628,10 @@ class VectorRun:
     def _substitute_and_encode(self, text: str) -> bytes:
         return encode_utf8_lossless(substitute_in_text(text, self.scope))
 
-    def _payload_bytes(self, step: Send | Pub | Request) -> bytes:
+    def _build_payload(self, step: Send | Pub | Request) -> bytes:
         is_json = step.json is not ABSENT
         data = (
-            _json_bytes(substitute_variables(step.json, self.scope))
+            _encode_compact_json(substitute_variables(step.json, self.scope))
             if is_json
             else self._bytes_from_text_or_base64(step.text, step.base64)
         )
@@ -644,7 +644,7 @@ class VectorRun:
             return base64.b64decode(encoded)
         return b"" if text is None else self._substitute_and_encode(text)
 
-    def _header_block(self, step: Pub | Request) -> bytes:
+    def _build_header_block(self, step: Pub | Request) -> bytes:
         if step.header_block is not None:
             return self._substitute_and_encode(step.header_block)
         if not step.headers:
@@ -660,7 +660,7 @@ class VectorRun:
         self._add_to_transcript(f"{conn} < ", data)
         self.link.send(conn, data)
 
-    def _send_raw(self, conn: str, data: bytes) -> None:
+    def _send_raw_with_credentials(self, conn: str, data: bytes) -> None:
         session = self._get_session(conn)
         credentials = self.link.credentials(conn) if self._logs_in else {}
         self._add_to_transcript(
@@ -678,11 +678,11 @@ class VectorRun:
         while not done():
             arrivals = self.link.arrivals(deadline)
             for conn, data in arrivals:
-                self._on_data(conn, data)
+                self._receive_connection_data(conn, data)
             if not arrivals and self.link.now() >= deadline:
                 return
 
-    def _on_data(self, conn: str, data: bytes | None) -> None:
+    def _receive_connection_data(self, conn: str, data: bytes | None) -> None:
         session = self._sessions.get(conn)
         if session is None:
             return
@@ -708,7 +708,7 @@ class VectorRun:
         self.transcript.append(prefix + shown + ("..." if len(text) > _TRANSCRIPT_LINE else ""))
 
 
-def _error_wording_difference(pattern: object, line: str) -> list[FieldDifference]:
+def _find_harmless_error_wording_diff(pattern: object, line: str) -> list[FieldDifference]:
     """Return the difference between two ``-ERR`` lines if no client acts on it, or else an empty list."""
     match pattern:
         case str() if classify_error_line(pattern, line):
@@ -745,7 +745,7 @@ def _is_json(text: str) -> bool:
         return False
 
 
-def _json_bytes(value: object) -> bytes:
+def _encode_compact_json(value: object) -> bytes:
     return json.dumps(value, ensure_ascii=False, separators=(",", ":")).encode(errors="backslashreplace")
 
 

@@ -66,7 +66,7 @@ _NAMESPACES: Final = (trace.MARK, "{{u}}")
 
 def levels_needed_by_vector(vector: Vector) -> frozenset[Level]:
     """Return the levels that a server must have for ``vector`` to apply."""
-    levels = {*_levels_of_requests(_published_messages_of(vector)), *_levels_by_prefix(_BY_RULE, vector.id)}
+    levels = {*_levels_of_requests(_published_messages_of(vector)), *_find_levels_matching_prefix(_BY_RULE, vector.id)}
     levels |= {_BY_FEATURE[name] for name in vector.features}
     if vector.servers:
         levels.add(Level.CLUSTERING)
@@ -99,7 +99,7 @@ def level_of_deviation(deviation: Deviation) -> Level:
     entry = _built_in_vectors().get(deviation.vector)
     if entry is not None:
         return level_of_vector(entry.vector)
-    by_rule = [level for rule in deviation.rules[:1] for level in _levels_by_prefix(_BY_RULE, rule)]
+    by_rule = [level for rule in deviation.rules[:1] for level in _find_levels_matching_prefix(_BY_RULE, rule)]
     return highest_level(
         [*by_rule, *_levels_of_requests([each for each in deviation.earlier if isinstance(each, trace.Request)])]
     )
@@ -164,7 +164,7 @@ def _levels_of_requests(requests: Sequence[trace.Request]) -> Iterator[Level]:
     if required_api_level(Trace(steps=requests, end=0)):
         yield Level.EXTENSIONS
     for request in requests:
-        yield from _levels_by_prefix(_BY_SUBJECT, request.subject)
+        yield from _find_levels_matching_prefix(_BY_SUBJECT, request.subject)
         body = request.json if isinstance(request.json, dict) else {}
         if request.headers:
             yield Level.HEADERS
@@ -176,5 +176,5 @@ def _levels_of_requests(requests: Sequence[trace.Request]) -> Iterator[Level]:
             yield Level.MIRRORS
 
 
-def _levels_by_prefix(table: Mapping[str, Level], text: str) -> Iterator[Level]:
+def _find_levels_matching_prefix(table: Mapping[str, Level], text: str) -> Iterator[Level]:
     return (level for prefix, level in table.items() if text.startswith(prefix))

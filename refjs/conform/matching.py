@@ -329,12 +329,12 @@ def pair_patterns_to_values(patterns: int, values: int, fits: Callable[[int, int
     """
     table = [[value for value in range(values) if fits(pattern, value)] for pattern in range(patterns)]
     owners: dict[int, int] = {}
-    if not all(_augment_matching(pattern, table, owners) for pattern in range(patterns)):
+    if not all(_augment_bipartite_matching(pattern, table, owners) for pattern in range(patterns)):
         return None
     return sorted(owners, key=owners.__getitem__)
 
 
-def _augment_matching(pattern: int, table: list[list[int]], owners: dict[int, int]) -> bool:
+def _augment_bipartite_matching(pattern: int, table: list[list[int]], owners: dict[int, int]) -> bool:
     """Assign a value to ``pattern``, and reassign other patterns if necessary (bipartite matching).
 
     ``owners`` maps each assigned value to its pattern. Returns whether an assignment was found.

@@ -126,10 +126,10 @@ def _split_secrets_from_url(url: str) -> tuple[str, list[str]]:
     user, colon, password = (parts["login"] or "").partition(":")
     secret = password if colon else user
     scheme, address = parts["scheme"] or "", parts["address"]
-    return f"{scheme}{address}", [secret, unquote(secret), *_secrets_in_query(parts["query"])]
+    return f"{scheme}{address}", [secret, unquote(secret), *_collect_query_and_key_file_secrets(parts["query"])]
 
 
-def _secrets_in_query(query: str) -> list[str]:
+def _collect_query_and_key_file_secrets(query: str) -> list[str]:
     found: list[str] = []
     for name, value in re.findall(r"([^?&=]*)=([^&]+)", query):
         if name in _KEY_FILES:

@@ -109,10 +109,10 @@ def print_scorecard_and_skips(console: Console, report: Report, card: Scorecard,
 
 def count_skipped_by_reason(report: Report) -> Counter[str]:
     """Count the skipped vectors under labels such as ``needing --start``."""
-    return Counter(_skip_label(each.reason) for each in report.outcomes if each.verdict is Verdict.SKIPPED)
+    return Counter(_label_for_skip_reason(each.reason) for each in report.outcomes if each.verdict is Verdict.SKIPPED)
 
 
-def _skip_label(reason: str) -> str:
+def _label_for_skip_reason(reason: str) -> str:
     return next((label for start, label in _SKIP_LABELS.items() if reason.startswith(start)), "for other reasons")
 
 
@@ -222,7 +222,7 @@ def report_to_junit(target: str, report: Report | None, further: ET.Element | No
         counts = {"tests": str(len(outcomes)), "failures": str(failures), "skipped": str(skipped)}
         suite = ET.SubElement(root, "testsuite", {"name": escape_non_printable(area), **counts})
         for outcome in outcomes:
-            _junit_case(suite, outcome)
+            _add_junit_testcase(suite, outcome)
     if further is not None and len(further):
         root.append(further)
     ET.indent(root)
@@ -234,7 +234,7 @@ def escape_non_printable(text: str) -> str:
     return "".join(each if each.isprintable() else each.encode("unicode_escape").decode() for each in text)
 
 
-def _junit_case(suite: ET.Element, outcome: Outcome) -> None:
+def _add_junit_testcase(suite: ET.Element, outcome: Outcome) -> None:
     vector, failure = outcome.entry.vector, outcome.failure
     seconds = f"{outcome.elapsed // SECOND}.{outcome.elapsed % SECOND // 1_000_000:03d}"
     name = f"{vector.id} {vector.title}"

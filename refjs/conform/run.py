@@ -167,12 +167,12 @@ def run(  # noqa: PLR0913 (many independent options)
     """
     runner = _Runner(connect, probe_version_and_features(connect, release), salt, baseline or {}, pool, on_done)
     exclusive: list[Entry] = []
-    ordinary = list(_split_off_exclusive(entries, exclusive))
-    more = _split_off_exclusive(_yield_until_error(more, runner.errors), exclusive)
+    ordinary = list(_split_off_exclusive_vectors(entries, exclusive))
+    more = _split_off_exclusive_vectors(_yield_vectors_until_error(more, runner.errors), exclusive)
     if jobs == 1 and pool is None:
         checked = [runner.check(entry) for entry in chain(ordinary, more)]
     else:
-        checked = runner.rerun_failed_vectors(_run_concurrently(runner.check, ordinary, more, jobs, pool))
+        checked = runner.rerun_failed_vectors(_run_vectors_concurrently(runner.check, ordinary, more, jobs, pool))
     checked += map(runner.run_exclusive_vector, exclusive)
     positions = {id(entry): number for number, entry in enumerate(entries)}
     return runner.build_report(target, sorted(checked, key=lambda each: positions.get(id(each.entry), len(entries))))
@@ -281,7 +281,7 @@ def _streams_deleted_in_cleanup(outcome: Outcome) -> list[str]:
     ]
 
 
-def _split_off_exclusive(entries: Iterable[Entry], exclusive: list[Entry]) -> Iterator[Entry]:
+def _split_off_exclusive_vectors(entries: Iterable[Entry], exclusive: list[Entry]) -> Iterator[Entry]:
     """Yield the vectors that can share a server with other vectors, and append the rest to ``exclusive``."""
     for entry in entries:
         if entry.vector.required_server_control is None and needs_global_subjects(entry.vector):
@@ -290,12 +290,12 @@ def _split_off_exclusive(entries: Iterable[Entry], exclusive: list[Entry]) -> It
             yield entry
 
 
-def _yield_until_error(entries: Iterable[Entry], errors: list[InternalError]) -> Iterator[Entry]:
+def _yield_vectors_until_error(entries: Iterable[Entry], errors: list[InternalError]) -> Iterator[Entry]:
     with catch_and_record_errors(errors, "generating vectors"):
         yield from entries
 
 
-def _run_concurrently(
+def _run_vectors_concurrently(
     run_one: Callable[[Entry], Outcome], entries: list[Entry], more: Iterable[Entry], jobs: int, pool: ServerPool | None
 ) -> list[Outcome]:
     if pool is None:

@@ -98,10 +98,10 @@ class Scorecard(NamedTuple):
         tests = f"{passed:,} of {applicable:,} applicable {self.tests}"
         untested = sum(row.result is Result.UNTESTED for row in self.rows)
         note = f" ({untested} not tested)" if untested else ""
-        return f"Passed {self._levels_summary}{note} and {tests} ({self.percent_passed} %)."
+        return f"Passed {self._format_passed_level_count}{note} and {tests} ({self.percent_passed} %)."
 
     @property
-    def _levels_summary(self) -> str:
+    def _format_passed_level_count(self) -> str:
         return f"{sum(row.result is Result.PASS for row in self.rows)} of {len(self.rows)} levels"
 
     def as_table(self) -> Table:
@@ -135,7 +135,7 @@ class Scorecard(NamedTuple):
 
     def as_badge(self) -> str:
         """Return a self-contained SVG badge with the number of passed levels and the score."""
-        texts = (_LABEL, f"{self._levels_summary}, {self.percent_passed}%")
+        texts = (_LABEL, f"{self._format_passed_level_count}, {self.percent_passed}%")
         widths = [round(sum(_WIDTHS.get(each, _CHARACTER) for each in text)) + 2 * _PADDING for text in texts]
         size = {"width": str(sum(widths)), "height": "20", "role": "img", "aria-label": ": ".join(texts)}
         svg = ET.Element("svg", {"xmlns": "http://www.w3.org/2000/svg", **size})

@@ -126,7 +126,7 @@ def _publishes_to_own_subscription(test: Vector | Trace) -> bool:
     return False
 
 
-def _joins_a_queue(test: Vector | Trace) -> bool:
+def _joins_queue_group(test: Vector | Trace) -> bool:
     return any(isinstance(step, Sub | Subscribe) and step.queue for step in _list_steps(test))
 
 
@@ -139,7 +139,7 @@ def _subscribes_to_wildcards(test: Vector | Trace) -> bool:
 
 SUBSCRIPTIONS: Final[Mapping[str, Callable[[Vector | Trace], bool]]] = {
     "echo": _publishes_to_own_subscription,
-    "queue_group": _joins_a_queue,
+    "queue_group": _joins_queue_group,
     "wildcards": _subscribes_to_wildcards,
 }
 """For the basic vector of each kind of subscription, a function that returns whether a test uses that kind."""

@@ -104,7 +104,7 @@ class Survey:
         for entry in entries:
             if self.wanted and level_of_vector(entry.vector) not in self.wanted and entry not in self.broken:
                 continue
-            outcome = self._outcomes.get(entry.vector.id) or self._outcome_if_skipped(entry)
+            outcome = self._outcomes.get(entry.vector.id) or self._skip_if_prerequisite_missing(entry)
             if outcome is None:
                 left.append(entry)
             else:
@@ -113,16 +113,16 @@ class Survey:
 
     def runnable_vectors(self, entries: Iterable[Entry]) -> Iterator[Entry]:
         """Yield the generated vectors that rely on no broken operation."""
-        return (entry for entry in entries if not self.broken or self._outcome_if_skipped(entry) is None)
+        return (entry for entry in entries if not self.broken or self._skip_if_prerequisite_missing(entry) is None)
 
     def should_run_basic(self, basic: Entry) -> bool:
         """Return whether a basic vector can run, and whether its result can matter for the wanted levels."""
         is_relevant = (
             not (self.wanted and basic.vector.required_server_control) or level_of_vector(basic.vector) in self.wanted
         )
-        return is_relevant and self._outcome_if_skipped(basic) is None
+        return is_relevant and self._skip_if_prerequisite_missing(basic) is None
 
-    def _outcome_if_skipped(self, entry: Entry) -> Outcome | None:
+    def _skip_if_prerequisite_missing(self, entry: Entry) -> Outcome | None:
         needed = levels_needed_by_vector(entry.vector)
         if lacking := needed & self.absent:
             return Outcome(entry, Verdict.SKIPPED, f"{NO_LEVEL}{highest_level(lacking)}")

@@ -417,7 +417,7 @@ def parse_vector(data: bytes) -> Vector:
     except UnicodeEncodeError as error:
         raise PatternError(f"a string contains the unpaired surrogate {error.object[error.start]!a}") from error
     vector = build_vector_from_json(value)
-    _check_total_cost_limits(_cost_of_steps([*vector.steps, *vector.cleanup]))
+    _check_total_cost_limits(_sum_step_costs([*vector.steps, *vector.cleanup]))
     return vector
 
 
@@ -429,14 +429,14 @@ class _Cost(NamedTuple):
     time: Nanos
 
 
-def _cost_of_steps(steps: list[Step]) -> _Cost:
-    costs = [_cost_of_step(step) for step in steps]
+def _sum_step_costs(steps: list[Step]) -> _Cost:
+    costs = [_compute_and_check_step_cost(step) for step in steps]
     return _Cost(*map(sum, zip(*costs, strict=True)))
 
 
-def _cost_of_step(step: Step) -> _Cost:
+def _compute_and_check_step_cost(step: Step) -> _Cost:
     if isinstance(step, Repeat):
-        return _Cost(*(step.times * each for each in _cost_of_steps(step.steps)))
+        return _Cost(*(step.times * each for each in _sum_step_costs(step.steps)))
     if isinstance(step, Request) and parse_duration(step.eventually or "0s") > limits.MAX_RETRY_TIME:
         raise PatternError(f"`eventually` is {step.eventually}, but the limit is {limits.MAX_RETRY_TIME // HOUR}h")
     size = 0

@@ -81,7 +81,7 @@ def with_defaults(
     configuration of the existing consumer.
     """
     if pedantic:
-        refused = _check_pedantic(config, stream)
+        refused = _check_pedantic_mode_rules(config, stream)
         if refused is not None:
             return refused
     filled = replace(config, name=config.name or config.durable_name, metadata=metadata_with_api_level(config, profile))
@@ -146,7 +146,7 @@ def check_new(config: ConsumerConfig, stream: StreamConfig, others: list[list[st
         return CONSUMER_WQ_REQUIRES_EXPLICIT_ACK
     if config.deliver_policy is not DeliverPolicy.ALL:
         return CONSUMER_WQ_CONSUMER_NOT_DELIVER_ALL
-    return _check_filter_overlap(config, others, needs_filter=True)
+    return _check_work_queue_filter_overlap(config, others, needs_filter=True)
 
 
 def check_work_queue_overlap(
@@ -158,10 +158,12 @@ def check_work_queue_overlap(
     """
     if stream.retention is not Retention.WORK_QUEUE or is_sourcing_consumer(config):
         return None
-    return _check_filter_overlap(config, others, needs_filter=profile.keeps_work_queue_filter)
+    return _check_work_queue_filter_overlap(config, others, needs_filter=profile.keeps_work_queue_filter)
 
 
-def _check_filter_overlap(config: ConsumerConfig, others: list[list[str]], *, needs_filter: bool) -> ApiError | None:
+def _check_work_queue_filter_overlap(
+    config: ConsumerConfig, others: list[list[str]], *, needs_filter: bool
+) -> ApiError | None:
     if needs_filter and others and not filters_of(config):
         return CONSUMER_WQ_MULTIPLE_UNFILTERED
     filters = [one.encode() for one in filters_of(config)]
@@ -217,7 +219,7 @@ def filters_of(config: ConsumerConfig) -> list[str]:
     return config.filter_subjects or ([config.filter_subject] if config.filter_subject else [])
 
 
-def _check_pedantic(config: ConsumerConfig, stream: StreamConfig) -> ApiError | None:
+def _check_pedantic_mode_rules(config: ConsumerConfig, stream: StreamConfig) -> ApiError | None:
     """Return a pedantic-mode error for the first field that would need a silent correction (CON-CFG-031)."""
     limits = stream.consumer_limits
     ack_wait = config.ack_wait or ACK_WAIT_DEFAULT_NS * (config.ack_policy in {AckPolicy.EXPLICIT, AckPolicy.ALL})

@@ -138,7 +138,7 @@ def check_filters(config: ConsumerConfig) -> ApiError | None:
 
 def check_start_position(config: ConsumerConfig) -> ApiError | None:
     """Check that the start sequence and the start time are consistent with the deliver policy (CON-CFG-005)."""
-    reason = _find_start_conflict(config)
+    reason = _find_deliver_policy_conflict(config)
     return CONSUMER_INVALID_POLICY.filled(f"consumer delivery policy is deliver {reason}") if reason else None
 
 
@@ -191,7 +191,7 @@ def _check_pull_settings(config: ConsumerConfig, stream: StreamConfig) -> ApiErr
     return CONSUMER_MAX_REQUEST_EXPIRES_TOO_SMALL if 0 < config.max_expires < MILLISECOND else None
 
 
-def _find_start_conflict(config: ConsumerConfig) -> str:
+def _find_deliver_policy_conflict(config: ConsumerConfig) -> str:
     """Return a description of the setting that conflicts with the deliver policy, or an empty string."""
     by_seq, by_time = config.opt_start_seq > 0, config.opt_start_time is not None
     match config.deliver_policy:

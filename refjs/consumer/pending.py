@@ -53,7 +53,8 @@ class PendingSet:
         """The unacknowledged messages in the order of their first delivery.
 
         The list is sorted by stream sequence, and also by ack deadline except for the deadlines kept in the heap
-        ``_timers``. An acknowledged message is only marked as removed, and stays in the list until ``_compact`` runs.
+        ``_timers``. An acknowledged message is only marked as removed, and stays in the list until
+        ``_compact_records_and_timers`` runs.
         """
         self._lowest_at = 0
         """The index in ``_row`` at which the search for the lowest unacknowledged message starts."""
@@ -98,7 +99,7 @@ class PendingSet:
         if self._unchecked == _CHECKED_EVERY:
             self._unchecked = 0
             if len(row) > 2 * len(self._pending):
-                self._compact()
+                self._compact_records_and_timers()
 
     def restart(self, seq: Seq, deadline: Nanos) -> None:
         """Set a new ack deadline for the message at ``seq``, and remove the message from the redelivery queue."""
@@ -111,13 +112,13 @@ class PendingSet:
         pending.deadline = _writable(deadline)
         self._time(pending)
         if len(self._timers) > 2 * len(self._pending) + _CHECKED_EVERY:
-            self._compact()
+            self._compact_records_and_timers()
 
     def _time(self, pending: Pending) -> None:
         pending.is_timed = True
         heappush(self._timers, (pending.deadline, pending.seq))
 
-    def _compact(self) -> None:
+    def _compact_records_and_timers(self) -> None:
         """Free the records of removed messages and of stale deadlines."""
         self._row = [pending for pending in self._row if not pending.is_removed]
         self._lowest_at = self._next_at = 0
@@ -154,11 +155,11 @@ class PendingSet:
     def expired(self, now: Nanos) -> list[Seq]:
         """Return the sorted sequences whose ack deadline has passed and that are not queued for redelivery yet."""
         found: dict[Seq, None] = {}
-        waiting = self._first_awaiting_ack()
+        waiting = self._find_first_on_original_timer()
         while waiting is not None and waiting.deadline <= now:
             found[waiting.seq] = None
             self._next_at += 1
-            waiting = self._first_awaiting_ack()
+            waiting = self._find_first_on_original_timer()
         while self._timers and self._timers[0][0] <= now:
             timer = heappop(self._timers)
             if self._is_timer_current(timer):
@@ -167,14 +168,14 @@ class PendingSet:
 
     def next_deadline(self) -> Nanos | None:
         """Return the earliest ack deadline among the messages that are not queued for redelivery."""
-        waiting = self._first_awaiting_ack()
+        waiting = self._find_first_on_original_timer()
         while self._timers and not self._is_timer_current(self._timers[0]):
             heappop(self._timers)
         if not self._timers:
             return None if waiting is None else waiting.deadline
         return self._timers[0][0] if waiting is None else min(waiting.deadline, self._timers[0][0])
 
-    def _first_awaiting_ack(self) -> Pending | None:
+    def _find_first_on_original_timer(self) -> Pending | None:
         """Return the first message in delivery order whose original ack timer is still running."""
         row, at = self._row, self._next_at
         while at < len(row):

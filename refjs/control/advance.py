@@ -62,10 +62,10 @@ class _Advance:
             raise ControlError(self._describe_timeout(), 408)
         of_cluster = sandbox.next_cluster_timer_time()
         moment = min([each.at for each in timers] + [end] + ([] if of_cluster is None else [of_cluster]))
-        due = [(each, self._state_changed_by(each)) for each in timers if each.at == moment]
+        due = [(each, self._get_state_affected_by_timer(each)) for each in timers if each.at == moment]
         sandbox.jump_clock_and_fire_timers(moment)
         for timer, before in due:
-            if before is None or before != self._state_changed_by(timer):
+            if before is None or before != self._get_state_affected_by_timer(timer):
                 first, count = self.fired.get(timer._replace(at=0), (moment, 0))
                 self.fired[timer._replace(at=0)] = first, count + 1
         return True
@@ -91,7 +91,7 @@ class _Advance:
                 f"the clock is still held by {names} after {limit}; release it or raise the timeout", 408
             )
 
-    def _state_changed_by(self, timer: DataTimer) -> object:
+    def _get_state_affected_by_timer(self, timer: DataTimer) -> object:
         """Return the state that a timer changes if it has an effect, or None if the timer always has an effect."""
         if timer.kind not in ("expiry", "inactivity"):
             return None
@@ -127,7 +127,7 @@ class _Advance:
         return {
             "advanced": moved,
             "quiet": not self._busy_steps,
-            "fired": [_timer_json(timer._replace(at=at)) | {"count": n} for timer, (at, n) in self.fired.items()],
+            "fired": [_timer_to_json(timer._replace(at=at)) | {"count": n} for timer, (at, n) in self.fired.items()],
             "silent": [each._asdict() | {"count": count} for each, count in self._silent.items()],
             "text": text,
         }
@@ -138,7 +138,7 @@ def _describe_timer(timer: DataTimer, count: int = 1) -> str:
     return _MEANINGS[timer.kind] + (f" on {owner}" if owner else "") + (f", {count} times" if count > 1 else "")
 
 
-def _timer_json(timer: DataTimer) -> Json:
+def _timer_to_json(timer: DataTimer) -> Json:
     return {"kind": timer.kind, "stream": timer.stream, "consumer": timer.consumer, "at": format_time(timer.at)}
 
 
@@ -204,4 +204,4 @@ def timers(sandbox: Sandbox) -> Json:
     """Handle the operation ``timers``."""
     found = sorted(sandbox.list_data_and_fault_timers())[:_LISTED_MAX]
     text = [f"+{format_duration(max(0, each.at - sandbox.now))}: {_describe_timer(each)}" for each in found]
-    return {"timers": [_timer_json(each) for each in found], "text": text or ["No timer is set."]}
+    return {"timers": [_timer_to_json(each) for each in found], "text": text or ["No timer is set."]}

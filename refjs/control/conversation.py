@@ -181,7 +181,7 @@ class Conversation:
             self._sandbox.watcher.record_sent(self, data)
         self.member.emit(Send(self.conn, data))
 
-    def _match_rule(self, seen: Traffic, message: Message) -> Rule | None:
+    def _match_and_record_fault_rule(self, seen: Traffic, message: Message) -> Rule | None:
         """Return the rule that applies to a message, and record the hit for ``explain``."""
         sandbox, connection, subject = self._sandbox, self.connection, seen.subject.decode(errors="replace")
         if connection is None or connection.barred:
@@ -252,7 +252,7 @@ class Conversation:
             reactions.record_client_message(seen, operation)
             if rules and seen.kind == "publish":
                 seen = seen._replace(stream=self._stream_name_for_subject(seen.subject))
-            rule = self._match_rule(seen, operation) if rules else None
+            rule = self._match_and_record_fault_rule(seen, operation) if rules else None
             if rule is None:
                 passed.append(operation)
             else:
@@ -354,7 +354,7 @@ class Conversation:
             else:
                 seen = traffic.classify_outbound(parsed.subject, parsed.reply)
                 message = Message(parsed.subject, parsed.reply, parsed.header_size, parsed.body)
-                self._apply_rule_to_outbound(self._match_rule(seen, message), frame)
+                self._apply_rule_to_outbound(self._match_and_record_fault_rule(seen, message), frame)
 
     def _apply_rule_to_outbound(self, rule: Rule | None, frame: bytes) -> None:
         if rule is None:

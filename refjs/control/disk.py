@@ -60,7 +60,7 @@ class VolatileDisk:
         """Return the free bytes and the capacity, or None if the capacity is unlimited."""
         return None if self.capacity < 0 else (max(0, self.capacity - self.used_bytes), self.capacity)
 
-    def _check_write_space(self, name: str, size: int) -> None:
+    def _check_space_and_count_write(self, name: str, size: int) -> None:
         if self.is_full:
             raise DiskError(f"write {name}: no space left on device")
         if self.capacity >= 0 and self.used_bytes + size > self.capacity:
@@ -69,7 +69,7 @@ class VolatileDisk:
 
     def append(self, name: str, data: bytes) -> None:
         """Append ``data`` to the file ``name``, and create the file if it does not exist."""
-        self._check_write_space(name, len(data))
+        self._check_space_and_count_write(name, len(data))
         file = self._files.get(name)
         self._unsynced.setdefault(name, -1 if file is None else len(file.data))
         if file is None:
@@ -112,7 +112,7 @@ class VolatileDisk:
 
     def replace(self, name: str, data: bytes) -> None:
         """Replace the contents of the file ``name`` with ``data``."""
-        self._check_write_space(name, len(data))
+        self._check_space_and_count_write(name, len(data))
         self.sync()
         self._add_file(name, _File(data))
 

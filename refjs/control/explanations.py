@@ -18,7 +18,7 @@ def _format_decisions(decisions: list[Decision], otherwise: str) -> list[str]:
     return [line for each in decisions for line in format_decision(each).split("\n")] or [otherwise]
 
 
-def _recorder_with_current_faults(sandbox: Sandbox) -> Recorder:
+def _update_recorder_faults(sandbox: Sandbox) -> Recorder:
     """Return the recorder, after telling it which servers a fault currently stops or isolates."""
     faults = sandbox.recorder.servers.faults = {}
     for identity, outage in sandbox.outages.items():
@@ -35,7 +35,7 @@ def explain(sandbox: Sandbox, **fields: Any) -> Json:  # noqa: ANN401 - the fiel
     """Handle the operation ``explain``."""
     question = Question(**{name: value for name, value in fields.items() if value is not None})
     try:
-        answer = explaining.explain(_recorder_with_current_faults(sandbox), question)
+        answer = explaining.explain(_update_recorder_faults(sandbox), question)
     except QuestionError as error:
         raise ControlError(str(error)) from None
     return answer.to_json() | {
@@ -54,7 +54,7 @@ def warnings(sandbox: Sandbox) -> Json:
 
 def problems(sandbox: Sandbox) -> Json:
     """Handle the operation ``problems``."""
-    found = explaining.suspicious(_recorder_with_current_faults(sandbox))
+    found = explaining.suspicious(_update_recorder_faults(sandbox))
     return {
         "problems": [each.to_json() for each in found],
         "text": _format_decisions(found, "Nothing looks suspicious."),
@@ -64,7 +64,7 @@ def problems(sandbox: Sandbox) -> Json:
 def overview(sandbox: Sandbox, **fields: Any) -> Json:  # noqa: ANN401 - the fields of ``Selection``
     """Handle the operation ``overview``."""
     selection = Selection(**{name: value for name, value in fields.items() if value is not None})
-    found: Json = describe_test_server(_recorder_with_current_faults(sandbox), selection)
+    found: Json = describe_test_server(_update_recorder_faults(sandbox), selection)
     text = [f"Stream {each['name']}: {' '.join(each['subjects'])}" for each in found["streams"]]
     text += [f"Client {each['name']}: {each['subscriptions']} subscriptions" for each in found["connections"]]
     return found | {"text": text or ["The server has no streams and no clients."]}

@@ -122,7 +122,7 @@ def _parse_signed_duration(value: object) -> Nanos | None:
     return None if rest is None else (int(days[2]) * _DAY + rest) * (-1 if days[1] == "-" else 1)
 
 
-def _parse_duration(value: object) -> Nanos | None:
+def _parse_nonnegative_duration(value: object) -> Nanos | None:
     parsed = _parse_signed_duration(value)
     return None if parsed is None or parsed < 0 else parsed
 
@@ -199,7 +199,7 @@ BYTES: Final = Kind("base64 text", {"type": "string", "contentEncoding": "base64
 DURATION: Final = Kind(
     'a length of time that has a unit and is not negative, such as "30s", "1h30m" or "7d"',
     {"type": "string", "pattern": r"^\+?(0|([0-9]*\.?[0-9]*(ns|us|µs|μs|ms|s|m|h|d))+)$"},
-    _parse_duration,
+    _parse_nonnegative_duration,
 )
 MOMENT: Final = Kind(
     'a time such as "2030-01-01T00:00:00Z", or an offset such as "-1h"', {"type": "string"}, _parse_time_or_offset

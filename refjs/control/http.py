@@ -93,8 +93,8 @@ class HttpApi:
             self._check_token_and_content_type(headers)
             _raise_control_error_unless(body is not None, f"a request must be at most {self._body_max} bytes", 413)
         except ControlError as error:
-            return _json_reply(error.reply())
-        return _json_reply(
+            return _build_json_reply(error.reply())
+        return _build_json_reply(
             await self._api.handle_control_request(self._receiver, path.removeprefix(API_PATH), body or b"")
         )
 
@@ -131,6 +131,6 @@ def _serve_page(name: str) -> Reply:
     return Reply(HTTPStatus.OK, kind, file.read_bytes(), shared=False, headers=_HEADERS)
 
 
-def _json_reply(reply: Json) -> Reply:
+def _build_json_reply(reply: Json) -> Reply:
     status = reply["error"]["code"] if "error" in reply else HTTPStatus.OK
     return Reply(status, _JSON, json.dumps(reply).encode() + b"\n", shared=False, headers=_HEADERS)

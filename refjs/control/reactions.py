@@ -210,7 +210,7 @@ class Reactions:
         while quiet < _QUIET_ROUNDS and busy < _BUSY_ROUNDS and time.monotonic() < min(give_up, since + patience):
             messages = self.messages
             await self._ping_clients(silent)
-            awaited = self._awaited_consumers(end) if wait else []
+            awaited = self._find_consumers_awaiting_clients(end) if wait else []
             if self._is_clock_held():
                 await self._wait_until(lambda: not self._is_clock_held(), _POLL_SECONDS)
                 silent.update(Silence(name, "reconnect") for name in self.awaited.pop_overdue_clients())
@@ -220,12 +220,12 @@ class Reactions:
                 await asyncio.sleep(pause)
                 await self._ping_clients(silent)
                 self.awaited.count_elapsed_wait_slice()
-                self._count_elapsed_wait_slice(end, silent)
+                self._advance_reaction_timeouts(end, silent)
             elif awaited:
                 quiet = 0
-                if not await self._wait_until(lambda: not self._awaited_consumers(end), pause):
+                if not await self._wait_until(lambda: not self._find_consumers_awaiting_clients(end), pause):
                     await self._ping_clients(silent)
-                    self._count_elapsed_wait_slice(end, silent)
+                    self._advance_reaction_timeouts(end, silent)
             elif self._notify_clients_of_lost_pulls():
                 self.restart_client_waits()
             elif messages == self.messages and not self._sandbox.has_pending_work:
@@ -290,7 +290,7 @@ class Reactions:
                 each.is_silent = True
                 silent[Silence(each.name, "ping")] = 1
 
-    def _awaited_consumers(self, end: Nanos) -> list[tuple[_Key, _Expected]]:
+    def _find_consumers_awaiting_clients(self, end: Nanos) -> list[tuple[_Key, _Expected]]:
         """Return the consumers from whose clients a reaction is expected."""
         found = []
         for host in self._sandbox.leader_stream_hosts():
@@ -314,9 +314,9 @@ class Reactions:
                     found.append(((host.name, name), expected))
         return found
 
-    def _count_elapsed_wait_slice(self, end: Nanos, silent: Counter[Silence]) -> None:
+    def _advance_reaction_timeouts(self, end: Nanos, silent: Counter[Silence]) -> None:
         """Count one slice of waiting, and stop waiting for the consumers whose time has run out."""
-        for key, expected in () if self.awaited.holds else self._awaited_consumers(end):
+        for key, expected in () if self.awaited.holds else self._find_consumers_awaiting_clients(end):
             expected.slices += 1
             if expected.slices >= (SLICES if expected.timeouts < _HOPELESS else 1):
                 ignored = [each for seq, each in expected.deliveries.items() if seq not in expected.in_progress]

@@ -102,7 +102,7 @@ class Remote:
             for event in parser.feed(data):
                 if isinstance(event, client.InfoReceived) and not is_greeted:
                     is_greeted = True
-                    link.sendall(self._build_connect(json.loads(event.json)) + client.PING)
+                    link.sendall(self._build_connect_command(json.loads(event.json)) + client.PING)
                 elif isinstance(event, client.PongReceived):
                     block = headers.build(b"", [(b"Authorization", b"Bearer " + self._token.encode())])
                     subject = (SUBJECT_PREFIX + name).encode()
@@ -119,7 +119,7 @@ class Remote:
                     return event.payload
         raise EOFError
 
-    def _build_connect(self, info: object) -> bytes:
+    def _build_connect_command(self, info: object) -> bytes:
         if isinstance(info, dict) and info.get("tls_required"):
             raise ControlError(f"the server at {self._name} requires TLS; use its http:// URL", 503)
         options: Json = {"name": "refjs ctl", "verbose": False, "headers": True, "no_responders": True}

@@ -231,9 +231,9 @@ class Sandbox:
                 return
             self._timer.cancel()
         # uvloop rounds to milliseconds, and returns a handle without a time if the delay is rounded to 0.
-        self._timer = loop.call_later(max(wait, MILLISECOND) / SECOND, self._on_timeout)
+        self._timer = loop.call_later(max(wait, MILLISECOND) / SECOND, self._run_pending_work_on_timer)
 
-    def _on_timeout(self) -> None:
+    def _run_pending_work_on_timer(self) -> None:
         self._timer = None
         self.run_pending_work()
 
@@ -353,11 +353,11 @@ class Sandbox:
             member.reset_disabled_guarantee_state()
             member.start(core, lag)
         self.run()
-        self._elect_leaders()
+        self._run_until_leaders_elected()
         for disk in disks if Guarantee.SYNCED_ACKS in self.without else ():
             disk.sync()  # The cluster is older than the test.
 
-    def _elect_leaders(self) -> None:
+    def _run_until_leaders_elected(self) -> None:
         """Run the cluster layer, whose clock starts in the past, until every Raft group has a leader."""
         nodes = [member.node for member in self.members if member.node is not None]
         while nodes and self.members[0].lag and not all(each.raft.leader for n in nodes for each in n.groups()):

@@ -54,9 +54,9 @@ def serve(options: ServerOptions, flags: Values) -> int:
         hub.ports += ports
         hub.idle_timeout = _IDLE_TIMEOUT
         if flags.is_any_enabled("testing_child"):
-            threading.Thread(target=_stop_when_stdin_closes, args=(hub,), daemon=True).start()
+            threading.Thread(target=_exit_when_stdin_closes, args=(hub,), daemon=True).start()
         try:
-            return await running.run_server(hub.server, flags, lambda: _log_startup(hub))
+            return await running.run_server(hub.server, flags, lambda: _start_root_sandbox_and_log_urls(hub))
         finally:
             await hub.close()
 
@@ -71,7 +71,7 @@ def _parse_port_range(text: str) -> range:
     )
 
 
-def _stop_when_stdin_closes(hub: Hub) -> None:
+def _exit_when_stdin_closes(hub: Hub) -> None:
     """Stop the server when its standard input ends, which happens even if the parent process is killed."""
     with suppress(OSError):
         while os.read(0, 4096):
@@ -104,7 +104,7 @@ def _check_options(options: ServerOptions, token: str) -> str:
     return ""
 
 
-def _log_startup(hub: Hub) -> None:
+def _start_root_sandbox_and_log_urls(hub: Hub) -> None:
     hub.start_root_sandbox()
     ignored = ", and the store directory is ignored" if hub.options.store_dir else ""
     hub.log.write(Level.WARN, f"Testing mode: all data is kept in memory{ignored}")

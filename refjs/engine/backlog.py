@@ -83,10 +83,10 @@ class Backlog:
             self._enqueue_or_drop_message(subscription, message, requester)
             return True
         if is_long or self._rounds >= self._free_rounds:
-            self._charge_budget(message)
+            self._charge_message_to_budget(message)
         return False
 
-    def _charge_budget(self, message: Message) -> None:
+    def _charge_message_to_budget(self, message: Message) -> None:
         self._left -= 1 + len(message.body) // _BYTES_PER_HOP
         self.is_spent = self._left <= 0
 
@@ -111,7 +111,7 @@ class Backlog:
         self._waiting[sink] -= 1
         if not self._waiting[sink]:
             del self._waiting[sink]
-        self._charge_budget(message)
+        self._charge_message_to_budget(message)
         return hop
 
     def end_worker_round(self) -> None:

@@ -215,7 +215,7 @@ class LocalLogs(Logs):
         from refjs.storage.log import DurableLog
         from refjs.storage.store_format import open_standalone_meta_log
 
-        self._repair_meta()
+        self._repair_metadata_log()
         file, cipher = open_standalone_meta_log(self.disk, self._keys)  # A repaired log may still need the current key.
         log, held = DurableLog.open(self.disk, file, MetadataCodec(), cipher)
         if log.torn_bytes:
@@ -228,7 +228,7 @@ class LocalLogs(Logs):
         self._deleted = _groups_of_deleted_streams(known + held) if self.disk.is_low else set()
         return log, known + held
 
-    def _repair_meta(self) -> None:
+    def _repair_metadata_log(self) -> None:
         """Repair the metadata log if it is damaged or missing (CFG-JS-011, CFG-JS-012)."""
         from refjs.replica.metadata_salvage import UNIDENTIFIED, SalvagedLog
         from refjs.storage.store_format import has_standalone_meta_log, open_standalone_meta_log

@@ -75,7 +75,7 @@ def _is_traceparent_sampled(parent: bytes | None) -> bool:
 
 def with_tracing_disabled(block: bytes) -> bytes:
     """Return the headers with tracing disabled, so that a stored message is not traced again on delivery."""
-    return _with_header(block, DEST, DISABLED)
+    return _set_header_in_block(block, DEST, DISABLED)
 
 
 def is_tracing_disabled(message: Message) -> bool:
@@ -85,10 +85,10 @@ def is_tracing_disabled(message: Message) -> bool:
 
 def with_hop_header(message: Message, hop: bytes) -> Message:
     """Return a copy of ``message`` for the next server, which continues the trace at ``hop``."""
-    return message.with_headers(_with_header(message.headers(), HOP, hop))
+    return message.with_headers(_set_header_in_block(message.headers(), HOP, hop))
 
 
-def _with_header(block: bytes, name: bytes, value: bytes) -> bytes:
+def _set_header_in_block(block: bytes, name: bytes, value: bytes) -> bytes:
     """Return ``block`` with the header ``name`` replaced or appended."""
     if headers.has_header(block, name):
         return headers.replace_value(block, name, value)
@@ -151,13 +151,13 @@ class MessageTrace:
         members.text("acc", account)
         members.text("subj", _decode_utf8(subject))
         members.add_string_if_set("error", error)
-        self._add_event(0, members)
+        self._add_event_unless_hidden(0, members)
 
     def record_subject_mapping(self, subject: Subject) -> None:
         """Record that a subject mapping changed the message's subject."""
         members = self._new_event("sm")
         members.text("to", _decode_utf8(subject))
-        self._add_event(1, members)
+        self._add_event_unless_hidden(1, members)
 
     def record_service_import(self, account: str, subject: Subject, there: Subject) -> None:
         """Record that a service import forwarded the message to ``account``."""
@@ -165,7 +165,7 @@ class MessageTrace:
         members.text("acc", account)
         members.text("from", _decode_utf8(subject))
         members.text("to", _decode_utf8(there))
-        self._add_event(2, members)
+        self._add_event_unless_hidden(2, members)
 
     def begin_stream_import(self, exporter: Account, subject: Subject, importer: str, there: Subject) -> None:
         """Record that a stream export forwarded the message on ``subject`` to the account ``importer``.
@@ -175,7 +175,7 @@ class MessageTrace:
         members = self._new_event("se")
         members.text("acc", importer)
         members.text("to", _decode_utf8(there))
-        self._add_event(2, members)
+        self._add_event_unless_hidden(2, members)
         links = () if exporter.links is None else exporter.links.match(subject)
         allowed = [link for link in links if link.importer.name == importer and link.allow_trace]
         if allowed:
@@ -203,7 +203,7 @@ class MessageTrace:
             members.text("acc", account)
         members.text("sub", _decode_utf8(pattern))
         members.add_string_if_set("queue", _decode_utf8(queue))
-        self._add_event(3, members)
+        self._add_event_unless_hidden(3, members)
 
     def record_server_egress(self, receiver: Party, account: str = "", error: str = "") -> bytes:
         """Record that the message was passed to another server, or why it was not. Return the ID of the hop."""
@@ -226,9 +226,9 @@ class MessageTrace:
         if self.hidden:
             return lambda _: None
         self._unfinished += 1
-        return partial(self._record_store_outcome, stream, subject)
+        return partial(self._record_store_outcome_and_finish, stream, subject)
 
-    def _record_store_outcome(self, stream: str, subject: Subject, outcome: GroupOutcome) -> None:
+    def _record_store_outcome_and_finish(self, stream: str, subject: Subject, outcome: GroupOutcome) -> None:
         from refjs.stream.entries import Refused, Skipped  # noqa: PLC0415 - needed only with JetStream
 
         error = outcome.error.text if isinstance(outcome, Refused) else ""
@@ -244,7 +244,7 @@ class MessageTrace:
         else:
             members.text("subject", _decode_utf8(subject))
             members.add_bool_if_true("nointerest", value=not interest)
-        self._add_event(4, members)
+        self._add_event_unless_hidden(4, members)
 
     def _new_event(self, kind: str) -> Members:
         members = Members()
@@ -257,7 +257,7 @@ class MessageTrace:
         members.number("cid", party.cid)
         members.add_string_if_set("name", party.name)
 
-    def _add_event(self, rank: int, members: Members) -> None:
+    def _add_event_unless_hidden(self, rank: int, members: Members) -> None:
         if not self.hidden:
             self._events.append((rank, members.to_json()))
 
@@ -272,7 +272,7 @@ class MessageTrace:
     def message(self, server: str) -> bytes:
         """Return the trace as JSON. ``server`` is the JSON object that describes the tracing server."""
         request = Members()
-        request.add_raw_json("header", self._headers_json())
+        request.add_raw_json("header", self._encode_headers_as_json())
         request.number("msgsize", self._size)
         members = Members()
         members.add_raw_json("server", server)
@@ -281,7 +281,7 @@ class MessageTrace:
         members.add_raw_json("events", json_array([text for _, text in sorted(self._events, key=_event_rank)]))
         return members.to_json().encode()
 
-    def _headers_json(self) -> str:
+    def _encode_headers_as_json(self) -> str:
         values: dict[str, list[str]] = {}
         for name, value in headers.parse(self._block):
             values.setdefault(_decode_utf8(name), []).append(_decode_utf8(value))

@@ -143,7 +143,7 @@ class Distribution:
                 self._add_leaf_or_hub_receiver(subscription, stays=stays)
             elif subscription.peer:
                 if not stays:
-                    self._queue_groups_for_remote(subscription)
+                    self._add_remote_and_get_queue_groups(subscription)
             elif self._router.deliver_to_subscription(subscription, self.message):
                 received = True
         groups = route.queue_groups_of(self.account, self.message.target) if self.from_peer else route.groups
@@ -164,15 +164,15 @@ class Distribution:
     def _add_leaf_or_hub_receiver(self, subscription: Subscription, *, stays: bool) -> None:
         """Add the receiver for a plain subscription of a leaf node or hub, if the message may go there."""
         if self._can_forward_to(subscription, stays=stays):
-            self._queue_groups_for_remote(subscription)
+            self._add_remote_and_get_queue_groups(subscription)
         elif self._router.trace is not None:
-            self._trace_denial(self._router.trace, subscription)
+            self._trace_leaf_permission_denial(self._router.trace, subscription)
 
     def _deliver_to_queue_member(self, members: list[Subscription]) -> bool:
         """Deliver the message to one randomly chosen queue member, on any server in the cluster (PRO-DLV-002)."""
         for member in self._router.order_queue_group_members(members):
             if member.peer:
-                self._queue_groups_for_remote(member).append(member.queue)
+                self._add_remote_and_get_queue_groups(member).append(member.queue)
                 return True
             if self._router.deliver_to_subscription(member, self.message):
                 return True
@@ -186,7 +186,7 @@ class Distribution:
         if not able:
             return False
         chosen = self._router.order_queue_group_members(able)[0]
-        self._queue_groups_for_remote(chosen).append(chosen.queue)
+        self._add_remote_and_get_queue_groups(chosen).append(chosen.queue)
         return True
 
     def _can_forward_to(self, member: Subscription, *, stays: bool) -> bool:
@@ -203,7 +203,7 @@ class Distribution:
         link = member.link
         return link is not None and (link is self.link or (self.from_peer and link.to_hub))
 
-    def _queue_groups_for_remote(self, member: Subscription) -> list[bytes]:
+    def _add_remote_and_get_queue_groups(self, member: Subscription) -> list[bytes]:
         if member.link is None:
             return self._peers.setdefault(member.peer, [])
         return self._links.setdefault(member.link, [])
@@ -263,7 +263,7 @@ class Distribution:
         if is_followed or not trace.only:
             link.forward_message(message, queues)
 
-    def _trace_denial(self, trace: MessageTrace, member: Subscription) -> None:
+    def _trace_leaf_permission_denial(self, trace: MessageTrace, member: Subscription) -> None:
         link = member.link
         if link is not None and not self._would_loop_back(member) and not is_tracing_disabled(self.message):
             error = PUBLISH_DENIED if link.to_hub else SUBSCRIBE_DENIED
@@ -465,12 +465,12 @@ class Router:
     def receive_routed(self, account: Account, routed: RouteTo) -> None:
         """Deliver a message from another server to local subscribers and to one member of each listed queue group."""
         self.remote_speaker, self._routed_queues = routed.client, routed.queues
-        self._deliver_routed(account, routed)
+        self._deliver_routed_message(account, routed)
         self.remote_speaker, self._routed_queues = "", None
 
-    def _deliver_routed(self, account: Account, routed: RouteTo) -> None:
+    def _deliver_routed_message(self, account: Account, routed: RouteTo) -> None:
         message = routed.message
-        traffic = self._account_route_stats(account.name)
+        traffic = self._get_or_create_route_stats(account.name)
         traffic.in_msgs += 1
         traffic.in_bytes += len(message.body)
         route = account.route(message.target)
@@ -522,12 +522,12 @@ class Router:
         """Return and clear the messages to forward to other servers."""
         routed, self.routed = self.routed, []
         for each in routed:
-            traffic = self._account_route_stats(each.account)
+            traffic = self._get_or_create_route_stats(each.account)
             traffic.out_msgs += 1
             traffic.out_bytes += len(each.message.body)
         return routed
 
-    def _account_route_stats(self, account: str) -> Tally:
+    def _get_or_create_route_stats(self, account: str) -> Tally:
         traffic = self.route_traffic.get(account)
         if traffic is None:
             traffic = self.route_traffic[account] = Tally()

@@ -164,7 +164,7 @@ class ServerQuota:
         """
         limit = self.configured_limit(storage)
         if limit == NO_LIMIT:
-            return self._unmeasured <= 0 and self._exceeds_capacity(storage)
+            return self._unmeasured <= 0 and self._measure_and_check_over_capacity(storage)
         free_space = self._free_space.get(storage, -1)
         if free_space < 0:
             free_space = min(limit - self._used_bytes(storage), limit // _STEPS)
@@ -180,7 +180,7 @@ class ServerQuota:
         disk.accepted += size
         return self._unmeasured < 0
 
-    def _exceeds_capacity(self, storage: StorageKind) -> bool:
+    def _measure_and_check_over_capacity(self, storage: StorageKind) -> bool:
         """Return whether storage usage exceeds the machine's capacity, and decide when to measure usage again."""
         left = {kind: self._reservation_limit(kind) - self._used_bytes(kind) for kind in self._limited_storage_kinds()}
         self.is_bounded = bool(left) or self.disk.is_measured

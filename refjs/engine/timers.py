@@ -67,7 +67,7 @@ class Timers:
         if deadline == timer.deadline or timer.dropped:
             return
         timer.deadline = deadline
-        self._invalidate_earliest(timer)
+        self._invalidate_cached_deadline(timer)
         if deadline is None:
             return
         self._count += 1
@@ -80,7 +80,7 @@ class Timers:
 
         If the callback were not released, the timer's heap entry would keep it in memory until the old deadline.
         """
-        self._invalidate_earliest(timer)
+        self._invalidate_cached_deadline(timer)
         timer.deadline = None
         timer.on_timeout = _noop_callback
         timer.dropped = True
@@ -100,7 +100,7 @@ class Timers:
         heapify(self._heap)
         self._dropped, self._longest = 0, max(_SHORT, 2 * len(self._heap))
 
-    def _invalidate_earliest(self, timer: Timer) -> None:
+    def _invalidate_cached_deadline(self, timer: Timer) -> None:
         """Invalidate the cached earliest deadline if that deadline may belong to ``timer``."""
         if timer.heap_order and timer.heap_deadline <= self.quiet_until:
             self._is_sure = False

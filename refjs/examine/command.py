@@ -155,7 +155,7 @@ def run(args: argparse.Namespace) -> int:
 def _serve_page(args: argparse.Namespace) -> None:
     if args.watch or args.json:
         raise QuestionError("--web cannot be combined with --watch or --json.")
-    question = _question_from_args(args)
+    question = _build_and_check_question(args)
     try:
         from refjs.examine import page_source, web  # noqa: PLC0415 - only the page needs the server's dependencies
     except ModuleNotFoundError as error:
@@ -165,7 +165,7 @@ def _serve_page(args: argparse.Namespace) -> None:
         web.serve_page(source, args.web, question)
 
 
-def _question_from_args(args: argparse.Namespace) -> Question:
+def _build_and_check_question(args: argparse.Namespace) -> Question:
     question = Question(args.stream, args.seq, consumer=args.consumer, subject=args.subject, symptom=args.symptom or "")
     if question != Question():
         check_question(question)
@@ -175,7 +175,7 @@ def _question_from_args(args: argparse.Namespace) -> Question:
 def _examine_server(args: argparse.Namespace) -> Report:
     if args.payloads:
         raise QuestionError("--payloads needs --web.")
-    question = _question_from_args(args)
+    question = _build_and_check_question(args)
 
     def announce() -> None:
         sys.stderr.write(f"Listening for {describe_duration(args.watch)}. Press Ctrl-C to get the answer sooner.\n")

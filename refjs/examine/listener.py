@@ -74,7 +74,7 @@ class Listener:
     def unsubscribe_all(self) -> None:
         """End all subscriptions."""
         for key in list(self._sids):
-            self._unsubscribe(key)
+            self._end_traffic_subscriptions(key)
         self._reader.flush()
 
     def add_final_findings(self, later: LiveFacts) -> None:
@@ -103,7 +103,7 @@ class Listener:
 
         self._sids.setdefault(key, []).append(self._reader.subscribe(subject, count_and_hear))
 
-    def _unsubscribe(self, key: tuple[str, str]) -> None:
+    def _end_traffic_subscriptions(self, key: tuple[str, str]) -> None:
         self._ended.add(key)
         for sid in self._sids.pop(key, ()):
             self._reader.unsubscribe(sid)
@@ -157,16 +157,16 @@ class Listener:
             self._on_consumer_advisory(event.get_string("action") or kind, stream, name, event)
         elif kind == "stream_quorum_lost" or event.get_string("action") == "delete":
             for key in [(stream, ""), *[each for each in self._sids if each[0] == stream]]:
-                self._unsubscribe(key)
+                self._end_traffic_subscriptions(key)
         elif event.get_string("action") == "modify":  # The stream may have dropped a subject.
-            self._unsubscribe((stream, ""))
+            self._end_traffic_subscriptions((stream, ""))
 
     def _on_consumer_advisory(self, kind: str, stream: str, name: str, event: Fields) -> None:
         heard, seq = self._get_or_create_consumer(stream, name), event.get_integer("stream_seq")
         if kind == "consumer_quorum_lost":
-            self._unsubscribe((stream, name))
+            self._end_traffic_subscriptions((stream, name))
         elif kind == "delete":
-            self._unsubscribe((stream, name))
+            self._end_traffic_subscriptions((stream, name))
             heard.note_deletion()
         elif kind == "max_deliver":
             heard.record_event(consumer_log.max_deliver_decision(name, heard.config.max_deliver, [seq]), seq)
@@ -199,13 +199,13 @@ class Listener:
         elif action.startswith("CONSUMER.DELETE."):
             self._get_or_create_consumer(stream, name).note_deletion(client)
         else:
-            found = _describe_removal(action, stream, client, event)
+            found = _explain_delete_or_purge(action, stream, client, event)
         if found is not None:
             found.at, found.account, found.stream, found.client = self._facts.now(), self._facts.account, stream, client
             (self._facts.record.warn if error else self._facts.record.add)(found)
 
 
-def _describe_removal(action: str, stream: str, client: str, event: Fields) -> Decision | None:
+def _explain_delete_or_purge(action: str, stream: str, client: str, event: Fields) -> Decision | None:
     if action.startswith("STREAM.DELETE."):
         return Decision(
             "stream_deleted",

@@ -121,17 +121,19 @@ class LiveFacts(Facts):
         if not self._is_listed and not self.has_lost_jetstream():
             for name, info in self.iter_paged_list_items("streams", Read.STREAMS):
                 with suppress(UnseenError):
-                    self._streams[name] = self._streams.get(name) or self._build_stream(name, info)
+                    self._streams[name] = self._streams.get(name) or self._build_stream_facts_and_sync_clock(name, info)
             self._is_listed = True
         return [each for name in sorted(self._streams) if (each := self._streams[name]) is not None]
 
     def stream(self, account: str, name: str) -> StreamFacts | None:
         if name not in self._streams:
             info = self.fetch_api_response("a stream", Read.STREAM, name)
-            self._streams[name] = self._build_stream(name, Fields() if info["error"] else info) if info else None
+            self._streams[name] = (
+                self._build_stream_facts_and_sync_clock(name, Fields() if info["error"] else info) if info else None
+            )
         return self._streams[name]
 
-    def _build_stream(self, name: str, info: Fields) -> StreamFacts:
+    def _build_stream_facts_and_sync_clock(self, name: str, info: Fields) -> StreamFacts:
         if info.get_timestamp("ts"):  # Ages must come from the server's clock, which may differ from ours.
             self._clock_offset = info.get_timestamp("ts") - self.reader.link.now()
         config = info["config"].as_stream_config() if info else StreamConfig(name=name)
@@ -187,7 +189,7 @@ class LiveFacts(Facts):
         return self._subscriptions
 
     @cached_property
-    def _account_problems(self) -> list[Decision]:
+    def _find_account_problems(self) -> list[Decision]:
         try:
             info = self.reader.request(Read.ACCOUNT)
         except NoRespondersError as error:
@@ -205,15 +207,15 @@ class LiveFacts(Facts):
         return server_rules.find_account_problems(info)
 
     @cached_property
-    def _server_problems(self) -> list[Decision]:
+    def _find_server_problems(self) -> list[Decision]:
         found = [each for server in self.servers for each in server_rules.find_varz_problems(server)]
         return found + server_rules.explain_closed_connections(self._read_connections(closed=True), self.now())
 
     def server_conditions(self) -> list[Decision]:
-        return self._account_problems + self._server_problems
+        return self._find_account_problems + self._find_server_problems
 
     def has_lost_jetstream(self) -> bool:
-        return any(each.cause == "no_jetstream" for each in self._account_problems)
+        return any(each.cause == "no_jetstream" for each in self._find_account_problems)
 
 
 @final
@@ -221,7 +223,7 @@ class _LiveStream(StreamFacts):
     def __init__(self, facts: LiveFacts, config: StreamConfig, info: Fields) -> None:
         self._facts, self._state = facts, info["state"]
         self._messages: dict[str, MessageFacts | None] = {}
-        state, replicas = self._state, _read_replicas(info["cluster"])
+        state, replicas = self._state, _parse_replicas(info["cluster"])
         messages, size, first, last = map(state.get_integer, ("messages", "bytes", "first_seq", "last_seq"))
         contents = Contents(
             messages, size, first, last, state.get_timestamp("first_ts"), state.get_timestamp("last_ts")
@@ -260,7 +262,7 @@ class _LiveStream(StreamFacts):
                     f"consumer {backtick(name)}", "its configuration has an unknown value", is_essential=True
                 )
             else:
-                found.append(_read_consumer(name, config, info, facts.now()))
+                found.append(_build_consumer_facts(name, config, info, facts.now()))
         return found
 
     @cached_property
@@ -301,7 +303,7 @@ class _LiveStream(StreamFacts):
         return self._messages.get(key)
 
 
-def _read_replicas(cluster: Fields) -> Replicas:
+def _parse_replicas(cluster: Fields) -> Replicas:
     if not cluster.get_string("name"):
         return Replicas()
     followers, leader = cluster.get_object_array("replicas"), cluster.get_string("leader")
@@ -334,7 +336,7 @@ def _explain_outage(config: StreamConfig, replicas: Replicas, *, is_readable: bo
     ]
 
 
-def _read_consumer(name: str, config: ConsumerConfig, info: Fields, now: Nanos) -> ConsumerFacts:
+def _build_consumer_facts(name: str, config: ConsumerConfig, info: Fields, now: Nanos) -> ConsumerFacts:
     created, cluster = info.get_timestamp("created"), info["cluster"]
     has_leader = bool(info) and bool(cluster.get_string("leader") or not cluster.get_object_array("replicas"))
     return ConsumerFacts(

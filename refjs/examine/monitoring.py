@@ -29,7 +29,7 @@ class Monitoring(NamedTuple):
         """Return the ``varz`` report of each visible server. Raise ``RequestError`` if a source fails."""
         if self.system is not None:
             return _extract_report_data(self.system.request_from_all_servers(Read.VARZ))
-        return [self._fetch_page(url, "varz") for url in self.urls]
+        return [self._fetch_monitoring_endpoint(url, "varz") for url in self.urls]
 
     def read_connz_reports(self, account: str, *, closed: bool = False) -> list[Fields]:
         """Return each server's ``connz`` report for an account. Raise ``RequestError`` if a source fails."""
@@ -41,7 +41,7 @@ class Monitoring(NamedTuple):
         if self.system is not None:
             return _extract_report_data(self.system.request_from_all_servers(Read.CONNZ, **body, **owner))
         query = {"state": "closed", "sort": "stop"} if closed else {"subs": "detail"}
-        return [self._fetch_page(url, f"connz?{urlencode(query | owner)}") for url in self.urls]
+        return [self._fetch_monitoring_endpoint(url, f"connz?{urlencode(query | owner)}") for url in self.urls]
 
     def read_account_name(self) -> str:
         """Return the account of the login, or an empty string if the server does not tell."""
@@ -49,7 +49,7 @@ class Monitoring(NamedTuple):
             return self.own.request(Read.USER)["data"].get_string("account")
         return ""
 
-    def _fetch_page(self, url: str, page: str) -> Fields:
+    def _fetch_monitoring_endpoint(self, url: str, page: str) -> Fields:
         try:
             with urllib.request.urlopen(  # noqa: S310 - the command accepts only HTTP URLs
                 f"{url.rstrip('/')}/{page}", timeout=self.own.settings.timeout / SECOND

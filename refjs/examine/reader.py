@@ -156,10 +156,10 @@ class Reader:
                 except wire.ProtocolError:
                     raise TargetError("The server does not speak the NATS protocol. Check the port.") from None
                 for event in events:
-                    self._handle_event(event)
+                    self._dispatch_server_event(event)
         return is_done()
 
-    def _handle_event(self, event: wire.ServerEvent) -> None:
+    def _dispatch_server_event(self, event: wire.ServerEvent) -> None:
         if isinstance(event, wire.MsgReceived):
             if (handle := self._handlers.get(event.sid)) is not None:
                 handle(event)

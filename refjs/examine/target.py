@@ -37,7 +37,7 @@ def find_target(args: argparse.Namespace) -> Target:
     given = _merge_connection_settings({name: value for name, value in given.items() if value}, flags)
     name = given.get("context") or ("" if given.get("url") else _read_selected_context_name())
     values = _merge_connection_settings(
-        _read_context(name) if name else {}, given | ({"tls_first": "1"} if args.tlsfirst else {})
+        _read_nats_cli_context(name) if name else {}, given | ({"tls_first": "1"} if args.tlsfirst else {})
     )
     return _build_target(values, args)
 
@@ -45,7 +45,7 @@ def find_target(args: argparse.Namespace) -> Target:
 def find_system_target(args: argparse.Namespace) -> Target:
     """Return the target for ``--system``, which is a URL or a context."""
     is_url = ":" in args.system or "@" in args.system  # An error would quote the name of a context.
-    return _build_target({"url": args.system} if is_url else _read_context(args.system), args)
+    return _build_target({"url": args.system} if is_url else _read_nats_cli_context(args.system), args)
 
 
 def _merge_connection_settings(base: dict[str, str], more: dict[str, str]) -> dict[str, str]:
@@ -87,7 +87,7 @@ def _read_selected_context_name() -> str:
         return ""
 
 
-def _read_context(name: str) -> dict[str, str]:
+def _read_nats_cli_context(name: str) -> dict[str, str]:
     path = Path(name) if name.lower().endswith(".json") else _find_config_folder() / "context" / f"{name}.json"
     try:
         context = Fields.from_json(json_file.read_file_as_utf8(path))

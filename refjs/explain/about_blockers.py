@@ -31,7 +31,9 @@ class Blockers:
         found = [*self.explain_pause(), *full]
         if self._consumer.has_reader is not None:
             found += (
-                self._push_blockers(is_blocked=bool(found)) if self._config.deliver_subject else self._pull_blockers()
+                self._explain_push_blockers(is_blocked=bool(found))
+                if self._config.deliver_subject
+                else self._explain_pull_blockers()
             )
         if not found and self._config.replay_policy is ReplayPolicy.ORIGINAL:
             said = f"Not delivered yet: consumer {self._name} replays messages at their original intervals."
@@ -92,13 +94,17 @@ class Blockers:
             level = Severity.CRITICAL
         elif consumer.delivered_at and consumer.idle_for > consumer.ack_wait and not self._has_recent_in_progress_ack():
             level = Severity.WARNING
-        return [Decision("max_ack_pending", said, "CON-DLV-007", change, level=level, evidence=self._describe_counts())]
+        return [
+            Decision(
+                "max_ack_pending", said, "CON-DLV-007", change, level=level, evidence=self._describe_pending_counts()
+            )
+        ]
 
     def _has_recent_in_progress_ack(self) -> bool:
         since = self._consumer.seen_at - self._consumer.ack_wait
         return any(each.cause == "in_progress" and each.at > since for each in self._history)
 
-    def _describe_counts(self) -> str:
+    def _describe_pending_counts(self) -> str:
         consumer = self._consumer
         idle = f" It has been idle for {describe_duration(consumer.idle_for)}."
         return (
@@ -128,10 +134,10 @@ class Blockers:
             or may_be_fresh()
         ):
             finding.level = Severity.NOTE
-        finding.evidence = self._describe_counts()
+        finding.evidence = self._describe_pending_counts()
         return [finding]
 
-    def _push_blockers(self, *, is_blocked: bool) -> list[Decision]:
+    def _explain_push_blockers(self, *, is_blocked: bool) -> list[Decision]:
         consumer, config = self._consumer, self._config
         if not consumer.has_reader:
             target, group = config.deliver_subject.encode(), config.deliver_group.encode()
@@ -162,7 +168,7 @@ class Blockers:
             return [Decision("rate_limit", said, "CON-PSH-006", "Raise `rate_limit_bps`. Its unit is bits, not bytes.")]
         return []
 
-    def _pull_blockers(self) -> list[Decision]:
+    def _explain_pull_blockers(self) -> list[Decision]:
         policy = self._config.priority_policy
         if not self._consumer.has_reader:
             return self._explain_no_pull_request()

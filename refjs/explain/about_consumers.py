@@ -47,7 +47,7 @@ class ConsumerState:
         blockers = self._blockers.find_all() if has_work else self._blockers.explain_pause()
         found = [each for each in blockers if each.cause != "no_pull_request"]
         found += consumer_log.find_misconfigurations(consumer.name, self._config, self._stream.config)
-        found += self._explain_position() + self._explain_max_deliver()
+        found += self._explain_offline_or_future_start() + self._explain_max_deliver()
         waiting = self._infer_pending_acks() if unacked is None else self._explain_pending_acks(unacked)
         found += [each for each in waiting if each.cause == "held_for_closed_client"]
         found += collect_rule_findings(self._explain_filter_mismatch, self._infer_late_start) if reads_messages else []
@@ -78,7 +78,7 @@ class ConsumerState:
         found = [self._latest[cause] for cause in _BACKGROUND if cause in self._latest]
         found += collect_rule_findings(
             self._blockers.explain_pull_limits,
-            self._explain_settings,
+            self._explain_surprising_settings,
             self._explain_partial_filter,
             lambda: about_repeats.explain_fan_out_duplicates(facts, stream, consumer),
             lambda: about_repeats.explain_replay_by_new_consumer(stream, consumer),
@@ -178,7 +178,8 @@ class ConsumerState:
         )
         longest = max([consumer.ack_wait, *self._config.backoff])
         wait = "up to " * (longest > consumer.ack_wait) + describe_duration(longest)
-        change = f"Acknowledge each message, {self._advise_fewer()}, and send a nak for the rest before stopping."
+        hold_fewer = self._advise_holding_fewer_messages()
+        change = f"Acknowledge each message, {hold_fewer}, and send a nak for the rest before stopping."
         if not consumer.delivered_at or consumer.seen_at - consumer.delivered_at <= longest:
             said += (
                 f"Such a message is not delivered again until the ack wait ({wait}) ends, "
@@ -193,7 +194,7 @@ class ConsumerState:
                 change = "Acknowledge or terminate each message, or use a shorter delay in a nak."
         return [Decision("awaiting_ack", said, "CON-ACK-010", change)]
 
-    def _advise_fewer(self) -> str:
+    def _advise_holding_fewer_messages(self) -> str:
         """Return a clause that says how a client can hold fewer messages."""
         return "lower `max_ack_pending`" if self._config.deliver_subject else "fetch fewer at once"
 
@@ -223,11 +224,16 @@ class ConsumerState:
         if len(unacked.deadlines) == 1:
             return Decision("awaiting_ack", said, "CON-ACK-010", "Acknowledge the message.")
         said += f" Clients hold {len(unacked.deadlines):,} such messages, which no other request can receive meanwhile."
-        return Decision("awaiting_ack", said, "CON-ACK-010", f"Acknowledge each message, and {self._advise_fewer()}.")
+        return Decision(
+            "awaiting_ack",
+            said,
+            "CON-ACK-010",
+            f"Acknowledge each message, and {self._advise_holding_fewer_messages()}.",
+        )
 
     # -- messages that the consumer does not deliver --------------------------------------------------------------
 
-    def _explain_position(self) -> list[Decision]:
+    def _explain_offline_or_future_start(self) -> list[Decision]:
         consumer, last = self._consumer, self._stream.contents.last_seq
         if consumer.has_reader is None and not self._stream.outage and not self._facts.is_recorded:
             said = f"Consumer {self._name} has no leader, or its server does not answer."
@@ -337,7 +343,7 @@ class ConsumerState:
         found = infer_removal_reason(self._facts, stream, consumer.position + 1)
         return [replace(each, text=said + each.text, level=Severity.WARNING) for each in found]
 
-    def _explain_settings(self) -> list[Decision]:
+    def _explain_surprising_settings(self) -> list[Decision]:
         found = []
         if self._config.headers_only:
             said = f"Consumer {self._name} has `headers_only`, so it delivers messages without their payloads."

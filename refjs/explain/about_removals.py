@@ -30,7 +30,7 @@ def infer_removal_reason(facts: Facts, stream: StreamFacts, seq: Seq = 0) -> lis
     if contents.messages >= total:
         return []
     is_oldest = seq < contents.first_seq if seq else contents.first_seq > max(config.first_seq, 1)
-    cause, why, rule, change = _infer_removal_by_limit(facts, stream, is_oldest=is_oldest) or _infer_other_reason(
+    cause, why, rule, change = _infer_removal_by_limit(facts, stream, is_oldest=is_oldest) or _infer_non_limit_removal(
         stream, total, is_oldest=is_oldest
     )
     said = f"Stream {backtick(config.name)} removed {f'message {seq}' if seq else 'messages'} {why}."
@@ -72,7 +72,7 @@ def _infer_removal_by_limit(facts: Facts, stream: StreamFacts, *, is_oldest: boo
     return None
 
 
-def _infer_other_reason(stream: StreamFacts, total: int, *, is_oldest: bool) -> tuple[str, str, str, str]:
+def _infer_non_limit_removal(stream: StreamFacts, total: int, *, is_oldest: bool) -> tuple[str, str, str, str]:
     config = stream.config
     if (
         config.retention is Retention.INTEREST

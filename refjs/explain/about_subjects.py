@@ -39,7 +39,7 @@ def explain_subject(facts: Facts, account: str, subject: bytes, past: list[Decis
     found += {each.cause: each for each in since if each.cause in _REFUSALS}.values()
     misses = [] if streams or subscribers else _find_near_subject_matches(facts, account, subject)
     found += [each for each in misses if each.rule == _OTHER_ACCOUNT and last is not None and not last.had_receiver]
-    losses, whereabouts = _explain_last_stored(facts, account, past, [each.config.name for each in streams])
+    losses, whereabouts = _explain_last_stored_message(facts, account, past, [each.config.name for each in streams])
     if last is None and not faults and not whereabouts:
         said = f"The record holds no publish on {name} in account {backtick(account)}."
         found.append(Decision("not_published", said, "PRO-DLV-001", "Check the subject, and flush the publisher."))
@@ -100,7 +100,7 @@ def _explain_early_pub_ack(view: StreamFacts, subject: bytes, receivers: str) ->
     return Decision("stream_answers_first", said, "STR-PUB-001", change)
 
 
-def _explain_last_stored(
+def _explain_last_stored_message(
     facts: Facts, account: str, past: list[Decision], capturing: list[str]
 ) -> tuple[list[Decision], list[Decision]]:
     """Describe the last stored message in ``past``. Return the surprising decisions first, and then the others."""

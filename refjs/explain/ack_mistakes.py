@@ -49,9 +49,9 @@ def find_ack_mistakes(record: Record, servers: Servers, account: str, message: M
         said = f"The ack on {backtick(message.subject)} was ignored, because its subject is malformed."
         return [Decision("malformed_ack", said, "CON-DLV-001", "Send the ack to the unchanged reply subject.")]
     payload = message.payload()
-    mistake = check_ack_payload(ack, payload) or _check_ack_target(servers, account, ack)
+    mistake = check_ack_payload(ack, payload) or _explain_wrong_ack_target(servers, account, ack)
     if mistake is None and acks.is_ack_or_term(payload):
-        mistake = _check_ack_timing(record, account, ack, now)
+        mistake = _explain_ack_timing_mistake(record, account, ack, now)
     if mistake is None:
         return []
     mistake.stream, mistake.consumer, mistake.seqs = ack.stream, ack.consumer, single_seq_ranges(ack.seq)
@@ -70,7 +70,7 @@ def check_ack_payload(ack: AckSubject, payload: bytes) -> Decision | None:
     return None
 
 
-def _check_ack_target(servers: Servers, account: str, ack: AckSubject) -> Decision | None:
+def _explain_wrong_ack_target(servers: Servers, account: str, ack: AckSubject) -> Decision | None:
     view = servers.stream(account, ack.stream)
     if view is None or view.host is None or not view.host.leading:  # The consumer may exist elsewhere.
         return None
@@ -84,7 +84,7 @@ def _check_ack_target(servers: Servers, account: str, ack: AckSubject) -> Decisi
     return None
 
 
-def _check_ack_timing(record: Record, account: str, ack: AckSubject, now: Nanos) -> Decision | None:
+def _explain_ack_timing_mistake(record: Record, account: str, ack: AckSubject, now: Nanos) -> Decision | None:
     delivery = record.deliveries.get((account, ack.stream, ack.consumer, ack.seq))
     if delivery is None:
         return None

@@ -203,12 +203,12 @@ def _explain_subject(facts: Facts, question: Question) -> tuple[list[Decision], 
     past = facts.record.select_decisions(lambda each: each.subject == subject)
     if not past and has_wildcards(raw):
         raise QuestionError(f"{backtick(raw)} has a wildcard; name the exact subject of a message.")
-    account = question.account or _likely_account(facts, raw, past)
+    account = question.account or _guess_account_for_subject(facts, raw, past)
     history = [each for each in past if each.account == account]
     return explain_subject(facts, account, raw, history), history, facts.streams_for_subject(account, raw)
 
 
-def _likely_account(facts: Facts, subject: bytes, past: list[Decision]) -> str:
+def _guess_account_for_subject(facts: Facts, subject: bytes, past: list[Decision]) -> str:
     """Return the account that last published on ``subject``, or else one that listens on it or has a client."""
     if not isinstance(facts, RecordedFacts):
         return facts.jetstream_accounts()[0]

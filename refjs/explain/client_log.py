@@ -92,9 +92,9 @@ class ClientLog:
         self._subject = operation.subject if isinstance(operation, Message | Subscribe) else b""
         if isinstance(operation, Message):
             if not operation.subject.startswith(_CONTROL):
-                self._on_publish(connection, operation)
+                self._record_publish_and_mistakes(connection, operation)
         elif isinstance(operation, Connect):
-            self._on_connect(connection, operation)
+            self._record_unknown_connect_options(connection, operation)
         elif isinstance(operation, Subscribe) and (known := connection.subs.get(operation.sid)) is not None:
             said = (
                 f"The subscription to {backtick(operation.subject)} was ignored, because its ID "
@@ -106,7 +106,7 @@ class ClientLog:
                 connection, Decision("reused_sid", said, "PRO-OPS-014", change, subject=printable(operation.subject))
             )
 
-    def _on_connect(self, connection: Connection, operation: Connect) -> None:
+    def _record_unknown_connect_options(self, connection: Connection, operation: Connect) -> None:
         options = _parse_json_object(operation.options)
         name = options.get("name")
         for key in islice((key for key in options if key.lower() not in _CONNECT_OPTIONS), _RECEIVERS_MAX):
@@ -118,7 +118,7 @@ class ClientLog:
                 connection, Decision("unknown_connect_option", said, "PRO-CON-001", change, client=client)
             )
 
-    def _on_publish(self, connection: Connection, message: Message) -> None:
+    def _record_publish_and_mistakes(self, connection: Connection, message: Message) -> None:
         subject, account = message.subject, connection.account
         if subject.startswith(b"$JS.ACK."):
             for mistake in ack_mistakes.find_ack_mistakes(
@@ -188,9 +188,9 @@ class ClientLog:
             decision.subject = printable(message.subject)
             decision.text += f" It went to `{decision.client}`."
         elif message.origin is None and (request := self._requests.get((connection.id, message.target))) is not None:
-            self._on_response(connection, request, message)
+            self._record_response_outcome(connection, request, message)
 
-    def _on_response(self, connection: Connection, request: _Request, message: Message) -> None:
+    def _record_response_outcome(self, connection: Connection, request: _Request, message: Message) -> None:
         stream, consumer = parse_stream_and_consumer(request.subject)
         if request.subject.startswith(_PULL):
             status = printable(headers.status_text(message.headers()).removeprefix(b"NATS/1.0").strip())

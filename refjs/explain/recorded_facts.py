@@ -107,9 +107,9 @@ class _RecordedStream(StreamFacts):
         return self._view.host
 
     def list_consumers(self) -> list[ConsumerFacts]:
-        return [self._read_consumer(each) for each in self._host.replica.consumers.values()]
+        return [self._build_consumer_facts(each) for each in self._host.replica.consumers.values()]
 
-    def _read_consumer(self, consumer: Consumer) -> ConsumerFacts:
+    def _build_consumer_facts(self, consumer: Consumer) -> ConsumerFacts:
         # The consumer's own info is not used, because counting the waiting requests drops the abandoned ones.
         served = self._host.consumers.get(consumer.name)
         service = None if served is None else served.service
@@ -143,16 +143,16 @@ class _RecordedStream(StreamFacts):
         return {subject: chain.count for subject, chain in self._host.replica.stream.store.subjects.values.items()}
 
     def get_message(self, seq: Seq) -> MessageFacts | None:
-        return _read_message(self._host.replica.stream.store.get(seq))
+        return _build_message_facts(self._host.replica.stream.store.get(seq))
 
     def find_next_matching_message(self, filters: list[bytes], seq: Seq) -> MessageFacts | None:
-        return _read_message(next_matching_message(self._host.replica.stream.store, filters, seq))
+        return _build_message_facts(next_matching_message(self._host.replica.stream.store, filters, seq))
 
     def find_last_on_subject(self, subject: bytes) -> MessageFacts | None:
-        return _read_message(last_matching_message(self._host.replica.stream.store, subject))
+        return _build_message_facts(last_matching_message(self._host.replica.stream.store, subject))
 
 
-def _read_message(message: StoredMessage | None) -> MessageFacts | None:
+def _build_message_facts(message: StoredMessage | None) -> MessageFacts | None:
     if message is None or message.find_loss() is not None:
         return None
     body, size = message.body, message.header_size

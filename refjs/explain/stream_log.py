@@ -76,7 +76,7 @@ class StreamLog:
         elif isinstance(entry, Adopt):
             _record_config_change(log)
         else:
-            for message, outcome in _publishes_with_outcomes(change):
+            for message, outcome in _pair_publishes_with_outcomes(change):
                 _record_publish(log, message, outcome)
         if change.removed or change.emptied:
             _record_removals(log)
@@ -88,7 +88,7 @@ class StreamLog:
         )
 
 
-def _publishes_with_outcomes(change: Change) -> Sequence[tuple[Publish | None, GroupOutcome]]:
+def _pair_publishes_with_outcomes(change: Change) -> Sequence[tuple[Publish | None, GroupOutcome]]:
     """Return each message that the entry offered to the stream, with its outcome."""
     entry, outcome = change.entry, change.outcome
     if isinstance(entry, Publish):
@@ -173,10 +173,10 @@ def _record_removals(log: consumer_log.Writer) -> None:
     change = log.change
     by_reason: dict[_Reason, list[range]] = {}
     if change.emptied and isinstance(change.entry, Purge | DeleteConsumer):
-        by_reason[_removal_reason(change, None)] = [change.emptied]
+        by_reason[_find_removal_reason(change, None)] = [change.emptied]
     else:
         for message in change.removed:
-            _add_seq_to_ranges(by_reason.setdefault(_removal_reason(change, message), []), message.seq)
+            _add_seq_to_ranges(by_reason.setdefault(_find_removal_reason(change, message), []), message.seq)
     for (cause, why, rule, remedy), ranges in by_reason.items():
         for start in range(0, len(ranges), _RANGES_MAX):
             part = tuple(ranges[start : start + _RANGES_MAX])
@@ -198,7 +198,7 @@ def _add_seq_to_ranges(ranges: list[range], seq: Seq) -> None:
         ranges.append(range(seq, seq + 1))
 
 
-def _removal_reason(change: Change, message: StoredMessage | None) -> _Reason:
+def _find_removal_reason(change: Change, message: StoredMessage | None) -> _Reason:
     """Return why the entry removed ``message``."""
     entry, config = change.entry, change.replica.stream.config
     if isinstance(entry, Purge | PurgeRange):
@@ -227,11 +227,11 @@ def _removal_reason(change: Change, message: StoredMessage | None) -> _Reason:
             return "max_age", why, "STR-LIM-010", "Raise `max_age`, or set it to 0."
         return "ttl", f"by the `Nats-TTL` header{silence}", "STR-TTL-001", "Publish with a longer TTL."
     if isinstance(entry, Fire | Publish | Publishes | PublishBatch | Copied) and message is not None:
-        return _limit_eviction_reason(change, message)
+        return _find_limit_eviction_reason(change, message)
     return "update", "because an update lowered a limit or changed the retention policy", "STR-UPD-007", ""
 
 
-def _limit_eviction_reason(change: Change, message: StoredMessage) -> _Reason:
+def _find_limit_eviction_reason(change: Change, message: StoredMessage) -> _Reason:
     """Return why a new message displaced ``message``. The limits are tried in the order in which they are enforced."""
     stream = change.replica.stream
     config, chain = stream.config, stream.store.subjects.get(message.subject)

@@ -269,11 +269,11 @@ class AccountQuota:
 
     def limits_info(self) -> AccountLimitsInfo:
         """Return the account's limits for the ``$JS.API.INFO`` response (STR-API-020)."""
-        return _limits_info(_NO_TIER if self._tiers else self._default_tier_limits)
+        return _build_account_limits_info(_NO_TIER if self._tiers else self._default_tier_limits)
 
     def limits_info_by_tier(self) -> dict[str, AccountLimitsInfo]:
         """Return the limits of each tier, sorted by tier name, or an empty dict if the account has no tiers."""
-        return {name: _limits_info(self._tiers[name]) for name in sorted(self._tiers)}
+        return {name: _build_account_limits_info(self._tiers[name]) for name in sorted(self._tiers)}
 
 
 def tier_name(replicas: int) -> str:
@@ -285,7 +285,7 @@ def _byte_limit(limits: JetStreamLimits, storage: StorageKind) -> int:
     return limits.max_memory if storage is StorageKind.MEMORY else limits.max_storage
 
 
-def _limits_info(limits: JetStreamLimits) -> AccountLimitsInfo:
+def _build_account_limits_info(limits: JetStreamLimits) -> AccountLimitsInfo:
     from refjs.types.records import AccountLimitsInfo  # noqa: PLC0415 - loaded on first use
 
     return AccountLimitsInfo(

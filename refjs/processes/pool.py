@@ -39,7 +39,7 @@ class WorkerPool(Generic[Result]):
         return self
 
     def __exit__(self, *_: object) -> None:
-        with _install_signal_handler(lambda *_: None):
+        with _use_temporary_signal_handler(lambda *_: None):
             self.request_stop()
             self._executor.shutdown(cancel_futures=True)
             self._stop_reader.close()
@@ -76,7 +76,7 @@ def sigterm_as_interrupt() -> Iterator[None]:
         if len(received) == 1:
             raise KeyboardInterrupt
 
-    with _install_signal_handler(interrupt):
+    with _use_temporary_signal_handler(interrupt):
         yield
 
 
@@ -85,7 +85,7 @@ def defer_signals() -> Iterator[None]:
     """Deliver SIGINT and SIGTERM after the block. A signal mask is not enough, because it covers only one thread."""
     received: list[int] = []
     try:
-        with _install_signal_handler(lambda number, _frame: received.append(number)):
+        with _use_temporary_signal_handler(lambda number, _frame: received.append(number)):
             yield
     finally:
         if received:
@@ -93,7 +93,7 @@ def defer_signals() -> Iterator[None]:
 
 
 @contextmanager
-def _install_signal_handler(handler: Callable[[int, object], None]) -> Iterator[None]:
+def _use_temporary_signal_handler(handler: Callable[[int, object], None]) -> Iterator[None]:
     """Install ``handler`` for SIGINT and SIGTERM, unless a signal is ignored. Only the main thread runs handlers."""
     numbers = _SIGNALS if current_thread() is main_thread() else ()
     before = {number: old for number in numbers if (old := signal.getsignal(number)) not in (signal.SIG_IGN, None)}

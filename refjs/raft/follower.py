@@ -48,7 +48,7 @@ def on_append(state: State, message: AppendEntries) -> None:
         return
     memory_log = state.memory_log
     if memory_log.last_index == 0 and _may_lack_committed_entries(state, message):
-        _begin_catch_up(state)
+        _fence_until_caught_up(state)
     if memory_log.base_index <= message.prev_index and memory_log.term_at(message.prev_index) != message.prev_term:
         hint = memory_log.agree_at(message.prev_index, message.prev_term)
         _send_append_rejected(state, message.source, message.prev_index, hint)
@@ -114,7 +114,7 @@ def on_snapshot(state: State, message: InstallSnapshot) -> None:
     if not _accept_leader(state, message, snapshot.index):
         return
     if state.memory_log.last_index == 0:
-        _begin_catch_up(state)
+        _fence_until_caught_up(state)
     agrees = state.memory_log.term_at(snapshot.index) == snapshot.term
     if state.renewing and agrees and snapshot.index >= state.applied:
         _receive_requested_snapshot(state, message)
@@ -172,7 +172,7 @@ def _store_snapshot_chunk(state: State, message: InstallSnapshot) -> Snapshot | 
     return whole
 
 
-def _begin_catch_up(state: State) -> None:
+def _fence_until_caught_up(state: State) -> None:
     if not state.fenced and not state.is_new_group:
         state.set_hard_state(HardState(state.term, state.hard_state.vote, UNTIL_CAUGHT_UP))
 

@@ -101,7 +101,7 @@ def _replicate_to_follower(state: State, peer: ServerId, progress: Progress) -> 
     prev_index = progress.next - 1
     prev_term = state.memory_log.term_at(prev_index)
     if prev_term == UNKNOWN or prev_index < state.memory_log.base_index:
-        prev_term = _term_on_disk(state, prev_index)
+        prev_term = _read_entry_term_from_disk(state, prev_index)
         entries = [] if prev_term == UNKNOWN else state.store.read(progress.next, state.config.batch_bytes)
         if not entries:
             _start_snapshot_transfer(state, progress)
@@ -115,7 +115,7 @@ def _replicate_to_follower(state: State, peer: ServerId, progress: Progress) -> 
     return True
 
 
-def _term_on_disk(state: State, index: int) -> int:
+def _read_entry_term_from_disk(state: State, index: int) -> int:
     """Return the term of an entry that is no longer in memory, or ``UNKNOWN`` if it is not on disk either."""
     if index == 0:
         return 0
@@ -187,7 +187,7 @@ def _look_after_snapshot(state: State, progress: Progress, snapshot_transfer: Sn
 
 def on_snapshot_progress(state: State, reply: SnapshotHeld) -> None:
     """Record how many snapshot chunks a follower has received. ``replicate_to_all_followers`` sends more."""
-    progress = _follower_progress(state, reply.source, reply.term)
+    progress = _check_term_and_get_progress(state, reply.source, reply.term)
     if progress is not None:
         progress.heard_at = state.now
         snapshot_transfer = progress.snapshot_transfer
@@ -201,7 +201,7 @@ def on_snapshot_progress(state: State, reply: SnapshotHeld) -> None:
 
 def on_append_accepted(state: State, reply: AppendAccepted) -> None:
     """Handle a follower's acknowledgement that it has stored entries or a snapshot."""
-    progress = _follower_progress(state, reply.source, reply.term)
+    progress = _check_term_and_get_progress(state, reply.source, reply.term)
     if progress is None:
         return
     progress.heard_at, progress.fenced = state.now, reply.fenced
@@ -227,7 +227,7 @@ def on_rejected(state: State, reply: AppendRejected) -> None:
     if reply.term > state.term:
         state.follow(reply.term, NOBODY)
         return
-    progress = _follower_progress(state, reply.source, reply.term)
+    progress = _check_term_and_get_progress(state, reply.source, reply.term)
     if progress is not None:
         progress.heard_at = state.now
         memory_log = state.memory_log
@@ -239,7 +239,7 @@ def on_rejected(state: State, reply: AppendRejected) -> None:
         progress.rejected(reply.prev_index, hint)
 
 
-def _follower_progress(state: State, source: ServerId, term: int) -> Progress | None:
+def _check_term_and_get_progress(state: State, source: ServerId, term: int) -> Progress | None:
     """Return the replication progress of the follower ``source``, or None if its response must be ignored.
 
     A follower's response is processed only if this server is the leader of the response's term. A response with a

@@ -70,7 +70,7 @@ class Raft:
         """Create a server that resumes from the state ``recovered`` from its store."""
         raft = Raft(State(config, store, recovered, rng, now))
         try:
-            _open_store(raft.state, recovered)
+            _init_store_and_fence_if_damaged(raft.state, recovered)
         except DiskError as error:
             raft._halt_on_disk_error(error)
         return raft
@@ -491,7 +491,7 @@ class Raft:
             return Ready(messages, ticket, [], snapshot)
         committed = state.memory_log.slice(state.applied + 1, state.commit)
         if state.config.ready_bytes:
-            committed = _entries_within_byte_limit(committed, state.config.ready_bytes)
+            committed = _truncate_entries_to_byte_limit(committed, state.config.ready_bytes)
         state.applied = committed[-1].index
         state.memory_log.compact(min(state.applied, state.store.spare(state.memory_log.base_index)))
         return Ready(messages, ticket, committed, snapshot)
@@ -531,7 +531,7 @@ class Raft:
         state.role, state.leader, state.progress = Role.FOLLOWER, NOBODY, {}
 
 
-def _open_store(state: State, recovered: Recovered) -> None:
+def _init_store_and_fence_if_damaged(state: State, recovered: Recovered) -> None:
     """Prepare the store at startup, and restrict this server's voting if the store is damaged.
 
     A restarted server always waits for an fsync before it takes part in the Raft protocol. The data that a restarted
@@ -552,7 +552,7 @@ def _open_store(state: State, recovered: Recovered) -> None:
         state.opening_ticket = state.outbox.ticket()
 
 
-def _entries_within_byte_limit(entries: list[Entry], bytes_max: int) -> list[Entry]:
+def _truncate_entries_to_byte_limit(entries: list[Entry], bytes_max: int) -> list[Entry]:
     """Return the longest prefix of ``entries`` that fits in ``bytes_max`` bytes, but at least one entry."""
     size = 0
     for count, entry in enumerate(entries):

@@ -47,10 +47,10 @@ class Copier:
         name = f"JS_MIRROR {owner}" if self.is_mirror else f"JS_SRC {owner} {self.source.describe()}"
         self.consumer = next((each for each in origin.readers if each.name == name), None)  # CON-SRC-005
         if self.consumer is None:
-            self.consumer = Consumer(name, self._origin_consumer_config(origin), origin.stream, origin.now)
+            self.consumer = Consumer(name, self._build_origin_consumer_config(origin), origin.stream, origin.now)
             origin.readers.append(self.consumer)
         origin.idle_readers.pop(self.consumer, None)
-        _inherit_limits(self.consumer, origin)
+        _apply_origin_consumer_limits(self.consumer, origin)
         if self.is_mirror:  # STR-MIR-014
             self.destination.stream.skip_to(self.consumer.delivered.stream_seq)
 
@@ -68,7 +68,7 @@ class Copier:
                 self.origin.start_reader_timer(self.consumer)
             self.origin = self.consumer = None
 
-    def _origin_consumer_config(self, origin: JetStream) -> ConsumerConfig:
+    def _build_origin_consumer_config(self, origin: JetStream) -> ConsumerConfig:
         """Return the settings of the consumer on the origin.
 
         The consumer is hidden, unless the origin must keep messages for it (CON-SRC-001, STR-INF-009).
@@ -89,13 +89,13 @@ class Copier:
     def copy_backlog(self) -> bool:
         """Copy as many messages as possible before any of them is delivered, and return whether there were some."""
         has_copied = False
-        while self._copy_next():
+        while self._copy_next_message():
             has_copied = True
         if has_copied:
             self.destination.propagate()
         return has_copied
 
-    def _copy_next(self) -> bool:
+    def _copy_next_message(self) -> bool:
         """Copy one message, and return whether there was one. A rejected message is tried again (STR-SRC-010)."""
         if not (self.origin and self.consumer and (undelivered := self.consumer.undelivered())):
             return False
@@ -144,7 +144,7 @@ class Copier:
         return True
 
 
-def _inherit_limits(consumer: Consumer, origin: JetStream) -> None:
+def _apply_origin_consumer_limits(consumer: Consumer, origin: JetStream) -> None:
     """Give the consumer of a copy the two settings that the origin's ``consumer_limits`` restrict (STR-MIR-015)."""
     limits, is_durable = origin.stream.config.consumer_limits, consumer.config.durable
     consumer.config = replace(

@@ -117,7 +117,7 @@ class FastBatches:
         return replies + (
             [self._finish_batch(batch)]
             if step.operation == "eob"
-            else self._store_message(stream, batch, message, step)
+            else self._store_message_and_build_replies(stream, batch, message, step)
         )
 
     def _check_reply_subject(self, stream: Stream, step: FastStep) -> ApiError | None:
@@ -132,7 +132,9 @@ class FastBatches:
             (is_new and len(self.open) >= _OPEN_MAX, 10211, "batch publish too many inflight"),
         )
 
-    def _store_message(self, stream: Stream, batch: FastBatch, message: Message, step: FastStep) -> list[FastReply]:
+    def _store_message_and_build_replies(
+        self, stream: Stream, batch: FastBatch, message: Message, step: FastStep
+    ) -> list[FastReply]:
         """Publish a message of the batch, and return the replies (STR-FST-007)."""
         is_last, must_succeed = step.operation == "commit", batch.first.gaps == "fail"
         outcome = self._publish_with_batch_checks(stream, atomic_batch.remove_api_level(message))

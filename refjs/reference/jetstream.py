@@ -51,7 +51,7 @@ class JetStream:
         # The further chapters of the guide explain the remaining attributes.
         self.pubsub = PubSub()
         self.atomic_batches = AtomicBatches()
-        self.fast_batches = FastBatches(self._publish_fast_member)
+        self.fast_batches = FastBatches(self._publish_fast_batch_message)
         self.scheduler = schedules.Scheduler()
         self.readers: list[Consumer] = []
         """The consumers through which mirrors and sources copy this stream."""
@@ -79,7 +79,11 @@ class JetStream:
         The result is None if the message joins an open batch, or if the stream has ``no_ack`` (STR-CFG-017).
         """
         message = self._build_message(subject, payload, headers)
-        reply = self._publish_atomic(message) if message.header("Nats-Batch-Id") else self._publish_one(message)
+        reply = (
+            self._publish_atomic_batch_message(message)
+            if message.header("Nats-Batch-Id")
+            else self._publish_one(message)
+        )
         self.propagate()
         return None if self.stream.config.no_ack else reply
 
@@ -175,7 +179,9 @@ class JetStream:
         if error := error or self._check_existing_consumers(name, config, action):
             return error
         if queue is None:
-            self._start_consumer(Consumer(name, config, self.stream, self.now)).paused_until = config.pause_until or 0
+            self._create_consumer_queue(Consumer(name, config, self.stream, self.now)).paused_until = (
+                config.pause_until or 0
+            )
             self.propagate()
             return None
         held, old = retention.held_for(self.stream, queue.consumer), queue.consumer.config
@@ -188,7 +194,7 @@ class JetStream:
         self.fire_timers()  # If the update shortened the ack wait, some ack timers may have expired already.
         return None
 
-    def _start_consumer(self, consumer: Consumer) -> PullQueue:
+    def _create_consumer_queue(self, consumer: Consumer) -> PullQueue:
         queue = PushQueue(consumer, self.pubsub, self.now) if consumer.config.deliver_subject else PullQueue(consumer)
         queue.idle_since, self.queues[consumer.name] = self.now, queue
         return queue
@@ -301,7 +307,7 @@ class JetStream:
 
     def ack(self, delivery: Delivery) -> None:
         """Acknowledge a delivery (``+ACK``)."""
-        if queue := self._find_consumer_for_ack(delivery):
+        if queue := self._find_ack_target_and_mark_active(delivery):
             was_full, pending = queue.consumer.is_full(), len(queue.consumer.ack_pending)
             seqs = queue.consumer.ack(delivery.stream_seq, delivery.consumer_seq)
             retention.after_ack(self.stream, self.consumers(), seqs)
@@ -316,7 +322,7 @@ class JetStream:
 
     def nak(self, delivery: Delivery, delay: int = 0) -> None:
         """Request a redelivery (``-NAK``). The server ignores a nak at or below the ack floor (CON-ACK-005)."""
-        if queue := self._find_consumer_for_ack(delivery):
+        if queue := self._find_ack_target_and_mark_active(delivery):
             consumer = queue.consumer
             if consumer.ack_floor.consumer_seq < delivery.consumer_seq <= consumer.delivered.consumer_seq + 1:
                 consumer.nak(delivery.stream_seq, delay, self.now)
@@ -324,7 +330,7 @@ class JetStream:
 
     def in_progress(self, delivery: Delivery) -> None:
         """Request more time to process a delivery (``+WPI``)."""
-        if queue := self._find_consumer_for_ack(delivery):
+        if queue := self._find_ack_target_and_mark_active(delivery):
             queue.consumer.in_progress(delivery.stream_seq, self.now)
 
     def ack_next(self, delivery: Delivery, request: PullRequest) -> PullRequest:
@@ -332,7 +338,7 @@ class JetStream:
         self.ack(delivery)
         return self.send(delivery.consumer, request)
 
-    def _find_consumer_for_ack(self, delivery: Delivery) -> PullQueue | None:
+    def _find_ack_target_and_mark_active(self, delivery: Delivery) -> PullQueue | None:
         """Return the consumer that handles any kind of ack for ``delivery``, or None (CON-ACK-001)."""
         queue = self.queues.get(delivery.consumer)
         if queue is None or queue.consumer.config.ack_policy not in ("explicit", "all"):
@@ -367,7 +373,7 @@ class JetStream:
         """Read stored messages with a direct get."""
         return reading.get_directly(self.stream, request)
 
-    def _publish_atomic(self, message: Message) -> PubAck | ApiError | None:
+    def _publish_atomic_batch_message(self, message: Message) -> PubAck | ApiError | None:
         """Add a message to its atomic batch, and store the whole batch if the message commits it (STR-BAT-003)."""
         batch = self.atomic_batches.receive(self.stream, message)
         if isinstance(batch, ApiError):
@@ -389,7 +395,7 @@ class JetStream:
         self.propagate()
         return replies
 
-    def _publish_fast_member(self, message: Message) -> PubAck | ApiError:
+    def _publish_fast_batch_message(self, message: Message) -> PubAck | ApiError:
         """Publish a message. Without interest, added headers do not count towards ``max_msg_size`` (STR-FST-007)."""
         outcome = self._publish_one(message)
         has_grown_too_large = isinstance(outcome, ApiError) and outcome.err_code == 10054  # noqa: PLR2004
@@ -436,7 +442,7 @@ class JetStream:
         for old in queues:
             if not old.consumer.config.mem_storage:
                 old.consumer.recover()
-                queue = self._start_consumer(old.consumer)
+                queue = self._create_consumer_queue(old.consumer)
                 queue.paused_until, queue.pins_issued = old.paused_until, old.pins_issued
         self.fire_timers()
 

@@ -85,7 +85,7 @@ class PullQueue:
 
     def add(self, request: PullRequest, now: int) -> None:
         """Queue a pull request and deliver any available messages, or reject the request with a status message."""
-        request.status = self._check_request_fields(request) or self._check_pin(request, now)
+        request.status = self._check_request_fields(request) or self._check_and_renew_pin(request, now)
         if not request.status:
             self.idle_since = now  # Only a valid request counts as activity (CON-INA-001).
             request.status = self.check(request)
@@ -181,11 +181,11 @@ class PullQueue:
             request.messages.append(consumer.deliver(seq, now))
             request.received_bytes += size
             request.next_heartbeat = now + request.idle_heartbeat if request.next_heartbeat else 0
-            self._move_to_back(request)
+            self._move_served_request_to_back(request)
             if request.is_complete():  # CON-PUL-005
                 self.end(request, "409 Batch Completed" if request.received_bytes < request.max_bytes else "")
 
-    def _move_to_back(self, served: PullRequest) -> None:
+    def _move_served_request_to_back(self, served: PullRequest) -> None:
         """Move a pull request that has had its turn to the back of the queue.
 
         Pull requests that the priority policy skipped also move to the back, unless the policy is ``prioritized``
@@ -259,7 +259,7 @@ class PullQueue:
         }
         return next((f"400 Bad Request - {text}" for text, applies in problems.items() if applies), "")
 
-    def _check_pin(self, request: PullRequest, now: int) -> str:
+    def _check_and_renew_pin(self, request: PullRequest, now: int) -> str:
         """Check the pin ID of a pull request, and return an error status or "" (CON-PRI-003).
 
         A pull request with the current pin ID extends the pin's timeout. A pull request with a different pin ID is
@@ -284,7 +284,7 @@ class PullQueue:
                     (request for request in self.requests if self._meets_overflow_limit(request, backlog)), None
                 )
             case "pinned_client":
-                return self._choose_pinned_request()
+                return self._choose_pinned_and_end_stale_pulls()
 
     def _meets_overflow_limit(self, request: PullRequest, backlog: int) -> bool:
         """Return whether a pull request may receive messages under the ``overflow`` priority policy.
@@ -296,7 +296,7 @@ class PullQueue:
             return True
         return 0 < request.min_pending <= backlog or 0 < request.min_ack_pending <= len(self.consumer.ack_pending)
 
-    def _choose_pinned_request(self) -> PullRequest | None:
+    def _choose_pinned_and_end_stale_pulls(self) -> PullRequest | None:
         """Return the pinned client's first pull request, or the first request without a pin ID if none is pinned."""
         for request in list(self.requests):
             if request.id == self.pin_id:

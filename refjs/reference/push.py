@@ -74,7 +74,7 @@ class PushQueue(PullQueue):
         """Deliver messages while the flow control window has room (CON-PSH-004)."""
         consumer, config = self.consumer, self.consumer.config
         while self.unconfirmed_bytes < self.window and (seq := consumer.next_to_deliver(now)) is not None:
-            if self._delay_for_rate(consumer.stream.get(seq).size(), now):
+            if self._delay_or_charge_rate_limit(consumer.stream.get(seq).size(), now):
                 return
             content, size = consumer.read_content(seq), consumer.measure_delivery(seq)
             self.pubsub.send(config.deliver_subject, content, consumer.deliver(seq, now))
@@ -88,7 +88,7 @@ class PushQueue(PullQueue):
                 if consumer.is_full():
                     self._send_flow_control_request()
 
-    def _delay_for_rate(self, size: int, now: int) -> bool:
+    def _delay_or_charge_rate_limit(self, size: int, now: int) -> bool:
         """Return whether ``rate_limit_bps`` delays a message, and otherwise deduct its size (CON-PSH-006)."""
         if rate := self.consumer.config.rate_limit_bps:
             full_at = max(self.bucket_full_at, now) + size * 8 * SECOND // rate

@@ -88,7 +88,7 @@ def get_directly(stream: Stream, request: GetRequest) -> DirectReply:
     ):
         return DirectReply(status="408 Bad Request")
     if request.multi_last:
-        return _get_last_per_subject(stream, replace(request, no_hdr=False))
+        return _build_multi_last_reply(stream, replace(request, no_hdr=False))
     if request.batch and ((found := _select_messages_from_start(stream, request)) or request.batch < 0):  # STR-DIR-008
         return _build_batch_replies(stream, request, found, max(request.batch, 0))
     if not request.batch and (message := _select_requested_message(stream, request)):
@@ -96,7 +96,7 @@ def get_directly(stream: Stream, request: GetRequest) -> DirectReply:
     return DirectReply(status="404 Message Not Found")
 
 
-def _get_last_per_subject(stream: Stream, request: GetRequest) -> DirectReply:
+def _build_multi_last_reply(stream: Stream, request: GetRequest) -> DirectReply:
     """Return the last message on each matching subject, as of one sequence (STR-DIR-010, STR-DIR-012)."""
     up_to = request.up_to_seq or stream.last_seq
     if request.up_to_time is not None:

@@ -34,7 +34,7 @@ def check(config: StreamConfig, stored: list[Message], message: Message) -> ApiE
             *((10223, "message schedules time zone is invalid") if config.allow_msg_schedules else _DISABLED)
         )
     error = _check_schedule(config, message) if message.header("Nats-Schedule") else None
-    return error or _check_cancellation(config, stored, message)
+    return error or _check_schedule_cancellation(config, stored, message)
 
 
 def _check_schedule(config: StreamConfig, message: Message) -> ApiError | None:
@@ -54,7 +54,7 @@ def _check_schedule(config: StreamConfig, message: Message) -> ApiError | None:
     )
 
 
-def _check_cancellation(config: StreamConfig, stored: list[Message], message: Message) -> ApiError | None:
+def _check_schedule_cancellation(config: StreamConfig, stored: list[Message], message: Message) -> ApiError | None:
     """Check a message that cancels the schedule on another subject (STR-SCH-008)."""
     subject = message.header("Nats-Scheduler")
     if not subject and not message.header("Nats-Schedule-Next"):

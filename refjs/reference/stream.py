@@ -154,7 +154,7 @@ class Stream:
         If no consumer has interest, the message uses up a sequence number but is not stored (STR-SEQ-002).
         """
         rollup, previous = self._rollup_scope(message), self.find_last(message.subject)
-        self._record_accepted(message)
+        self._record_last_seq_and_msg_id(message)
         if has_interest:
             self.messages = [*self.messages, message]
             # The per-subject limit is applied before the stream-wide limits (STR-LIM-008).
@@ -234,7 +234,7 @@ class Stream:
             return ApiError(10070, f"wrong last msg ID: {self.last_msg_id}")
         return None
 
-    def _record_accepted(self, message: Message) -> None:
+    def _record_last_seq_and_msg_id(self, message: Message) -> None:
         """Record that ``message`` was accepted."""
         assert message.seq == self.last_seq + 1
         self.last_seq, self.is_new = message.seq, False

@@ -280,7 +280,7 @@ def _write_uncommon_entry(writer: Writer, entry: _OtherEntry) -> None:
             writer.text(entry.name)
             write_consumer_entry(writer, entry.entry)
         case Copied():
-            writer.u64(_choose_copied_kind(entry))
+            writer.u64(_choose_copied_entry_type_tag(entry))
             write_copied_entry(writer, entry)
         case PassOver():
             writer.u64(_PASS_OVER)
@@ -289,7 +289,7 @@ def _write_uncommon_entry(writer: Writer, entry: _OtherEntry) -> None:
             assert_never(entry)
 
 
-def _choose_copied_kind(entry: Copied) -> int:
+def _choose_copied_entry_type_tag(entry: Copied) -> int:
     if entry.message.ends_schedule:
         return _MIRRORED_ENDING_WITH_ID if entry.remembers_id else _COPIED_ENDING
     return _MIRRORED_WITH_ID if entry.remembers_id else _COPIED
@@ -331,7 +331,7 @@ def _read_entry(reader: Reader) -> GroupEntry:
     if kind == _CREATE_CONSUMER:
         return CreateConsumer(reader.text(), reader.blob(), reader.i64())
     if kind in {_DELETE_CONSUMER, _FORGET_CONSUMER, _RELEASE_FOR_CONSUMER, _REMOVE_UNNEEDED}:
-        return _read_removal(reader, kind)
+        return _read_removal_entry(reader, kind)
     if kind == _FOR_CONSUMER:
         return ForConsumer(reader.text(), read_consumer_entry(reader))
     if kind in _ADOPT_KINDS:
@@ -354,7 +354,7 @@ def _read_entry(reader: Reader) -> GroupEntry:
     raise CorruptData(f"unknown kind of group entry: {kind}")
 
 
-def _read_removal(reader: Reader, kind: int) -> DeleteConsumer | ReleaseForConsumer | RemoveUnneeded:
+def _read_removal_entry(reader: Reader, kind: int) -> DeleteConsumer | ReleaseForConsumer | RemoveUnneeded:
     if kind in {_DELETE_CONSUMER, _FORGET_CONSUMER}:
         return DeleteConsumer(reader.text(), keeps_messages=kind == _FORGET_CONSUMER)
     if kind == _RELEASE_FOR_CONSUMER:

@@ -56,7 +56,7 @@ def erase_stray_records(store: MessageStore, bodies: StreamBodies) -> None:
                 expanded = number
             with suppress(Unreadable):  # Data that the disk cannot read does not need to be erased.
                 erase_unused_records_in_range(
-                    segments, number, (first, last), _live_record_offsets(store, bodies, number)
+                    segments, number, (first, last), _find_live_record_offsets(store, bodies, number)
                 )
             segments.usage.clear_stray_record_range(number)
     if is_checkpointed:
@@ -67,7 +67,7 @@ def erase_stray_records(store: MessageStore, bodies: StreamBodies) -> None:
     segments.usage.is_erasing = False
 
 
-def _live_record_offsets(store: MessageStore, bodies: StreamBodies, number: int) -> list[int]:
+def _find_live_record_offsets(store: MessageStore, bodies: StreamBodies, number: int) -> list[int]:
     """Return the sorted file offsets of the records in use in the segment ``number``."""
     pages, live = store.pages, list[tuple[int, int]]()
     assert pages is not None

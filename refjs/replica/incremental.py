@@ -64,16 +64,18 @@ class LateCounts:
     def num_pending(self, store: MessageStore, consumer: Consumer) -> int:
         """Return the consumer's true ``num_pending``, without advancing the background count."""
         tally = self.tallies.get(consumer)
-        return consumer.num_pending + (0 if tally is None else _final_pending_count(store, tally, use_tally=False))
+        return consumer.num_pending + (
+            0 if tally is None else _compute_final_pending_count(store, tally, use_tally=False)
+        )
 
     def finish_all_counts(self, store: MessageStore) -> None:
         """Finish all deferred ``num_pending`` counts immediately."""
         for consumer, tally in list(self.tallies.items()):
-            consumer.num_pending += _final_pending_count(store, tally, use_tally=True)
+            consumer.num_pending += _compute_final_pending_count(store, tally, use_tally=True)
             del self.tallies[consumer]
 
 
-def _final_pending_count(store: MessageStore, tally: Tally, *, use_tally: bool) -> int:
+def _compute_final_pending_count(store: MessageStore, tally: Tally, *, use_tally: bool) -> int:
     """Return the number of matching messages that the background count ``tally`` will have found when it ends."""
     from_next = count_matching_from(store, tally.patterns, tally.next, use_tally=use_tally)
     return tally.count + from_next - count_matching_from(store, tally.patterns, tally.end, use_tally=use_tally)

@@ -108,7 +108,7 @@ class AssignStream:
 
     def succeeded_by(self, config: bytes, revision: int) -> AssignStream:
         """Return a copy of the assignment with the given configuration and revision, and no reply subject."""
-        return self._copy_with(config, revision, self.peers, self.initial_members, self.move)
+        return self._copy_with_config_and_peers(config, revision, self.peers, self.initial_members, self.move)
 
     def with_move_started(self, peers: list[str], config: bytes, began: Nanos) -> AssignStream:
         """Return the next revision of the assignment, which moves the stream to the servers ``peers``.
@@ -118,18 +118,18 @@ class AssignStream:
         before = Move(self.peers, self.config, began) if self.move is None else self.move
         origin = before.origin + [peer for peer in self.peers if peer not in before.origin]
         move = Move(origin, before.config, before.began)
-        return self._copy_with(config, self.revision + 1, peers, self.initial_members, move)
+        return self._copy_with_config_and_peers(config, self.revision + 1, peers, self.initial_members, move)
 
     def with_move_completed(self, term: int) -> AssignStream:
         """Return the stream's assignment as it is once the move to the new servers is complete.
 
         After a move, the stream's own Raft log defines its members, and the old servers may delete their replicas.
         """
-        final = self._copy_with(self.config, self.revision, self.peers, [], None)
+        final = self._copy_with_config_and_peers(self.config, self.revision, self.peers, [], None)
         final.term = max(term, self.term)
         return final
 
-    def _copy_with(
+    def _copy_with_config_and_peers(
         self, config: bytes, revision: int, peers: list[str], initial_members: list[str], move: Move | None
     ) -> AssignStream:
         reply, timestamp = b"", self.timestamp
@@ -302,7 +302,7 @@ class MetadataCodec:
                 writer.blob(entry.reply)
                 writer.i64(entry.timestamp)
                 writer.u64(entry.revision)
-                _write_move(writer, entry)
+                _write_initial_members_and_move(writer, entry)
             case ReassignStream():
                 writer.u64(_REASSIGN)
                 writer.text(entry.account)
@@ -382,7 +382,7 @@ def _write_assignment_type_tag(writer: Writer, entry: AssignStream) -> None:
     writer.text(entry.upload.client)
 
 
-def _write_move(writer: Writer, entry: AssignStream) -> None:
+def _write_initial_members_and_move(writer: Writer, entry: AssignStream) -> None:
     """Encode a stream's founding members and any move in progress, unless its servers have never changed."""
     if entry.initial_members == entry.peers and entry.move is None:
         return
@@ -405,7 +405,7 @@ def _read_entry(reader: Reader) -> MetaEntry:
     if kind == _ASSIGN:
         return _read_assignment(reader)
     if kind == _IN_TERM:
-        return _read_term_assignment(reader)
+        return _read_assignment_with_term(reader)
     if kind == _ASSIGN_UPLOADED:
         upload = Upload(reader.blob(), reader.text(), reader.text())
         assignment = _read_assignment(reader)
@@ -428,7 +428,7 @@ def _read_entry(reader: Reader) -> MetaEntry:
     raise CorruptData(f"unknown kind of metadata entry: {kind}")
 
 
-def _read_term_assignment(reader: Reader) -> AssignStream:
+def _read_assignment_with_term(reader: Reader) -> AssignStream:
     term, entry = reader.u64(), _read_entry(reader)
     if not isinstance(entry, AssignStream):
         raise CorruptData("a metadata entry has a term but is not a stream assignment")

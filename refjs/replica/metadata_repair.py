@@ -131,10 +131,10 @@ class MetadataRepair:
         lines: list[LogLine] = []
         # After a mere power failure, the log is torn but agrees with the streams' files.
         if log.problem or self._changes:
-            lines.append(LogLine(Level.WARN, self._replace_log(streams)))
+            lines.append(LogLine(Level.WARN, self._clean_up_dirs_and_rewrite_log(streams)))
             lines += [LogLine(Level.WARN, f"JetStream stream {change}") for change in self._changes]
         else:
-            self._write_unidentified_list()
+            self._write_unidentified_stream_list()
         if not self._unidentified:
             self._disk.remove(UNIDENTIFIED)
         for directory, reason in self._unidentified.items():
@@ -158,13 +158,13 @@ class MetadataRepair:
                 with suppress(_UnknownStreamError):  # Opening the stream reports the problem.
                     own = self._read_assignment_from_log(current[known.group], known)
             if own is None or (own.config, own.revision) == (known.config, known.revision):
-                streams.append(known if known.peers else own or self._assign_to_this_server(known))
+                streams.append(known if known.peers else own or self._copy_assignment_for_this_server(known))
             else:
                 self._changes.append(f"{known.log_label} has the configuration that its own files record")
                 streams.append(own)
         return streams
 
-    def _assign_to_this_server(self, known: AssignStream) -> AssignStream:
+    def _copy_assignment_for_this_server(self, known: AssignStream) -> AssignStream:
         return AssignStream(known.account, known.name, known.config, known.group, [self._server], b"", known.timestamp)
 
     def _find_orphaned_streams(self) -> list[AssignStream]:
@@ -261,7 +261,7 @@ class MetadataRepair:
 
     # -- writing ------------------------------------------------------------------------------------------------
 
-    def _replace_log(self, streams: list[AssignStream]) -> str:
+    def _clean_up_dirs_and_rewrite_log(self, streams: list[AssignStream]) -> str:
         """Write the new log, and return a description of the repair.
 
         The log is replaced last, so an interrupted repair starts again from the same entries.
@@ -273,7 +273,7 @@ class MetadataRepair:
                     disk.remove(name)
             elif _group_name_of_directory(directory) in self._superseded and not directory.endswith(".log"):
                 disk.replace(f"{_STREAMS}{directory}/{KEPT}", b"1")
-        self._write_unidentified_list()
+        self._write_unidentified_stream_list()
         copy = f"; the old file is kept as {self._back_up_damaged_log()}" if log.problem or log.is_torn else ""
         disk.sync_now()
         Wal(disk, log.file, log.cipher).replace_with_checkpoint(log.next_index + 1, write_assignments(streams), [])
@@ -285,7 +285,7 @@ class MetadataRepair:
         problem = log.problem or ("has lost its end" if log.is_torn else "is incomplete")
         return f"JetStream log {log.file} {problem}; it was rewritten with {count}{copy}"
 
-    def _write_unidentified_list(self) -> None:
+    def _write_unidentified_stream_list(self) -> None:
         text = "\n".join(self._unidentified)
         if text and text != self._read_text(UNIDENTIFIED):
             self._disk.replace(UNIDENTIFIED, text.encode(errors="replace"))

@@ -38,16 +38,16 @@ class SalvagedLog:
         try:
             self.entries += read_assignments(recovery.checkpoint)
         except CorruptData as error:
-            self._note_loss(f"has an invalid snapshot ({error})")
+            self._record_lost_entry(f"has an invalid snapshot ({error})")
         for record in recovery.records:
             self._add_record(record)
         if recovery.damage is not None:
-            self._note_loss(f"is damaged at byte {recovery.damage.at} ({recovery.damage.reason})")
-            self._read_after_damage(recovery.damage, disk, wal)
+            self._record_lost_entry(f"is damaged at byte {recovery.damage.at} ({recovery.damage.reason})")
+            self._salvage_records_after_damage(recovery.damage, disk, wal)
         elif self.is_missing or self.is_torn:
             self.entries.append(None)
 
-    def _note_loss(self, problem: str) -> None:
+    def _record_lost_entry(self, problem: str) -> None:
         self.entries.append(None)
         self.problem = self.problem or problem
 
@@ -55,9 +55,9 @@ class SalvagedLog:
         try:
             self.entries.append(MetadataCodec().decode(record))
         except CorruptData as error:
-            self._note_loss(f"has an invalid entry ({error})")
+            self._record_lost_entry(f"has an invalid entry ({error})")
 
-    def _read_after_damage(self, damage: Damage, disk: Disk, wal: Wal) -> None:
+    def _salvage_records_after_damage(self, damage: Damage, disk: Disk, wal: Wal) -> None:
         from refjs.storage.salvage import find_intact_records  # noqa: PLC0415 - needed only after damage
 
         try:

@@ -168,7 +168,7 @@ class Replica:
             case Purge():
                 return self._apply_purge(entry)
             case PurgeRange():
-                return self._remove_purged(entry)
+                return self._remove_purged_messages(entry)
             case Expire() | DeleteMessage() | MessageLost() | TrimRange() | TrimPerSubject():
                 return self._remove_messages(entry)
             case ReleaseForConsumer():
@@ -284,12 +284,12 @@ class Replica:
         for message in removed:
             if self.late_counts.tallies:
                 self.late_counts.adjust_for_removal(message)
-            for consumer in self._affected_consumers(message.subject):
+            for consumer in self._find_removal_affected_consumers(message.subject):
                 delivery = consumer.removed(message, self.stream.timestamp, purged=purged)
                 if delivery is not None:  # A None delivery causes no advisory (CON-PRG-004).
                     self.terminated.append((consumer.name, delivery if consumer.wants(message.subject) else None))
 
-    def _notify_delete_markers(self, markers: list[Stored]) -> None:
+    def _notify_consumers_of_markers(self, markers: list[Stored]) -> None:
         """Notify the consumers of new delete markers, including those that a limit has already removed.
 
         ``_notify_consumers_of_removals`` reports the removal of such a marker, so the consumers must count it first.
@@ -317,12 +317,12 @@ class Replica:
     def _apply_purge(self, entry: Purge) -> Outcome:
         if self.stream.is_emptied_by_purge(entry):
             return self._purge_all(entry)
-        outcome = self._remove_purged(entry)
+        outcome = self._remove_purged_messages(entry)
         if isinstance(outcome, Removed):
             self._notify_purged(entry.subject)
         return outcome
 
-    def _remove_purged(self, entry: Purge | PurgeRange) -> Outcome:
+    def _remove_purged_messages(self, entry: Purge | PurgeRange) -> Outcome:
         """Remove the messages that a purge selects, without moving the consumers forward."""
         outcome = self.stream.apply(entry)
         self._notify_consumers_of_removals(purged=True)
@@ -336,7 +336,7 @@ class Replica:
         if to_remove is not None and isinstance(outcome, Removed):
             self.erased.append(to_remove)
         if isinstance(outcome, Removed):
-            self._notify_delete_markers(outcome.markers)
+            self._notify_consumers_of_markers(outcome.markers)
         self._notify_consumers_of_removals()
         return outcome
 
@@ -384,7 +384,7 @@ class Replica:
         self.revision = entry.revision
         return self._apply_stream_config(Configure(entry.config, entry.timestamp, marker_rules=entry.marker_rules))
 
-    def _affected_consumers(self, subject: Subject) -> list[Consumer]:
+    def _find_removal_affected_consumers(self, subject: Subject) -> list[Consumer]:
         """Return the consumers that can be affected by the removal of a message on ``subject``."""
         strayed = [consumer for consumer in self._strayed.values() if not consumer.wants(subject)]
         return [*self.consumers_for_subject(subject), *strayed]
@@ -393,7 +393,7 @@ class Replica:
         before = self.stream.config.retention
         outcome = self.stream.apply(entry)
         if isinstance(outcome, Removed):
-            self._notify_delete_markers(outcome.markers)
+            self._notify_consumers_of_markers(outcome.markers)
         retention.apply_policy_change(
             self.stream, before, self.consumers_for_subject, has_consumers=bool(self.consumers)
         )

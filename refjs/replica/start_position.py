@@ -64,12 +64,14 @@ def start_seq(stream: Stream, config: ConsumerConfig, now: Nanos) -> Seq:
             start = config.opt_start_time
             if start is None or start > now:
                 return store.last_seq + 1
-            return _start_seq_by_time(store, patterns_of(config), max(first_seq_since_time(store, start), floor))
+            return _adjust_time_start_for_filters(
+                store, patterns_of(config), max(first_seq_since_time(store, start), floor)
+            )
         case _:
             assert_never(config.deliver_policy)
 
 
-def _start_seq_by_time(store: MessageStore, filters: list[Subject], seq: Seq) -> Seq:
+def _adjust_time_start_for_filters(store: MessageStore, filters: list[Subject], seq: Seq) -> Seq:
     """Return the start sequence of a consumer that starts by time: ``seq`` or its first matching message, if later.
 
     If the first message that matches the consumer's filters is the stream's last message, return ``seq``, as

@@ -232,7 +232,7 @@ class StreamLog(Log[GroupEntry]):
             last: Seq = MARK.unpack_from(data)[0]
             if index != expected:
                 self._skip_to(last, holes.get(expected))
-                updates = self._read_updates(found) if updates is None else updates
+                updates = self._decode_config_updates(found) if updates is None else updates
                 skip_lost_entry(self.replica, updates, latest)
                 is_after_loss = True
             # The stream can fall behind the recorded sequence if the replay rejected a counter increment that was
@@ -278,7 +278,7 @@ class StreamLog(Log[GroupEntry]):
             what = f"any messages after {stream.store.last_seq} are lost, and the mirror requests them again"
             self._queue_log_message(Level.ERROR, f"{_describe_damage(tail)}; {what}")
 
-    def _read_updates(self, found: Opened) -> list[Adopt]:
+    def _decode_config_updates(self, found: Opened) -> list[Adopt]:
         updates: list[Adopt] = []
         for record in found.entries:
             with suppress(CorruptData):  # The replay reports the entry.
@@ -371,7 +371,7 @@ class StreamLog(Log[GroupEntry]):
         self._is_touched = self.has_promised = False
         if self._ended:
             return False
-        self._record_newest_outcome()
+        self._append_last_seq_if_needed()
         if self._headroom.is_low or self._reclaimer is not None:
             return self._flush_on_low_space()
         entries, self._flushed_to = self._segments.next_index - self._flushed_to, self._segments.next_index
@@ -394,23 +394,23 @@ class StreamLog(Log[GroupEntry]):
         is_compressing = self._has_segments_to_compress()
         if is_compressing:
             self.body_store.compress_next_part()
-        # This cheap test is usually false, which avoids a call to ``_has_reclaimable_space``.
+        # This cheap test is usually false, which avoids a call to ``_plan_reclaim_if_wasteful``.
         may_waste = self._states_due or self._segments.usage.released > SEGMENT_MIN
-        if not (may_waste and self._has_reclaimable_space()):
+        if not (may_waste and self._plan_reclaim_if_wasteful()):
             return is_due or is_compressing
-        self._reclaim_space()
+        self._run_space_reclaim_step()
         return True
 
-    def _record_newest_outcome(self) -> None:
+    def _append_last_seq_if_needed(self) -> None:
         """Append a no-op entry if a replay of a damaged log would need the last sequence after the newest entry."""
         entry = self._newest
         if entry is None or self._committed:
             return
         self._newest = None
-        if self._needs_recorded_outcome(entry):
+        if self._needs_last_seq_record(entry):
             self._segments.append(self._segments.next_index, MARK.pack(self.replica.stream.store.last_seq) + _NO_OP)
 
-    def _needs_recorded_outcome(self, entry: GroupEntry) -> bool:
+    def _needs_last_seq_record(self, entry: GroupEntry) -> bool:
         """Return whether a replay of a damaged log could misjudge how many sequences the newest entry has used."""
         stream = self.replica.stream
         # The loss of an update would bring back the previous limits. Revision 1 is the creation.
@@ -446,14 +446,14 @@ class StreamLog(Log[GroupEntry]):
     def _max_segment_size(self) -> int:
         return max(min(SEGMENT_MIN, self._headroom.file_max), _CHECKPOINTS * self._checkpoint_size) + self._overhead
 
-    def _has_reclaimable_space(self) -> bool:
+    def _plan_reclaim_if_wasteful(self) -> bool:
         """Return whether there is unused disk space that should be reclaimed."""
         usage = self._segments.usage
         if not self._states_due and usage.is_wasteful(_WASTED * self._max_segment_size()):
             self._to_empty, self._states_due = usage.segments_to_compact(), _STATES_KEPT
         return self._states_due > 0
 
-    def _reclaim_space(self) -> None:
+    def _run_space_reclaim_step(self) -> None:
         """Do one step of reclaiming disk space. The next step runs after the following fsync completes."""
         if not self._sparse and self._to_empty:
             self._sparse, self._emptied_to = self._to_empty.pop(), 0
@@ -468,7 +468,7 @@ class StreamLog(Log[GroupEntry]):
     def schedule_maintenance(self) -> None:
         """Request a flush if there is disk space to reclaim or a segment to compress."""
         is_low = self._headroom.is_low or self._reclaimer is not None
-        if (is_low or self._has_reclaimable_space() or self._has_segments_to_compress()) and not self._is_touched:
+        if (is_low or self._plan_reclaim_if_wasteful() or self._has_segments_to_compress()) and not self._is_touched:
             self._is_touched = True
             self.touched.append(self)
 

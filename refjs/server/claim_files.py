@@ -100,7 +100,7 @@ class ClaimFiles:
         """Store the JWT of an account. Return an error message, or an empty string on success."""
         known = self._account_path(account).exists()
         if not known and not self.complete:
-            self._evict_oldest()
+            self._evict_oldest_jwts_if_full()
         elif not known and len(self.accounts()) >= self._limit:
             return FULL
         try:
@@ -145,7 +145,7 @@ class ClaimFiles:
 
     def accounts(self) -> list[str]:
         """Return the sorted public keys of the accounts that have a stored JWT."""
-        self._delete_expired()
+        self._delete_expired_jwts()
         return self._list_accounts(_SUFFIX)
 
     def _list_accounts(self, suffix: str) -> list[str]:
@@ -164,13 +164,13 @@ class ClaimFiles:
             sync_descriptor(file.fileno())  # Without the fsync, a power failure could leave an empty file.
         os.replace(new, path)  # noqa: PTH105 - equivalent to Path.replace, but more explicit
 
-    def _evict_oldest(self) -> None:
+    def _evict_oldest_jwts_if_full(self) -> None:
         """Evict the oldest JWTs if the cache is full."""
         kept = self._files_by_age()
         for path in kept[: max(0, len(kept) - self._limit + 1)]:
             path.unlink(missing_ok=True)
 
-    def _delete_expired(self) -> None:
+    def _delete_expired_jwts(self) -> None:
         if self._ttl:
             oldest = time.time() - self._ttl / SECOND
             for path in self._files_by_age():

@@ -82,7 +82,7 @@ class ClientConnection(SocketConnection):
         self._ahead.extend([data[at : at + part] for at in range(0, len(data), part)])
         if not self._is_paused:  # If reading is paused, leave the chunks queued so that other clients get served.
             self._pause_reading()
-            self._resume_reading()
+            self._parse_queued_or_resume_reading()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._is_stalled = True  # Set the flag permanently, because a closed socket never needs to be paused again.
@@ -130,20 +130,20 @@ class ClientConnection(SocketConnection):
         self._is_stalled = False
         if not self._closing:
             self._log_debug(f"Timed out of fast producer stall ({_STALL_MILLISECONDS}ms)")
-            self._resume_reading()
+            self._parse_queued_or_resume_reading()
 
     def _pause_reading(self) -> None:
         if not self._is_paused:
             self._is_paused = True
             self._transport.pause_reading()
 
-    def _resume_reading(self) -> None:
+    def _parse_queued_or_resume_reading(self) -> None:
         """Parse the next queued chunk of client data, or resume reading from the socket if no chunk is queued."""
         if self._closing or self._is_stalled:
             return
         if self._ahead:
             self._parse_and_forward(self._ahead.popleft())
-            asyncio.get_running_loop().call_soon(self._resume_reading)
+            asyncio.get_running_loop().call_soon(self._parse_queued_or_resume_reading)
         else:
             self._is_paused = False
             self._transport.resume_reading()

@@ -203,9 +203,9 @@ class SocketConnection(asyncio.Protocol):
         """Start a timer that checks whether the currently buffered data is sent within the write deadline."""
         self._mark = self._total_bytes_written()
         seconds = self._host.limits.write_deadline / SECOND
-        self._watch = asyncio.get_running_loop().call_later(seconds, self._check_write_deadline)
+        self._watch = asyncio.get_running_loop().call_later(seconds, self._enforce_write_deadline)
 
-    def _check_write_deadline(self) -> None:
+    def _enforce_write_deadline(self) -> None:
         self._watch = None
         waiting = self._transport.get_write_buffer_size()
         if self._total_bytes_written() - waiting < self._mark:

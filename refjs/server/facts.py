@@ -30,13 +30,20 @@ def config_for_monitoring(
     ports = ports or {}
     blocks: list[tuple[str, str]] = []
     if options.leafnodes is not None:
-        blocks.append(("leaf", _leafnode_config_json(options.leafnodes, ports.get("leaf", options.leafnodes.port))))
+        blocks.append(
+            ("leaf", _encode_leafnode_config_json(options.leafnodes, ports.get("leaf", options.leafnodes.port)))
+        )
     if options.websocket is not None:
         blocks.append(
-            ("websocket", _websocket_config_json(options.websocket, ports.get("websocket", options.websocket.port)))
+            (
+                "websocket",
+                _encode_websocket_config_json(options.websocket, ports.get("websocket", options.websocket.port)),
+            )
         )
     if options.cluster is not None:
-        blocks.append(("cluster", _cluster_config_json(options.cluster, ports.get("cluster", options.cluster.port))))
+        blocks.append(
+            ("cluster", _encode_cluster_config_json(options.cluster, ports.get("cluster", options.cluster.port)))
+        )
     tls = options.tls
     return ServerFacts(
         started=started,
@@ -56,7 +63,7 @@ def config_for_monitoring(
         tls_required=tls is not None and not options.allow_non_tls,
         tls_verify=tls is not None and tls.verify,
         tls_timeout=2 * SECOND if tls is None else tls.timeout,
-        certificate_ends=_cert_expiry(tls),
+        certificate_ends=_read_cert_expiry(tls),
         max_connect_line=options.limits.max_connect_line,
         max_pending=options.limits.max_pending,
         max_subscriptions=options.limits.max_subscriptions,
@@ -69,7 +76,7 @@ def config_for_monitoring(
     )
 
 
-def _leafnode_config_json(config: LeafConfig, port: int) -> str:
+def _encode_leafnode_config_json(config: LeafConfig, port: int) -> str:
     members = Members()
     if config.port:
         members.text("host", config.host)
@@ -94,7 +101,7 @@ def _strip_scheme_and_user(url: str) -> str:
     return url.rpartition("://")[2].rpartition("@")[2]
 
 
-def _websocket_config_json(config: WebSocketConfig, port: int) -> str:
+def _encode_websocket_config_json(config: WebSocketConfig, port: int) -> str:
     members = Members()
     members.text("host", config.host)
     members.number("port", port)
@@ -111,10 +118,10 @@ def _websocket_config_json(config: WebSocketConfig, port: int) -> str:
 
 def _add_cert_expiry(members: Members, tls: TlsConfig | None) -> None:
     if tls is not None and tls.pairs():
-        members.add_timestamp("tls_cert_not_after", _cert_expiry(tls))
+        members.add_timestamp("tls_cert_not_after", _read_cert_expiry(tls))
 
 
-def _cert_expiry(tls: TlsConfig | None) -> Nanos:
+def _read_cert_expiry(tls: TlsConfig | None) -> Nanos:
     """Return the expiry time of the first certificate, or 0 if the certificate is missing or unreadable.
 
     This function ignores an unreadable certificate, because creating the TLS context reports the same error.
@@ -127,7 +134,7 @@ def _cert_expiry(tls: TlsConfig | None) -> Nanos:
         return 0
 
 
-def _cluster_config_json(config: ClusterConfig, port: int) -> str:
+def _encode_cluster_config_json(config: ClusterConfig, port: int) -> str:
     members = Members()
     members.add_string_if_set("name", config.name)
     members.text("addr", config.host)

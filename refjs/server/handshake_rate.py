@@ -37,11 +37,11 @@ class HandshakeRate:
         if self._begun <= limit:
             return True
         if not self._rejected:
-            loop.call_at(self._window_ends, self._log_rejections, log)
+            loop.call_at(self._window_ends, self._log_and_reset_rejection_count, log)
         self._rejected += 1
         return False
 
-    def _log_rejections(self, log: Log) -> None:
+    def _log_and_reset_rejection_count(self, log: Log) -> None:
         log.write(Level.WARN, f"Rejected {self._rejected} connections due to TLS rate limiting")
         self._rejected = 0
 

@@ -29,10 +29,10 @@ async def run_lame_duck_mode(node: EventLoop, announcement: Announcement) -> Non
         return
     await _sleep_nanos(node.limits.lame_duck_grace_period)
     node.log.write_info("Closing existing clients")
-    await _close_gradually(node)
+    await _close_connections_gradually(node)
 
 
-async def _close_gradually(node: EventLoop) -> None:
+async def _close_connections_gradually(node: EventLoop) -> None:
     """Close the connections in random order, spread over the lame duck duration and at most one second apart."""
     left = node.connection_ids()
     random.shuffle(left)

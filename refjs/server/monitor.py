@@ -67,12 +67,12 @@ class Monitor:
         """Return the response for ``target``, which is a path with an optional query string."""
         path, mark, query = target.partition("?")
         if not path.startswith("/"):
-            return _not_found_reply()
+            return _build_not_found_reply()
         if _normalize_path(path) != path:
-            return _redirect_reply(_normalize_path(path) + mark + query)
+            return _build_redirect_reply(_normalize_path(path) + mark + query)
         path = unquote(path)
         if not f"{path}/".startswith(self._base + "/"):
-            return _not_found_reply()
+            return _build_not_found_reply()
         name = path[len(self._base) + 1 :]
         name = _ALIASES.get(name, name)
         if name == "":
@@ -86,7 +86,7 @@ class Monitor:
             return Reply(
                 HTTPStatus.OK, "application/json; charset=utf-8", self._render_debug_vars().encode(), shared=False
             )
-        return self._serve_page(name, _first_query_param_values(query))
+        return self._serve_page(name, _parse_query_string(query))
 
     def _serve_page(self, name: str, query: Mapping[str, str]) -> Reply:
         if name in COUNTED:
@@ -95,7 +95,7 @@ class Monitor:
             )  # Count first, so that the page's statistics include this request.
         page = self._look(name, query)
         if page is None:
-            return _not_found_reply()
+            return _build_not_found_reply()
         if name in COUNTED_IF_READABLE and not page.unreadable:
             self._gauges.count_monitoring_request(f"/{name}")
         if not page.is_json:
@@ -114,11 +114,11 @@ class Monitor:
         return f'{{\n"cmdline": {json.dumps(sys.argv)},\n"memstats": {json.dumps(stats)}\n}}\n'
 
 
-def _not_found_reply() -> Reply:
+def _build_not_found_reply() -> Reply:
     return Reply(HTTPStatus.NOT_FOUND, _PLAIN, b"404 page not found\n", shared=False)
 
 
-def _redirect_reply(location: str) -> Reply:
+def _build_redirect_reply(location: str) -> Reply:
     """Return a redirect to the canonical form of a path that contains double slashes or dot segments."""
     link = f'<a href="{escape(location)}">Temporary Redirect</a>.\n\n'
     kind = "text/html; charset=utf-8"
@@ -136,7 +136,7 @@ def _normalize_path(path: str) -> str:
     return "/" + "/".join(parts) + ("/" if parts and path.endswith("/") else "")
 
 
-def _first_query_param_values(query: str) -> dict[str, str]:
+def _parse_query_string(query: str) -> dict[str, str]:
     """Return the first value of each query parameter.
 
     As in Go, a parameter that contains a semicolon or an invalid escape is ignored.

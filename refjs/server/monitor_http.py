@@ -136,7 +136,7 @@ class _HttpConnection:
         try:
             request.parse_received_bytes(self._early)
             while not request.is_whole:
-                if request.head is not None and not self._should_read_body(request, request.head):
+                if request.head is not None and not self._decide_body_read_and_send_100(request, request.head):
                     return False
                 data = await self._reader.read(_READ_SIZE)
                 if not data:
@@ -153,7 +153,7 @@ class _HttpConnection:
         mount = self._mount
         return mount if mount is not None and head.target.startswith(mount.prefix.encode()) else None
 
-    def _should_read_body(self, request: RequestReader, head: h11.Request) -> bool:
+    def _decide_body_read_and_send_100(self, request: RequestReader, head: h11.Request) -> bool:
         """Return whether to read the rest of a request's body. Only a mounted handler asks for a withheld body."""
         mount = self._mounted_handler_for_request(head)
         if _is_body_too_large(request, _BODY_MAX if mount is None else mount.body_read_limit(_decode_headers(head))):

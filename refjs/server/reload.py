@@ -129,7 +129,9 @@ def check_and_describe_changes(old: ServerOptions, new: ServerOptions) -> list[s
         will = "will not" if new.no_fast_producer_stall else "will"
         lines.append(f"Reloaded: fast producers {will} be stalled")
     lines += _describe_cluster_leaf_changes(old, new)
-    lines += ["Reloaded: JetStream"] if old.jetstream != new.jetstream else _describe_limit_changes(old.js, new.js)
+    lines += (
+        ["Reloaded: JetStream"] if old.jetstream != new.jetstream else _describe_jetstream_limit_changes(old.js, new.js)
+    )
     lines += [line for line in _describe_field_changes(_LOGGED_FILES, old, new) if line != _NO_PID_FILE]
     if _route_urls(old.cluster) != _route_urls(new.cluster):
         lines.append("Reloaded: cluster routes")
@@ -144,10 +146,10 @@ def check_and_describe_changes(old: ServerOptions, new: ServerOptions) -> list[s
         lines.append("Reloaded: tags")
     if old.metadata != new.metadata:
         lines.append("Reloaded: metadata")
-    return lines + _describe_flag_changes(old, new) + _unsupported_setting_warnings(old, new)
+    return lines + _describe_feature_flag_changes(old, new) + _describe_unsupported_settings(old, new)
 
 
-def _describe_flag_changes(old: ServerOptions, new: ServerOptions) -> list[str]:
+def _describe_feature_flag_changes(old: ServerOptions, new: ServerOptions) -> list[str]:
     """Return the log lines for changed feature flags (CFG-RLD-008)."""
     if dict(old.feature_flags) == dict(new.feature_flags):
         return []
@@ -200,7 +202,7 @@ def _describe_trust_changes(old: ServerOptions, new: ServerOptions) -> Iterator[
         yield "Reloaded: trusted operators"
 
 
-def _unsupported_setting_warnings(old: ServerOptions, new: ServerOptions) -> list[str]:
+def _describe_unsupported_settings(old: ServerOptions, new: ServerOptions) -> list[str]:
     return [format_warning(new.not_served)] if new.not_served and new.not_served != old.not_served else []
 
 
@@ -211,7 +213,7 @@ def _describe_cluster_leaf_changes(old: ServerOptions, new: ServerOptions) -> It
         yield f"Cluster name updated to {after.name}"
     has_remotes = old.leafnodes is not None and bool(old.leafnodes.remotes)
     # If any leaf node remote is configured, every reload logs "Reloaded: cluster".
-    if has_remotes or _without_routes(before) != _without_routes(after):
+    if has_remotes or _strip_route_list(before) != _strip_route_list(after):
         yield "Reloaded: cluster"
     if has_remotes:
         yield from leafnode_reload.describe_remote_changes(old.leafnodes, new.leafnodes)
@@ -221,7 +223,7 @@ def _route_urls(cluster: ClusterConfig | None) -> tuple[str, ...]:
     return () if cluster is None else cluster.routes
 
 
-def _without_routes(cluster: ClusterConfig | None) -> ClusterConfig | None:
+def _strip_route_list(cluster: ClusterConfig | None) -> ClusterConfig | None:
     return None if cluster is None else replace(cluster, routes=())
 
 
@@ -234,7 +236,7 @@ def _tls_without_timeout(tls: TlsConfig | None) -> TlsConfig | None:
     return None if tls is None else replace(tls, timeout=0)
 
 
-def _describe_limit_changes(old: JetStreamConfig, new: JetStreamConfig) -> Iterator[str]:
+def _describe_jetstream_limit_changes(old: JetStreamConfig, new: JetStreamConfig) -> Iterator[str]:
     if old.max_memory != new.max_memory:
         yield f"Reloaded: JetStream max_mem_store = {format_size(new.max_memory)}"
     if old.max_storage != new.max_storage:
@@ -281,7 +283,7 @@ def _find_unsupported_changes(old: ServerOptions, new: ServerOptions) -> Iterato
         before, after = field.value(old), field.value(new)
         if before != after:
             yield f"{_UNSUPPORTED} {field.name}: old={before}, new={after}"
-    yield from _unsupported_js_changes(old, new)
+    yield from _find_unsupported_js_changes(old, new)
     if _unreloadable_websocket_config(old.websocket) != _unreloadable_websocket_config(new.websocket):
         yield f"{_UNSUPPORTED} Websocket"
     for name, was, now in zip(
@@ -309,7 +311,7 @@ def _unreloadable_websocket_config(config: WebSocketConfig | None) -> WebSocketC
     )
 
 
-def _unsupported_js_changes(old: ServerOptions, new: ServerOptions) -> Iterator[str]:
+def _find_unsupported_js_changes(old: ServerOptions, new: ServerOptions) -> Iterator[str]:
     if old.jetstream != new.jetstream and new.cluster is not None:
         yield "enabling or disabling JetStream by config reload in a cluster is not supported by refjs"
     if not (old.jetstream and new.jetstream):

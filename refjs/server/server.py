@@ -164,14 +164,14 @@ class Server:
         if self.options.cluster is not None and self.options.cluster.port:
             self._routes = self._create_route_manager(self.options.cluster, sockets)
         machine, member = self._create_broker_and_cluster_node(
-            self._broker_options(self._listeners.advertised_endpoints(), security)
+            self._build_broker_options(self._listeners.advertised_endpoints(), security)
         )
         self._node = EventLoop(
             machine,
             clock=self._clock,
             log=self.log,
             disk=self._disk,
-            on_failure=self._set_fatal_error,
+            on_failure=self._stop_with_fatal_error,
             limits=self.options.limits,
         )
         self._node.cluster, self._node.peers = member, self._routes
@@ -261,7 +261,7 @@ class Server:
             node.turn(SecurityChanged(security))
         reported = (before.client_advertise, before.tls, before.allow_non_tls, before.websocket)
         if reported != (options.client_advertise, options.tls, options.allow_non_tls, options.websocket):
-            node.turn(Announced(self._info_address_fields()))
+            node.turn(Announced(self._build_info_address_fields()))
         self._update_monitor_info(loaded=self._clock.now())
         for line in lines:
             self.log.write_info(line)
@@ -284,7 +284,7 @@ class Server:
         if self._routes is not None:
             others = self._routes.stop_advertising()
             self._elsewhere = (others.clients, others.websockets, others.leafnodes)
-        announcement = self._info_address_fields(lame_duck=True)
+        announcement = self._build_info_address_fields(lame_duck=True)
         await run_lame_duck_mode(self._node, announcement)
 
     async def close(self) -> None:
@@ -402,7 +402,7 @@ class Server:
                 # The next reload tries to enable JetStream again.
                 self.options = replace(self.options, jetstream=False)
                 return
-        node.enable_or_disable_jetstream(self._disk if self.options.jetstream else None, self._store_encryption_keys())
+        node.enable_or_disable_jetstream(self._disk if self.options.jetstream else None, self._build_store_keyring())
         if not self.options.jetstream:
             self._close_store()
 
@@ -478,7 +478,7 @@ class Server:
         assert self._node is not None, "the server must be started first"
         self._elsewhere = (positions.clients, positions.websockets, positions.leafnodes)
         self.broker.options.cluster_name = positions.cluster
-        self._node.turn(Announced(self._info_address_fields()))
+        self._node.turn(Announced(self._build_info_address_fields()))
 
     def _cluster_name(self) -> str:
         """Return the cluster name. A standalone server can have one too, by which a hub knows it (LEAF-CLU-003)."""
@@ -488,13 +488,13 @@ class Server:
         is_leaf = self.options.leafnodes is not None and bool(self.options.leafnodes.remotes)
         return name or (self.name if is_leaf else "")
 
-    def _info_address_fields(self, *, lame_duck: bool = False) -> Announcement:
+    def _build_info_address_fields(self, *, lame_duck: bool = False) -> Announcement:
         """Return the INFO fields with the addresses of this server and its cluster peers."""
         said = self.listeners.advertised_endpoints(lame_duck=lame_duck)
         urls, ws_urls, leafnode_urls = self._elsewhere
         return replace(said, connect_urls=urls, ws_connect_urls=ws_urls, leafnode_urls=leafnode_urls)
 
-    def _broker_options(self, announcement: Announcement, security: SecurityConfig) -> BrokerOptions:
+    def _build_broker_options(self, announcement: Announcement, security: SecurityConfig) -> BrokerOptions:
         limits = self.options.limits
         return BrokerOptions(
             server_name=self.name,
@@ -540,13 +540,13 @@ class Server:
                 from refjs.cluster.detached import DetachedMember
 
                 alone = DetachedMember(
-                    options, disk=self._disk, keys=self._store_encryption_keys(), now=now, seed=seed, **seams
+                    options, disk=self._disk, keys=self._build_store_keyring(), now=now, seed=seed, **seams
                 )
                 self.broker = alone.broker
                 return alone, None
             if self._routes is None:
                 self.broker = Broker(
-                    options, now=now, seed=seed, disk=self._disk, keys=self._store_encryption_keys(), **seams
+                    options, now=now, seed=seed, disk=self._disk, keys=self._build_store_keyring(), **seams
                 )
                 return self.broker, None
             from refjs.cluster.node import Node
@@ -559,7 +559,7 @@ class Server:
                 disk=self._disk if self._disk is not None else MemoryDisk(),
                 now=now,
                 seed=seed,
-                keys=self._store_encryption_keys(),
+                keys=self._build_store_keyring(),
                 **seams,
             )
         except (DiskError, WrongKey) as error:
@@ -570,7 +570,7 @@ class Server:
         self.broker = member.broker
         return member, member
 
-    def _store_encryption_keys(self) -> Keyring:
+    def _build_store_keyring(self) -> Keyring:
         js = self.options.js
         return encryption.ConfiguredKeys(js.cipher, js.key, js.prev_key) if js.key else NoKeys()
 
@@ -601,9 +601,9 @@ class Server:
         if not isinstance(error, Exception) or isinstance(error, OSError) or "protocol" in context:
             self.log.write(Level.ERROR, f"{context.get('message')}: {error!r}")
         else:
-            self._set_fatal_error(error)
+            self._stop_with_fatal_error(error)
 
-    def _set_fatal_error(self, error: Exception) -> None:
+    def _stop_with_fatal_error(self, error: Exception) -> None:
         if not self.failure.done():
             self.failure.set_exception(error)
 

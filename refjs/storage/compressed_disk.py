@@ -332,7 +332,7 @@ class CompressedDisk:
     def replace(self, name: str, data: bytes) -> None:
         """Atomically replace the contents of the file ``name`` with ``data``."""
         self._disk.replace(name, data)
-        self._remove_compressed(name)
+        self._discard_compressed_copy(name)
 
     def link(self, name: str, other: str) -> None:
         """Create ``other`` as a hard link to the uncompressed file ``name``."""
@@ -343,7 +343,7 @@ class CompressedDisk:
         """Remove the file ``name`` if it exists."""
         if name not in self._tables:
             self._disk.remove(name)
-        self._remove_compressed(name)
+        self._discard_compressed_copy(name)
 
     def sync_now(self) -> None:
         """Make all earlier writes durable before returning."""
@@ -356,7 +356,7 @@ class CompressedDisk:
         elif self.job is not None and self.job.name == name:
             self.abort_compression()
 
-    def _remove_compressed(self, name: str) -> None:
+    def _discard_compressed_copy(self, name: str) -> None:
         if name in self._tables:
             del self._tables[name]
             self._cached = {}

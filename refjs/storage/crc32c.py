@@ -58,14 +58,14 @@ def crc32c(data: bytes) -> int:
     """Return the checksum of ``data``."""
     size = len(data)
     if size <= _SHORT:
-        return _crc_by_table(data, _ALL) ^ _ALL
+        return _update_crc_with_table(data, _ALL) ^ _ALL
     number = int.from_bytes(data, "little") ^ _ALL
     while size > _SHORT:
         back = 1 << (size - 1).bit_length() - 1  # The largest power of two below the size.
         if size - back < size >> 3:
             back >>= 1
         number, size = _shorten_keeping_crc(number, size, back)
-    return _crc_by_table(number.to_bytes(size, "little"), 0) ^ _ALL
+    return _update_crc_with_table(number.to_bytes(size, "little"), 0) ^ _ALL
 
 
 def _shorten_keeping_crc(number: int, size: int, back: int) -> tuple[int, int]:
@@ -86,7 +86,7 @@ def _shorten_keeping_crc(number: int, size: int, back: int) -> tuple[int, int]:
     return product << length - front_bits - _DEGREE ^ rest << length - back * 8, length // 8
 
 
-def _crc_by_table(data: bytes, register: int) -> int:
+def _update_crc_with_table(data: bytes, register: int) -> int:
     for byte in data:
         register = _TABLE[(register ^ byte) & 0xFF] ^ register >> 8
     return register

@@ -41,7 +41,7 @@ def erase_unused_records_in_range(segments: Segments, number: int, strays: tuple
     starts = [each - base for each in live[max(position - 1, 0) : stop]]
     salt, patches = salt_at_offset(salt, base), list[tuple[int, bytes]]()
     for start, limit in zip([-1, *starts], [*starts, len(data)], strict=True):
-        at, until = 0 if start < 0 else _record_end(data, start, limit, salt), min(limit, len(data))
+        at, until = 0 if start < 0 else _find_record_end(data, start, limit, salt), min(limit, len(data))
         if first < begin and at < min(until, begin - base):
             patches.append((at, bytes(min(until, begin - base) - at)))
         at = max(at, begin - base)
@@ -49,7 +49,7 @@ def erase_unused_records_in_range(segments: Segments, number: int, strays: tuple
         if at < first - base < until and _record_size_at(data, first - base, salt) >= 0:
             at = first - base
         if at <= last - base < until and _record_size_at(data, last - base, salt) >= 0:
-            until = min(until, _record_end(data, last - base, until, salt))
+            until = min(until, _find_record_end(data, last - base, until, salt))
         if at < until and at <= last - base:
             patches.append((at, _build_zero_records(until - at, salt_at_offset(salt, at))))
     changes = [(base + at, zeros) for at, zeros in patches if data[at : at + len(zeros)] != zeros]
@@ -64,7 +64,7 @@ def _record_size_at(data: bytes, at: int, salt: int) -> int:
     return size if size >= 0 else parse_data_length(frame, UNSALTED)
 
 
-def _record_end(data: bytes, at: int, limit: int, salt: int) -> int:
+def _find_record_end(data: bytes, at: int, limit: int, salt: int) -> int:
     """Return the end of the record at offset ``at``. A damaged record extends to the next intact one."""
     size = _record_size_at(data, at, salt)
     return at + size + OVERHEAD if size >= 0 else next_intact_record_offset(data, at + 1, min(limit, len(data)), salt)

@@ -50,7 +50,7 @@ class ReadCache:
         salt. Such records are no longer written, so a misdirected write cannot produce one.
         """
         try:
-            data, begin = self._read_buffer(number, at, OVERHEAD, end)
+            data, begin = self._read_through_cache(number, at, OVERHEAD, end)
             intact = read_intact_record(data, begin, salt_at_offset(salt, at))
             if intact is not None:
                 return intact
@@ -59,7 +59,7 @@ class ReadCache:
                 salt, found = UNSALTED, parse_record(data, begin, len(data), UNSALTED)
             if found.size == TORN:  # The record may be complete but longer than the bytes read so far.
                 size = parse_data_length(data[begin : begin + FRAME_SIZE], salt_at_offset(salt, at))
-                data, begin = self._read_buffer(number, at, max(size, 0) + OVERHEAD, end)
+                data, begin = self._read_through_cache(number, at, max(size, 0) + OVERHEAD, end)
                 found = parse_record(data, begin, len(data), salt_at_offset(salt, at - begin))
         except Unreadable as error:
             raise LostBodyError(str(error)) from error
@@ -67,7 +67,7 @@ class ReadCache:
             raise LostBodyError(f"{self._name(number)} is damaged at byte {at}")
         return found.number, data[begin + FRAME_SIZE : begin + FRAME_SIZE + found.size]
 
-    def _read_buffer(self, number: int, at: int, size: int, end: int) -> tuple[bytes, int]:
+    def _read_through_cache(self, number: int, at: int, size: int, end: int) -> tuple[bytes, int]:
         """Return a buffer of bytes from the file ``number``, and the position of file offset ``at`` in the buffer.
 
         The returned buffer holds at least ``size`` bytes from offset ``at``, unless the file ends earlier.

@@ -118,7 +118,7 @@ class _Block:
             if tag & 3 == 0:
                 self._copy_literal(self._read_literal_length(tag >> 2))
             else:
-                self._copy_match(self._read_copy_length(tag))
+                self._copy_match(self._read_back_reference(tag))
             if len(out) > size:
                 break
         if len(out) != size:
@@ -155,7 +155,7 @@ class _Block:
             raise IndexError
         self._out += self._data[begin : self._at]
 
-    def _read_copy_length(self, tag: int) -> int:
+    def _read_back_reference(self, tag: int) -> int:
         """Parse a back-reference, store its distance, and return its length."""
         kind, length = tag & 3, tag >> 2
         if kind == 1:

@@ -341,7 +341,7 @@ class Wal:
 
     def _load_checkpoint(self, head: _Head, stored: bytes) -> bytes | None:
         """Return the decrypted checkpoint that ``stored`` holds or names, or None if it is damaged beyond repair."""
-        whole = self._verify_checkpoint(head, stored)
+        whole = self._verify_or_repair_checkpoint(head, stored)
         checkpoint = self._decrypt_record(whole, _CHECKPOINT) if whole else whole
         if checkpoint is None or not head.is_apart:
             return checkpoint
@@ -352,7 +352,7 @@ class Wal:
         self.checkpoint_file, self._repaired = file, self._repaired or found.repaired
         return found.checkpoint
 
-    def _verify_checkpoint(self, head: _Head, checkpoint: bytes) -> bytes | None:
+    def _verify_or_repair_checkpoint(self, head: _Head, checkpoint: bytes) -> bytes | None:
         """Return the verified checkpoint, or None if the checkpoint is damaged beyond repair.
 
         A damaged checkpoint is repaired from its parity data, and the repair is written back to the file.

@@ -58,13 +58,13 @@ def check_counters(stream: Stream, messages: list[Publish]) -> ApiError | None:
     The leader asks this before it proposes the batch. Replicas cannot, because older logs contain such batches.
     """
     for index, message in enumerate(messages if stream.config.allow_msg_counter else []):
-        if broken := _check_total(stream, message):
+        if broken := _check_counter_has_valid_total(stream, message):
             checker = _BatchChecker(stream, admits_rollups=True, checks_totals=True)
             return checker.check_all(messages[: index + 1]) or broken
     return None
 
 
-def _check_total(stream: Stream, message: Publish) -> ApiError | None:
+def _check_counter_has_valid_total(stream: Stream, message: Publish) -> ApiError | None:
     """Reject an increment if the last message on its subject has no total."""
     last = stream.last_message_on_subject(message.subject) if stream.config.allow_msg_counter else None
     if last is not None and (last.find_loss() is not None or counter.value_from_message(last) is None):
@@ -90,10 +90,10 @@ def fast_batch_rejection(stream: Stream, message: Publish, outcome: Refused | Du
 def check_headers_against_config(stream: Stream, message: Publish) -> ApiError | None:
     """Return an error if a batch message's headers contradict the stream's configuration, whatever the stream holds."""
     conditions = parse_publish_conditions(message.body[: message.header_size])
-    return None if conditions is None else _check_expected_stream_ttl(stream, conditions)
+    return None if conditions is None else _check_expected_stream_and_ttl(stream, conditions)
 
 
-def _check_expected_stream_ttl(stream: Stream, conditions: Conditions) -> ApiError | None:
+def _check_expected_stream_and_ttl(stream: Stream, conditions: Conditions) -> ApiError | None:
     """Check the expected stream name and the TTL of a batch message against the stream's configuration.
 
     If the stream does not allow per-message TTLs, a message with any TTL gets the "TTL disabled" error, even if the
@@ -155,11 +155,11 @@ class _BatchChecker:
         )
         if error is None and conditions is not None:
             error = (
-                _check_expected_stream_ttl(stream, conditions)
+                _check_expected_stream_and_ttl(stream, conditions)
                 or self._check_id(message, conditions)
                 or self._check_source_header(conditions)
                 or _error_of_refusal(stream.check_missing_increment(conditions))
-                or (_check_total(stream, message) if self._checks_totals else None)
+                or (_check_counter_has_valid_total(stream, message) if self._checks_totals else None)
                 or self._check_expected_last_seqs(message, conditions)
                 or self._check_schedule(message, conditions)
                 or self._check_rollup(message, conditions)

@@ -85,7 +85,7 @@ def with_defaults(
         refused = _check_pedantic_limits(config)
     if refused is not None:
         return refused
-    filled = _with_defaults(config, profile)
+    filled = _copy_with_basic_defaults(config, profile)
     refused = (
         _check_first_seq(filled) or _check_max_age(filled) or _fill_duplicate_window(filled, profile, pedantic=pedantic)
     )
@@ -147,7 +147,7 @@ def with_update(old: StreamConfig, new: StreamConfig, profile: Profile = DEFAULT
     refused = check_feature_changes(old, new)
     if refused is not None:
         return refused
-    return _with_sealed_settings(new) if new.sealed else new
+    return _copy_with_sealed_settings(new) if new.sealed else new
 
 
 def _invalid_config_error(reason: str) -> ApiError:
@@ -188,7 +188,7 @@ def _check_pedantic_limits(config: StreamConfig) -> ApiError | None:
     return None
 
 
-def _with_defaults(config: StreamConfig, profile: Profile) -> StreamConfig:
+def _copy_with_basic_defaults(config: StreamConfig, profile: Profile) -> StreamConfig:
     """Return a copy of ``config`` with the defaults that need no validation filled in."""
     ours = SERVER_METADATA if profile.versioned_assets else ()
     metadata = {key: value for key, value in config.metadata.items() if key not in ours}
@@ -284,13 +284,13 @@ def _check_subjects(config: StreamConfig) -> ApiError | None:
             return refused
         may_overlap = repeated or (first_invalid is not None and patterns_overlap(subject, first_invalid))
         if may_overlap or len(patterns.overlapping_patterns(subject)) > 1:  # Every subject collides with itself.
-            refused = _check_overlap(subject, subjects[index + 1 :])
+            refused = _check_subject_overlap(subject, subjects[index + 1 :])
             if refused is not None:
                 return refused
     return None
 
 
-def _check_overlap(subject: Subject, others: list[Subject]) -> ApiError | None:
+def _check_subject_overlap(subject: Subject, others: list[Subject]) -> ApiError | None:
     for other in others:
         if patterns_overlap(subject, other):
             return _invalid_config_error(f'subject "{subject.decode()}" overlaps with "{other.decode()}"')
@@ -320,6 +320,6 @@ def _check_no_preferred_server(config: StreamConfig) -> ApiError | None:
     return None
 
 
-def _with_sealed_settings(config: StreamConfig) -> StreamConfig:
+def _copy_with_sealed_settings(config: StreamConfig) -> StreamConfig:
     """Return a copy of ``config`` with the settings that every sealed stream must have (STR-UPD-004)."""
     return replace(config, max_age=0, discard=Discard.NEW, deny_delete=True, deny_purge=True, allow_rollup_hdrs=False)

@@ -39,7 +39,7 @@ def build_sourced_increment(last: StoredMessage | None, entry: Publish) -> Publi
     origin = (headers.get(block, _ORIGIN) or b"").decode(errors="replace").split(" ")
     if value is None or len(origin) <= _SUBJECT_AT or (last is not None and last.find_loss() is not None):
         return table.MESSAGE_COUNTER_BROKEN
-    sums = {} if last is None else _parse_sources(last.headers())
+    sums = {} if last is None else _parse_counter_sources_header(last.headers())
     of_origin = sums.setdefault(origin[0], {})
     before = counter.parse_integer(of_origin.get(origin[_SUBJECT_AT], "0").encode())
     increment = counter.format_integer(counter.parse_integer(value) - before)
@@ -47,23 +47,25 @@ def build_sourced_increment(last: StoredMessage | None, entry: Publish) -> Publi
     if payload is None:
         return table.MESSAGE_COUNTER_BROKEN
     of_origin[origin[_SUBJECT_AT]] = value.decode()
-    block = _with_sources_header(headers.replace_value(block, _INCREMENT, increment), _encode_sources(sums))
+    block = _set_counter_sources_header(
+        headers.replace_value(block, _INCREMENT, increment), _encode_counter_sources(sums)
+    )
     return with_body(entry, len(block), block + payload)
 
 
 def carry_over_sources_header(last: StoredMessage | None, block: bytes) -> bytes:
     """Return the headers of a client's increment, with the ``Nats-Counter-Sources`` header of ``last`` added."""
     known = None if last is None else headers.get(last.headers(), HEADER)
-    return block if known is None else _with_sources_header(block, known)
+    return block if known is None else _set_counter_sources_header(block, known)
 
 
-def _with_sources_header(block: bytes, text: bytes) -> bytes:
+def _set_counter_sources_header(block: bytes, text: bytes) -> bytes:
     if headers.has_header(block, HEADER):
         return headers.replace_value(block, HEADER, text)
     return headers.with_headers(block, [(HEADER, text)])
 
 
-def _parse_sources(block: bytes) -> _Sums:
+def _parse_counter_sources_header(block: bytes) -> _Sums:
     """Parse the ``Nats-Counter-Sources`` header.
 
     Invalid values in the ``Nats-Counter-Sources`` header are ignored, because a client can set the header to arbitrary
@@ -87,7 +89,7 @@ def _parse_sources(block: bytes) -> _Sums:
     }
 
 
-def _encode_sources(sums: _Sums) -> bytes:
+def _encode_counter_sources(sums: _Sums) -> bytes:
     shown = []
     for name in sorted(sums):
         values = ",".join([f"{quote(subject)}:{quote(sums[name][subject])}" for subject in sorted(sums[name])])

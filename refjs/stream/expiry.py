@@ -102,7 +102,7 @@ class Expiry:
 
         The caller must remove each message from the store before it continues, and must exhaust the iterator.
         """
-        while (message := self._next_past_max_age(now, max_age)) is not None:
+        while (message := self._find_oldest_past_max_age(now, max_age)) is not None:
             yield message
         due: list[Seq] = []
         while self._own and self._own[0][0] <= now:
@@ -121,9 +121,9 @@ class Expiry:
             message = self._store.get(seq)
             if message is not None:
                 return message
-        return self._next_past_max_age(now, max_age)
+        return self._find_oldest_past_max_age(now, max_age)
 
-    def _next_past_max_age(self, now: Nanos, max_age: Nanos) -> StoredMessage | None:
+    def _find_oldest_past_max_age(self, now: Nanos, max_age: Nanos) -> StoredMessage | None:
         first = self._oldest_expirable_message() if max_age else None
         return first if first is not None and now - first.ts >= max_age else None
 

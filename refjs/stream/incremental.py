@@ -118,7 +118,7 @@ def _find_missing_seqs(store: MessageStore, removals: Removals, left: int) -> It
     expected, count = removals.next, 0
     while left and count < _MISSING_MAX:
         missing: list[Seq] = []
-        for seq in _next_page_seqs(store, removals):
+        for seq in _advance_scan_by_one_page(store, removals):
             if seq != expected:
                 gap = range(expected, min(seq, expected + _MISSING_MAX))
                 left -= seq - expected
@@ -134,7 +134,7 @@ def _find_missing_seqs(store: MessageStore, removals: Removals, left: int) -> It
     store.removals = [each for each in store.removals if each is not removals]
 
 
-def _next_page_seqs(store: MessageStore, removals: Removals) -> list[Seq]:
+def _advance_scan_by_one_page(store: MessageStore, removals: Removals) -> list[Seq]:
     """Return the sequences that the next index page held when the scan for deleted messages began.
 
     For the last index page, the result also includes the sequence at which the scan ends, so that the caller detects

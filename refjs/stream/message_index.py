@@ -127,7 +127,7 @@ class _Page:
 
     def recompute_gaps_and_bounds(self) -> None:
         """Recompute ``absent`` and the bounds from the loaded rows."""
-        chains, ends = _subject_ids_in(self.rows, 0), _location_high_bits_in(self.rows)
+        chains, ends = _extract_subject_ids(self.rows, 0), _extract_location_high_bits(self.rows)
         self.absent = int("".join(["0" if chain else "1" for chain in reversed(chains)]), 2)
         self.lowest = self.highest = 0
         for end in sorted({end for chain, end in zip(chains, ends, strict=True) if chain}):
@@ -166,7 +166,7 @@ class MessageIndex:
             return True
         at = seq % ROWS * _ROW_SIZE
         rows = self._load_rows(seq // ROWS, page)
-        return at < len(rows) and _subject_id_at(rows, at) != 0
+        return at < len(rows) and _read_subject_id(rows, at) != 0
 
     def get(self, seq: Seq) -> IndexRow | None:
         """Return the row of ``seq``, or None if there is none."""
@@ -260,7 +260,7 @@ class MessageIndex:
                     return seq
                 rows = self._load_rows(number, page)
                 for at in range(seq % ROWS * _ROW_SIZE, len(rows), _ROW_SIZE):
-                    if _subject_id_at(rows, at):
+                    if _read_subject_id(rows, at):
                         return number * ROWS + at // _ROW_SIZE
             seq = self._next_page_number(number) * ROWS
         return 0
@@ -286,7 +286,7 @@ class MessageIndex:
         return (
             count
             if page is None
-            else count + len(list(filter(None, _subject_ids_in(self._load_rows(first, page), seq % ROWS))))
+            else count + len(list(filter(None, _extract_subject_ids(self._load_rows(first, page), seq % ROWS))))
         )
 
     def subject_ids_from(self, seq: Seq, end: Seq = 0) -> Iterator[tuple[Seq, list[int]]]:
@@ -299,7 +299,7 @@ class MessageIndex:
         end = end or self.end
         for number in [each for each in self._pages if (each + 1) * ROWS > seq and each * ROWS < end]:
             first = max(seq, number * ROWS)
-            yield first, _subject_ids_in(self._load_rows(number, self._pages[number]), first % ROWS)
+            yield first, _extract_subject_ids(self._load_rows(number, self._pages[number]), first % ROWS)
 
     def seqs_in_page(self, number: int) -> list[Seq]:
         """Return the sequences of the messages in the index page ``number``.
@@ -311,7 +311,7 @@ class MessageIndex:
             return []
         if page.count == ROWS:
             return list(range(start, start + ROWS))
-        return [seq for seq, chain in enumerate(_subject_ids_in(self._load_rows(number, page), 0), start) if chain]
+        return [seq for seq, chain in enumerate(_extract_subject_ids(self._load_rows(number, page), 0), start) if chain]
 
     def subject_ids_between(self, start: Seq, end: Seq) -> Iterator[tuple[Seq, int]]:
         """Yield the sequence and the numeric subject ID of each indexed message in ``[start, end)``."""
@@ -344,11 +344,11 @@ class MessageIndex:
     def page_seqs_in_segment(self, segment: int, number: int) -> list[Seq]:
         """Return the sequences of the messages in index page ``number`` whose bodies are in the file ``segment``."""
         rows = self._load_rows(number, self._pages[number])
-        locations, shift = _location_high_bits_in(rows), SEGMENT_SHIFT - 32
+        locations, shift = _extract_location_high_bits(rows), SEGMENT_SHIFT - 32
         # Return early, because most index pages refer to no message body in this segment file.
         if not any(each >> shift == segment for each in dict.fromkeys(locations)):
             return []
-        chains = _subject_ids_in(rows, 0)
+        chains = _extract_subject_ids(rows, 0)
         return [number * ROWS + at for at, each in enumerate(locations) if each >> shift == segment and chains[at]]
 
     def rows_in_segment(self, segment: int, *, trusts_bounds: bool = True) -> list[tuple[Seq, int, int]]:
@@ -627,7 +627,7 @@ def _first_element(item: tuple[int, _Page]) -> int:
     return item[0]
 
 
-def _subject_ids_in(rows: bytearray, first: int) -> list[int]:
+def _extract_subject_ids(rows: bytearray, first: int) -> list[int]:
     """Return the subject IDs in the index rows from ``first`` onwards, with 0 for each row without a message.
 
     Slicing an array of integers is much faster than unpacking the index rows one by one.
@@ -638,7 +638,7 @@ def _subject_ids_in(rows: bytearray, first: int) -> list[int]:
     return numbers.tolist()
 
 
-def _location_high_bits_in(rows: bytearray) -> list[int]:
+def _extract_location_high_bits(rows: bytearray) -> list[int]:
     """Return the upper 32 bits of the body location in every row, including the rows of removed messages."""
     locations = array("I", rows)[_LOCATION_END::_ROW_NUMBERS]
     if byteorder == "big":
@@ -646,6 +646,6 @@ def _location_high_bits_in(rows: bytearray) -> list[int]:
     return locations.tolist()
 
 
-def _subject_id_at(rows: bytearray, at: int) -> int:
+def _read_subject_id(rows: bytearray, at: int) -> int:
     chain: int = _CHAIN.unpack_from(rows, at)[0]
     return chain

@@ -94,7 +94,9 @@ def check_sources(config: StreamConfig, others: Others, profile: Profile = DEFAU
     seen: set[str] = set()
     consumers: set[str] = set()
     for source in config.sources:
-        refused = _check_source(source, profile) or _check_duplicate_source(source_key(source), source, seen, consumers)
+        refused = _check_source(source, profile) or _check_unique_and_record_source(
+            source_key(source), source, seen, consumers
+        )
         refused = refused or _check_origin_max_msg_size(config, source, others)
         if refused is not None:
             return refused
@@ -127,7 +129,9 @@ def _check_source(source: StreamSource, profile: Profile) -> ApiError | None:
     )
 
 
-def _check_duplicate_source(key: str, source: StreamSource, seen: set[str], consumers: set[str]) -> ApiError | None:
+def _check_unique_and_record_source(
+    key: str, source: StreamSource, seen: set[str], consumers: set[str]
+) -> ApiError | None:
     """Return an error if a source duplicates an earlier source of the stream or uses the same durable consumer.
 
     Two sources count as duplicates even if their start positions differ.

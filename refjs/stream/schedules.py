@@ -131,7 +131,7 @@ def check(config: StreamConfig, store: MessageStore, entry: Publish) -> ApiError
             return table.MESSAGE_SCHEDULES_DISABLED
         return (
             None
-            if _is_last_message_schedule(store, get(block, _SCHEDULER) or b"")
+            if _may_hold_schedule(store, get(block, _SCHEDULER) or b"")
             else table.MESSAGE_SCHEDULES_SCHEDULER_INVALID
         )
     return None
@@ -152,7 +152,7 @@ def _check_schedule(config: StreamConfig, entry: Publish, block: bytes) -> ApiEr
         return table.MESSAGE_SCHEDULES_ROLLUP_INVALID
     if ttl != NO_TTL and not config.allow_msg_ttl:
         return table.MESSAGE_TTL_DISABLED
-    error = _check_subjects_differ(config, entry.subject, get(block, _TARGET) or b"", get(block, _SOURCE) or b"")
+    error = _check_schedule_subjects(config, entry.subject, get(block, _TARGET) or b"", get(block, _SOURCE) or b"")
     if error is not None:
         return error
     if (get(block, _ROLLS_UP) or b"sub").lower() != b"sub":
@@ -160,7 +160,7 @@ def _check_schedule(config: StreamConfig, entry: Publish, block: bytes) -> ApiEr
     return None
 
 
-def _check_subjects_differ(
+def _check_schedule_subjects(
     config: StreamConfig, schedule: Subject, target: Subject, source: Subject
 ) -> ApiError | None:
     """Check that a schedule's own subject, target subject and optional source subject all differ.
@@ -187,7 +187,7 @@ def _is_valid_cancellation(subject: Subject, block: bytes) -> bool:
     return get(block, _NEXT) == ONCE and scheduler != subject and is_publishable(scheduler)
 
 
-def _is_last_message_schedule(store: MessageStore, scheduler: Subject) -> bool:
+def _may_hold_schedule(store: MessageStore, scheduler: Subject) -> bool:
     """Return whether the last message on a subject is a schedule.
 
     Also return True if the subject has no messages or if its last message cannot be read from disk.
@@ -244,7 +244,7 @@ def format_schedule_next(time: Nanos | None, offset: int) -> bytes:
     return f"{shown}{sign}{minutes // 60:02}:{minutes % 60:02}".encode()
 
 
-def _content_source_message(store: MessageStore, schedule: StoredMessage) -> StoredMessage:
+def _find_message_to_publish(store: MessageStore, schedule: StoredMessage) -> StoredMessage:
     """Return the message whose content a schedule publishes."""
     source = store.subjects.get(get(schedule.headers(), _SOURCE) or b"")
     return schedule if source is None else source.newest
@@ -252,12 +252,12 @@ def _content_source_message(store: MessageStore, schedule: StoredMessage) -> Sto
 
 def find_loss(store: MessageStore, schedule: StoredMessage) -> LostMessage | None:
     """Return an error if a schedule, or the message that it would publish, cannot be read from disk."""
-    return schedule.find_loss() or _content_source_message(store, schedule).find_loss()
+    return schedule.find_loss() or _find_message_to_publish(store, schedule).find_loss()
 
 
 def build_scheduled_message(store: MessageStore, schedule: StoredMessage, entry: Fire) -> Publish:
     """Build the message that ``schedule`` publishes when it fires."""
-    block, origin = schedule.headers(), _content_source_message(store, schedule)
+    block, origin = schedule.headers(), _find_message_to_publish(store, schedule)
     kept = CRLF.join([line for line in origin.headers().split(CRLF) if not _is_omitted_header(line.partition(b":")[0])])
     pairs = [(_SCHEDULER, schedule.subject), (_NEXT, entry.following)]
     ttl, rollup = get(block, _TTL), get(block, _ROLLUP)

@@ -264,7 +264,7 @@ class Stream:
             case TrimRange():
                 return self._remove_seq_range(entry)
             case TrimPerSubject():
-                return self._trim_per_subject(entry)
+                return self._remove_oldest_over_subject_limit(entry)
             case DeleteMessage():
                 return self._delete_message(entry)
             case Configure():
@@ -380,7 +380,7 @@ class Stream:
         TTL.
         """
         if conditions.increment and self.profile.counters:
-            return self._apply_counter_increment(entry, conditions.increment)
+            return self._build_counter_total_message(entry, conditions.increment)
         if conditions.scheduled and self.config.allow_msg_schedules and not conditions.rollup:
             entry = schedules.with_rollup_header(entry, conditions)
         return self.raise_ttl(entry, conditions.ttl)
@@ -389,7 +389,7 @@ class Stream:
         """Return ``entry`` with its TTL raised to the delete marker TTL if ``ttl`` is shorter (STR-SDM-004)."""
         marker_ttl = self.config.subject_delete_marker_ttl
         if 0 < ttl < marker_ttl and self.config.max_msgs_per_subject != 1:
-            return _with_header(entry, b"Nats-TTL", b"%d" % (marker_ttl // SECOND))
+            return _copy_with_header(entry, b"Nats-TTL", b"%d" % (marker_ttl // SECOND))
         return entry
 
     def with_counter_total(self, entry: Publish) -> Publish:
@@ -402,10 +402,10 @@ class Stream:
             return sourced if isinstance(sourced, Publish) else entry
         if self.check_increment(entry, conditions) is not None:
             return entry
-        stored = self._apply_counter_increment(entry, conditions.increment)
+        stored = self._build_counter_total_message(entry, conditions.increment)
         return stored if isinstance(stored, Publish) else entry
 
-    def _apply_counter_increment(self, entry: Publish, increment: bytes) -> Publish | Refused:
+    def _build_counter_total_message(self, entry: Publish, increment: bytes) -> Publish | Refused:
         last = self.last_message_on_subject(entry.subject)
         payload = counter.add(last, increment) if last is None or last.find_loss() is None else None
         if payload is None:
@@ -544,7 +544,7 @@ class Stream:
         self.timestamp = max(self.timestamp, entry.timestamp)
         return self._remove_messages(self._messages_in_range(entry.start, entry.end, b""))
 
-    def _trim_per_subject(self, entry: TrimPerSubject) -> Removed:
+    def _remove_oldest_over_subject_limit(self, entry: TrimPerSubject) -> Removed:
         self.timestamp = max(self.timestamp, entry.timestamp)
         count = 0
         for chain in self.store.subject_chains_between(entry.start, entry.end):
@@ -759,7 +759,7 @@ def _is_delete_marker(block: bytes, rules: MarkerRules) -> bool:
     return has_reason or get(block, b"KV-Operation") == b"PURGE"
 
 
-def _with_header(entry: Publish, name: bytes, value: bytes) -> Publish:
+def _copy_with_header(entry: Publish, name: bytes, value: bytes) -> Publish:
     """Return ``entry`` with the header ``name`` set to ``value``."""
     block = with_headers(without_headers(entry.body[: entry.header_size], [name]), [(name, value)])
     return with_body(entry, len(block), block + entry.body[entry.header_size :])

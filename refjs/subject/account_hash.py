@@ -41,10 +41,14 @@ def expand_hash_placeholders(subject: str, accounts: Mapping[str, str]) -> str:
     ``accounts`` maps each allowed placeholder to an account name. Raise ``AccountHashError`` if a placeholder is not
     allowed or has arguments.
     """
-    return _CALL.sub(lambda found: _hash_for_placeholder(found, accounts), subject) if "{{" in subject else subject
+    return (
+        _CALL.sub(lambda found: _expand_account_hash_placeholder(found, accounts), subject)
+        if "{{" in subject
+        else subject
+    )
 
 
-def _hash_for_placeholder(found: re.Match[str], accounts: Mapping[str, str]) -> str:
+def _expand_account_hash_placeholder(found: re.Match[str], accounts: Mapping[str, str]) -> str:
     account = accounts.get(found["name"].lower())
     if account is None:
         reason = "function is not available in this context"

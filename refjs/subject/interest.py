@@ -182,7 +182,7 @@ class Interest(Generic[T]):
         level: list[_Node[T]] = [self._root]
         for token in pattern.split(DOT):
             if token == ANY_REST:
-                found.extend(_patterns_below(level))
+                found.extend(_collect_descendant_patterns(level))
                 return found
             following: list[_Node[T]] = []
             for node in level:
@@ -266,7 +266,7 @@ class Interest(Generic[T]):
             self._old.pop(pattern, None)
 
 
-def _patterns_below(level: list[_Node[T]]) -> list[Subject]:
+def _collect_descendant_patterns(level: list[_Node[T]]) -> list[Subject]:
     """Return the patterns that extend at least one token beyond a node in ``level``."""
     found: list[Subject] = []
     while level:

@@ -127,13 +127,13 @@ class _Reader:
                 around.append(node)
                 starts.append(self.position - 1)
                 if not self._close_if_empty(node):
-                    self._read_key(node)
+                    self._read_key_if_object(node)
                     continue
                 node = self._finish_container(around, starts)
             while around:
                 around[-1].items.append(node)
                 if self._consume_comma_or_close(around[-1]):
-                    self._read_key(around[-1])
+                    self._read_key_if_object(around[-1])
                     break
                 node = self._finish_container(around, starts)
             if not around:
@@ -181,7 +181,7 @@ class _Reader:
         self.position += 1
         return found == ord(",")
 
-    def _read_key(self, container: Json) -> None:
+    def _read_key_if_object(self, container: Json) -> None:
         """Consume a field name and its colon. Do nothing if ``container`` is an array."""
         if container.kind == "array":
             return

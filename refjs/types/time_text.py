@@ -170,7 +170,7 @@ class _TimeReader:
         self, width: int, element: str, *, within: tuple[int, int] | None = None, name: str = "", shorter: bool = False
     ) -> int:
         """Parse a number of ``width`` digits, or fewer if ``shorter`` is set, and check it is in range ``within``."""
-        digits = self._digits_at(self.position, width)
+        digits = self._peek_digits(self.position, width)
         if len(digits) < width and not (shorter and digits):
             raise self._make_parse_error(element)
         self.position += len(digits)
@@ -187,7 +187,7 @@ class _TimeReader:
 
     def read_fraction(self) -> Nanos:
         """Consume the fractional seconds, if present. Digits beyond the ninth are ignored."""
-        digits = self._digits_at(self.position + 1, len(self.text))
+        digits = self._peek_digits(self.position + 1, len(self.text))
         if self.text[self.position : self.position + 1] not in (".", ",") or not digits:
             return 0
         self.position += 1 + len(digits)
@@ -200,7 +200,7 @@ class _TimeReader:
         if sign == "Z":
             self.position += 1
             return 0
-        hours, minutes = self._digits_at(start + 1, 2), self._digits_at(start + 4, 2)
+        hours, minutes = self._peek_digits(start + 1, 2), self._peek_digits(start + 4, 2)
         if sign not in ("+", "-") or len(hours + minutes) != len("0000") or self.text[start + 3] != ":":
             raise self._make_parse_error("Z07:00")
         if int(hours) > 24:  # noqa: PLR2004 - nats-server accepts up to 24
@@ -220,7 +220,7 @@ class _TimeReader:
         """Return the error for a timestamp element whose value is out of range."""
         return TimeTextError(f'parsing time "{self.text}": {name} out of range')
 
-    def _digits_at(self, start: int, width: int) -> str:
+    def _peek_digits(self, start: int, width: int) -> str:
         end = start
         while end < min(start + width, len(self.text)) and "0" <= self.text[end] <= "9":
             end += 1

@@ -118,7 +118,7 @@ def _parse_object_lowercase_keys(text: bytes) -> _Json | None:
     return value if isinstance(value, dict) else None
 
 
-def _pairs_to_dict(pairs: list[tuple[str, object]]) -> _Json:
+def _merge_keys_case_insensitively(pairs: list[tuple[str, object]]) -> _Json:
     """Convert ``pairs`` to a dict in which a ``null`` does not overwrite an earlier value for the same key."""
     members: _Json = {}
     for key, value in pairs:
@@ -128,5 +128,5 @@ def _pairs_to_dict(pairs: list[tuple[str, object]]) -> _Json:
     return members
 
 
-_DECODER: Final = json.JSONDecoder(parse_constant=reject_non_finite, object_pairs_hook=_pairs_to_dict)
+_DECODER: Final = json.JSONDecoder(parse_constant=reject_non_finite, object_pairs_hook=_merge_keys_case_insensitively)
 """A shared JSON decoder, because creating a decoder takes longer than parsing a typical CONNECT."""

@@ -256,15 +256,15 @@ class Parser:
                 else self._emit_protocol_violation(UNKNOWN_OPERATION, name)
             )
         if verb.kind >= _PING:
-            return self._skip_line_and_emit(data, name_end, _argumentless_operation(verb.kind))
+            return self._skip_line_and_emit(data, name_end, _build_argumentless_op(verb.kind))
         if verb.blank:
             if name_end == len(data):
                 return self._buffer_partial_line(name)
             if data[name_end] not in _BLANKS:
                 return self._emit_protocol_violation(UNKNOWN_OPERATION)
-        return self._parse_arguments(verb, data, name_end)
+        return self._parse_op_with_arguments(verb, data, name_end)
 
-    def _parse_arguments(self, verb: _Verb, data: bytes, name_end: int) -> int:
+    def _parse_op_with_arguments(self, verb: _Verb, data: bytes, name_end: int) -> int:
         """Extract the arguments between the verb and the end of the line, and parse the operation."""
         line_end = data.find(b"\n", name_end)
         given = (data[name_end:line_end] if line_end >= 0 else data[name_end:]).lstrip(_BLANKS)
@@ -367,7 +367,7 @@ class Parser:
         return _WAIT
 
 
-def _argumentless_operation(kind: int) -> Operation:
+def _build_argumentless_op(kind: int) -> Operation:
     if kind == _PING:
         return Ping()
     return Pong() if kind == _PONG else Ignored()

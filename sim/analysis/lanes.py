@@ -69,7 +69,9 @@ def _build_server_timeline(server: str, marks: list[Marked], ended_at: Nanos) ->
             spans.append(Span(began, mark.at, *shown))
             began, shown = mark.at, now_shown
     spans.append(Span(began, ended_at, *shown))
-    return Lane(server, tuple(span for span in spans if span.end > span.begin), _partition_intervals(marks, ended_at))
+    return Lane(
+        server, tuple(span for span in spans if span.end > span.begin), _find_partition_intervals(marks, ended_at)
+    )
 
 
 def _server_state_after_event(mark: Marked, life: Role, term: int) -> tuple[Role, int]:
@@ -93,7 +95,7 @@ def _server_state_after_event(mark: Marked, life: Role, term: int) -> tuple[Role
             return life, term
 
 
-def _partition_intervals(marks: list[Marked], ended_at: Nanos) -> tuple[tuple[Nanos, Nanos], ...]:
+def _find_partition_intervals(marks: list[Marked], ended_at: Nanos) -> tuple[tuple[Nanos, Nanos], ...]:
     """Return the intervals in which at least one partition affected the server."""
     cuts: list[tuple[Nanos, Nanos]] = []
     depth, since = 0, 0

@@ -80,7 +80,7 @@ class Databases:
         path = name if url is None else unquote(url.path)
         if path not in ("", ":memory:") and "mode=memory" not in name:
             with self._scheduler.outside():
-                file = self._disposable_file_for(Path(path).resolve())
+                file = self._prepare_disposable_db_file(Path(path).resolve())
             name = str(file) if url is None else f"{file.as_uri()}?{url.query}"
         own = {} if "factory" in options else {"factory": _Connection, "timeout": 0, "check_same_thread": False}
         connection: sqlite3.Connection = _REAL[0](name, **options | own)
@@ -96,7 +96,7 @@ class Databases:
                 with suppress(sqlite3.Error):
                     connection.rollback()
 
-    def _disposable_file_for(self, path: Path) -> Path:
+    def _prepare_disposable_db_file(self, path: Path) -> Path:
         if not path.exists():
             self._files[path] = path
             for suffix in ("", "-journal", "-wal", "-shm"):

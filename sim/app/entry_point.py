@@ -35,7 +35,7 @@ def _parse_python_file(path: Path) -> list[ast.stmt]:
         return []
 
 
-def _find_calls(body: list[ast.stmt], *, is_certain: bool) -> set[str]:
+def _find_names_called_at_top_level(body: list[ast.stmt], *, is_certain: bool) -> set[str]:
     """Return the names that a file's top-level code calls, directly or through the file's functions.
 
     With ``is_certain``, ignore ``if`` statements, such as the check for ``__main__``.
@@ -69,14 +69,16 @@ def choose_entry_point(path: Path) -> str:
     main = next((each for each in body if isinstance(each, ast.AsyncFunctionDef) and each.name == "main"), None)
     if main is not None and _takes_only_servers(main, body) and not is_called_on_import(path, "main"):
         return "main"
-    is_started = any(each.rpartition(".")[2] in _STARTERS for each in _find_calls(body, is_certain=False))
+    is_started = any(
+        each.rpartition(".")[2] in _STARTERS for each in _find_names_called_at_top_level(body, is_certain=False)
+    )
     has_guard = any(repr(SCRIPT) in ast.unparse(each) for each in body if not isinstance(each, _DEFINITIONS))
     return SCRIPT if is_started or has_guard else "main"
 
 
 def is_called_on_import(path: Path, name: str) -> bool:
     """Return whether importing a file already calls its function ``name``."""
-    return name in _find_calls(_parse_python_file(path), is_certain=True)
+    return name in _find_names_called_at_top_level(_parse_python_file(path), is_certain=True)
 
 
 def is_entry_point(path: Path, name: str) -> bool:

@@ -109,7 +109,7 @@ class AppHost:
             self._patch_runtime_environment(() if plan.setup is None else plan.setup.arguments)
             scheduler.thread_id = threading.get_ident()
             try:
-                Context().run(self._call_main)
+                Context().run(self._run_app_entry_point)
                 assert self._ending is not None
                 outcome, detail, ended_at = self._ending
                 events = tuple(each for each in self._journal.list_events() if each.at <= ended_at)
@@ -151,7 +151,7 @@ class AppHost:
         stack.enter_context(patch("asyncio.runners._cancel_all_tasks", partial(self._revive_crashed_services, cancel)))
         self.scheduler.on_resume()
 
-    def _call_main(self) -> None:
+    def _run_app_entry_point(self) -> None:
         scheduler = self.scheduler
         PROCESS.set(Process("app"))
         asyncio.set_event_loop(loop := self.create_loop())
@@ -168,7 +168,7 @@ class AppHost:
             self._refusal = self._refusal or error
         except BaseException as error:  # noqa: BLE001 - any exception is a verdict on the application
             if not isinstance(error, SystemExit) or error.code:
-                self._end_run(*self._outcome_for_exception(error))
+                self._end_run(*self._classify_and_describe_error(error))
         if scheduler.is_blocked:
             self._refusal = NotSimulatedError(f"the application {_BLOCKED}")
         self._end_run("returned", "")
@@ -211,7 +211,7 @@ class AppHost:
     def check_error(self, error: BaseException) -> None:
         """End the run if a callback or a thread has failed an assertion."""
         if _find_assertion_error(error) is not None:
-            self._end_run(*self._outcome_for_exception(error))
+            self._end_run(*self._classify_and_describe_error(error))
         self._record_unhandled_exception(error)
 
     def _record_unhandled_exception(self, error: BaseException) -> None:
@@ -220,7 +220,7 @@ class AppHost:
             and isinstance(error, Exception)
             and _format_first_app_frame(walk_tb(error.__traceback__), "{}")
         ):
-            self._remark = f"a task or a handler raised {self._outcome_for_exception(error)[1]}"
+            self._remark = f"a task or a handler raised {self._classify_and_describe_error(error)[1]}"
 
     def check_task_error(self, error: BaseException, task: asyncio.Task[Any]) -> None:
         """Note a task's failed assertion, which ends the run unless the application awaits the task."""
@@ -234,9 +234,9 @@ class AppHost:
         for error, traceback, at in self._failed_tasks:
             # Awaiting a task raises its exception again, which extends the traceback.
             if self._ending is None and at <= until and error.__traceback__ is traceback:
-                self._ending, self.scheduler.is_over = _Ending(*self._outcome_for_exception(error), at), True
+                self._ending, self.scheduler.is_over = _Ending(*self._classify_and_describe_error(error), at), True
 
-    def _outcome_for_exception(self, error: BaseException) -> tuple[str, str]:
+    def _classify_and_describe_error(self, error: BaseException) -> tuple[str, str]:
         """Return the outcome of a run that ends with an exception, and the reason."""
         error = _find_assertion_error(error) or error
         while isinstance(error, BaseExceptionGroup):
@@ -289,7 +289,7 @@ class AppHost:
             try:
                 value = await start()
             except Exception as error:  # noqa: BLE001 - a service that fails ends the run
-                self._end_run(*self._outcome_for_exception(error))
+                self._end_run(*self._classify_and_describe_error(error))
             else:
                 if not result.done():
                     result.set_result(value)
@@ -366,7 +366,7 @@ def _find_assertion_error(error: BaseException) -> AssertionError | None:
 def _format_first_app_frame(frames: Iterable[tuple[FrameType, int]], template: str) -> str:
     """Format the first of ``frames`` that is in the application's code, or return an empty string."""
     for frame, line in frames:
-        if frame.f_code is AppHost._call_main.__code__:  # noqa: SLF001 - its callers are not the application
+        if frame.f_code is AppHost._run_app_entry_point.__code__:  # noqa: SLF001 - its callers are not the application
             break
         if is_own_file(frame.f_code.co_filename):
             return template.format(f"{printable(Path(frame.f_code.co_filename).name)}:{line}")

@@ -61,7 +61,9 @@ def isolate_application(host: Host, stack: ExitStack) -> None:
     # time-machine changes the real functions, so it must start before they are wrapped.
     traveller = stack.enter_context(time_machine.travel(EPOCH_NS // SECOND, tick=False))
     scheduler.on_resume = lambda: traveller.move_to((EPOCH_NS + scheduler.now) / SECOND)
-    _VIRTUAL.update(_replacement_functions(host) | _signal_replacements(host) | {os.urandom: entropy.randbytes})
+    _VIRTUAL.update(
+        _build_stdlib_replacements(host) | _build_signal_replacements(host) | {os.urandom: entropy.randbytes}
+    )
     stack.callback(_VIRTUAL.clear)
     pairs: list[tuple[Any, Any]] = [(real, _Switch(real)) for real in _VIRTUAL]
     pairs += [(threading.Lock, VirtualLock), (queue.SimpleQueue, vars(queue)["_PySimpleQueue"])]
@@ -100,7 +102,7 @@ class _Switch:
         return lambda *args, **options: self(*args, **options)  # noqa: PLW0108 - only a function is bound
 
 
-def _replacement_functions(host: Host) -> dict[Callable[..., Any], Callable[..., Any]]:
+def _build_stdlib_replacements(host: Host) -> dict[Callable[..., Any], Callable[..., Any]]:
     read = host.scheduler.read_clock
     functions: dict[Callable[..., Any], Callable[..., Any]] = {
         time.monotonic: lambda: read() / SECOND,
@@ -128,7 +130,7 @@ def _resolve_to_loopback(host: object, port: object, *_args: object, **_options:
     return [(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP, "", ("127.0.0.1", port))]
 
 
-def _signal_replacements(host: Host) -> dict[Callable[..., Any], Callable[..., Any]]:
+def _build_signal_replacements(host: Host) -> dict[Callable[..., Any], Callable[..., Any]]:
     """Return replacements that keep the application's signals and handlers away from the simulator's process."""
 
     def set_handler(number: int, handler: Any) -> signal.Handlers:

@@ -151,10 +151,10 @@ class VirtualLoop(asyncio.BaseEventLoop):
             options["name"] = options.get("name") or f"Task-{task.number}"
             _Task.__init__(task, coro, loop=self, **options)
         self.tasks[task] = None
-        task.add_done_callback(self._on_task_done)
+        task.add_done_callback(self._untrack_task_and_check_error)
         return task
 
-    def _on_task_done(self, task: Any) -> None:
+    def _untrack_task_and_check_error(self, task: Any) -> None:
         self.tasks.pop(task, None)
         # ``exception()`` would keep asyncio from reporting an exception that nobody retrieves.
         if (error := task._exception) is not None and not getattr(task, "is_in_group", False):  # noqa: SLF001

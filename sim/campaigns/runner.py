@@ -88,10 +88,10 @@ def campaign(
         with infrequent_gc():
             yield from map(play_seed, seeds)
     else:
-        yield from _run_locally(play_seed, seeds, jobs)
+        yield from _run_seeds_in_local_pool(play_seed, seeds, jobs)
 
 
-def _run_locally(play_seed: Callable[[int], Row], seeds: Sequence[int], jobs: int | None) -> Iterator[Row]:
+def _run_seeds_in_local_pool(play_seed: Callable[[int], Row], seeds: Sequence[int], jobs: int | None) -> Iterator[Row]:
     remaining = iter(seeds)
     with Pool[Row](jobs) as pool:
         while True:

@@ -149,7 +149,7 @@ def check_majority_available(evidence: Evidence) -> Verdict:
     them. If all other servers are down, each publish must also end within ``Bounds.answer_ns`` after that limit.
     """
     voters = _voters_of_unchanged_groups(evidence)
-    periods = list(_periods_between_events(evidence, voters)) if voters and len(evidence.servers) > 1 else []
+    periods = list(_split_fault_phase_into_periods(evidence, voters)) if voters and len(evidence.servers) > 1 else []
     limit = 2 * evidence.bounds.leader_ns + (STEP_DOWN_NS if _may_hear_stale_leader(evidence) else 0)
     findings = [
         finding
@@ -193,7 +193,7 @@ def _voters_of_unchanged_groups(evidence: Evidence) -> dict[str, frozenset[str]]
     }
 
 
-def _periods_between_events(evidence: Evidence, voters: dict[str, frozenset[str]]) -> Iterator[_Period]:
+def _split_fault_phase_into_periods(evidence: Evidence, voters: dict[str, frozenset[str]]) -> Iterator[_Period]:
     """Yield the periods between the marks of the fault phase, in order."""
     cluster, end = _Cluster(evidence, voters), evidence.quiet_at or evidence.ended_at
     instants = [list(marks) for at, marks in groupby(evidence.marks, key=lambda mark: mark.at) if at < end]
@@ -239,7 +239,7 @@ def _find_stalled_publishes(
     if any(mark.detail.startswith("slow client") for mark in evidence.marks):
         return []
     findings: list[Finding] = []
-    for up, run in groupby(periods, key=lambda period: _healthy_majority(evidence, period)):
+    for up, run in groupby(periods, key=lambda period: _running_servers_if_majority(evidence, period)):
         span = list(run)
         since, until = span[0].since, span[-1].until
         for stream, publishes in evidence.publishes.items() if up and until - since > limit else ():
@@ -260,7 +260,7 @@ def _find_stalled_publishes(
     return findings
 
 
-def _healthy_majority(evidence: Evidence, period: _Period) -> frozenset[str]:
+def _running_servers_if_majority(evidence: Evidence, period: _Period) -> frozenset[str]:
     """Return the running servers if they form a connected majority, and otherwise an empty set."""
     up = frozenset(evidence.servers) - period.down
     return up if up in period.connected and not period.is_interrupted else frozenset()

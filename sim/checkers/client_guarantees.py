@@ -203,7 +203,7 @@ def check_configs_converge(evidence: Evidence) -> Verdict:
         examined += 1
         possible = [_strip_normalized_fields(terms) for terms in evidence.possible_terms(reports.stream, reports.since)]
         if possible and _strip_normalized_fields(reports.terms) not in possible:
-            findings.append(_config_mismatch_violation(reports, possible[-1], _strip_normalized_fields(reports.terms)))
+            findings.append(_format_config_violation(reports, possible[-1], _strip_normalized_fields(reports.terms)))
     consumers, paused = evidence.consumer_terms(), pause_intervals(evidence)
     for of_consumer in evidence.of(ConsumerInfoSeen):
         if of_consumer.since >= stable_at and of_consumer.consumer in consumers:
@@ -226,7 +226,7 @@ def _find_info_mismatches(
     """Return a violation for each way in which a consumer info response differs from the requested state."""
     findings: list[Finding] = []
     if terms and reports.terms is not None and reports.terms not in terms:
-        findings.append(_config_mismatch_violation(reports, terms[-1], reports.terms))
+        findings.append(_format_config_violation(reports, terms[-1], reports.terms))
     pauses = [begin for begin, end in paused if begin < reports.since and reports.at < end]
     if pauses and not reports.paused:
         expected, actual = (
@@ -237,7 +237,7 @@ def _find_info_mismatches(
     return findings
 
 
-def _config_mismatch_violation(
+def _format_config_violation(
     info: StreamInfoSeen | ConsumerInfoSeen, asked: StreamTerms | ConsumerTerms, reported: StreamTerms | ConsumerTerms
 ) -> Finding:
     """Return a violation that names the settings in which a reported configuration differs from the requested one."""

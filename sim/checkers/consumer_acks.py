@@ -36,7 +36,7 @@ def check_ack_floors(evidence: Evidence) -> Verdict:
     findings: list[Finding] = []
     delivered, acked = _first_delivery_times(evidence), _ack_or_max_deliver_times(evidence)
     stored = {
-        consumer: _seqs_to_deliver(evidence, consumer)
+        consumer: _find_seqs_to_deliver(evidence, consumer)
         for consumer in {floor.consumer: None for floor in evidence.floors}
     }
     seen: dict[tuple[str, str], Seq] = {}
@@ -71,7 +71,7 @@ def check_at_least_once(evidence: Evidence) -> Verdict:
         if evidence.may_be_gone(consumer) or not _may_have_waiting_client(evidence, consumer):
             continue
         received, interest = first.get(consumer, {}), Interest(evidence, consumer)
-        due = _publishes_to_deliver(evidence, interest)
+        due = _find_publishes_to_deliver(evidence, interest)
         examined += len(due)
         after = _required_delivered_seq(evidence, interest)
         missing = [publish for publish in due if publish.seq not in received and publish.seq <= after]
@@ -159,7 +159,7 @@ def _add_acks_implied_by_ack_all(answers: dict[Seq, Nanos]) -> dict[Seq, Nanos]:
     return implied
 
 
-def _publishes_to_deliver(evidence: Evidence, interest: Interest) -> list[Publish]:
+def _find_publishes_to_deliver(evidence: Evidence, interest: Interest) -> list[Publish]:
     """Return the publishes that a consumer must deliver.
 
     Messages removed by a limit or a request are excluded. On an interest stream, messages published before the consumer
@@ -300,7 +300,7 @@ def _consumer_stream_name(consumer: str) -> str:
     return consumer.partition("/")[0]
 
 
-def _seqs_to_deliver(evidence: Evidence, consumer: str) -> list[Seq]:
+def _find_seqs_to_deliver(evidence: Evidence, consumer: str) -> list[Seq]:
     """Return the sorted sequences that the consumer must deliver and that at least one server holds."""
     stream, interest = _consumer_stream_name(consumer), Interest(evidence, consumer)
     held = _stored_seqs(evidence, stream)

@@ -33,7 +33,7 @@ def check_consumer_limits(evidence: Evidence) -> Verdict:
             ("waiting pulls", floor.waiting, limits.max_waiting),
         ):
             if 0 < most < count:
-                findings.append(_reported_count_violation(floor, f"at most {most} {name}", count))
+                findings.append(_format_info_count_violation(floor, f"at most {most} {name}", count))
     for consumer, limits in terms.items():
         if limits.ack_policy == "explicit" and limits.max_ack_pending > 0:
             findings += _check_max_ack_pending(evidence, consumer, limits)
@@ -166,7 +166,7 @@ def _check_num_waiting(evidence: Evidence, pulls: list[Pulled]) -> list[Finding]
         least = sum(begin < floor.at < end for begin, end in waits.get(floor.consumer, []))
         if floor.waiting < least:
             findings.append(
-                _reported_count_violation(floor, f"at least {format_count(least, 'waiting pull')}", floor.waiting)
+                _format_info_count_violation(floor, f"at least {format_count(least, 'waiting pull')}", floor.waiting)
             )
     return findings
 
@@ -208,6 +208,6 @@ def _describe_delivery(delivered: Delivered) -> str:
     return f"{delivered.value} (sequence {delivered.seq})"
 
 
-def _reported_count_violation(floor: FloorSeen, expected: str, count: int) -> Finding:
+def _format_info_count_violation(floor: FloorSeen, expected: str, count: int) -> Finding:
     request = f"info request for consumer {floor.consumer}"
     return format_violation(floor.at, request, expected=expected, actual=describe_reported_value(floor, count))

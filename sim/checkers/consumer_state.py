@@ -89,7 +89,9 @@ class _Known:
         for acked in evidence.of(Acked):
             if acked.consumer == name and acked.kind in {"ack", "term"}:
                 self._answered.setdefault(acked.seq, acked.at)
-        given_up = _earliest_max_deliver_drops(evidence, name, terms, self._deliveries) if terms.max_deliver > 0 else {}
+        given_up = (
+            _compute_max_deliver_drop_times(evidence, name, terms, self._deliveries) if terms.max_deliver > 0 else {}
+        )
         self._in_time = {seq: at for seq, at in self._acked.items() if at < given_up.get(seq, NEVER)}
         """The ack time of each message that was acknowledged while still pending.
 
@@ -100,7 +102,7 @@ class _Known:
         """Return the expected and the reported value of each field that contradicts the clients' observations."""
         seen = [each for each in self._deliveries if each.consumer_seq <= info.consumer_seq]
         lost = info.consumer_seq - len(seen)
-        waiting = self._ack_pending_bounds(seen, lost, info)
+        waiting = self._compute_ack_pending_bounds(seen, lost, info)
         findings: list[tuple[str, int]] = []
         if not waiting.least <= info.unanswered <= waiting.most:
             least = "" if waiting.least == waiting.most else f"{waiting.least} to "
@@ -119,7 +121,7 @@ class _Known:
             findings.append((f"an ack floor of at least {lowest} because all acks up to it were confirmed", info.floor))
         return findings
 
-    def _ack_pending_bounds(self, seen: list[Delivered], lost: int, info: ConsumerInfoSeen) -> _Waiting:
+    def _compute_ack_pending_bounds(self, seen: list[Delivered], lost: int, info: ConsumerInfoSeen) -> _Waiting:
         counts: dict[Seq, int] = {}
         due: set[Seq] = set()
         for each in seen:
@@ -137,7 +139,7 @@ class _Known:
         return _Waiting(least, most, sum(count > 1 for seq, count in counts.items() if seq not in acked))
 
 
-def _earliest_max_deliver_drops(
+def _compute_max_deliver_drop_times(
     evidence: Evidence, name: str, terms: ConsumerTerms, deliveries: list[Delivered]
 ) -> dict[Seq, Nanos]:
     """Return the earliest time at which the consumer may stop tracking each message that reached ``max_deliver``.

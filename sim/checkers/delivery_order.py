@@ -33,17 +33,17 @@ def check_first_delivery_order(evidence: Evidence) -> Verdict:
     terms = evidence.consumer_terms()
     for consumer, deliveries in deliveries_by_consumer(evidence).items():
         is_whole = consumer in terms and terms[consumer].deliver_policy != "last_per_subject"
-        there = _seqs_to_deliver(evidence, consumer) if is_whole else []
+        there = _find_seqs_to_deliver(evidence, consumer) if is_whole else []
         highest: Delivered | None = None
         for delivered in deliveries:
             if delivered.delivery == 1:
                 examined += 1
                 if highest is not None and delivered.seq < highest.seq:
-                    findings.append(_out_of_order_violation(delivered, highest))
+                    findings.append(_format_out_of_order_violation(delivered, highest))
                     continue
                 if highest is not None and 0 < highest.consumer_seq == delivered.consumer_seq - 1:
                     findings += [
-                        _skipped_seq_violation(delivered, seq)
+                        _format_skipped_seq_violation(delivered, seq)
                         for seq in _seqs_between_deliveries(there, highest, delivered)[:1]
                     ]
                 highest = delivered
@@ -69,7 +69,9 @@ def check_delivery_counts(evidence: Evidence) -> Verdict:
             unseen += max(0, delivered.consumer_seq - previous - 1)
             if delivered.consumer_seq == previous:
                 findings.append(
-                    _delivery_violation(delivered, f"a consumer sequence above {previous}", f"{previous} was reused")
+                    _format_delivery_violation(
+                        delivered, f"a consumer sequence above {previous}", f"{previous} was reused"
+                    )
                 )
             previous = delivered.consumer_seq
             earlier, missed = last.get(delivered.seq, (None, 0))
@@ -80,7 +82,7 @@ def check_delivery_counts(evidence: Evidence) -> Verdict:
                 least = delivered.delivery - skipped
                 most = f" to {least + unseen - missed}" if unseen > missed else ""
                 actual = f"the delivery count was {delivered.delivery}"
-                findings.append(_delivery_violation(delivered, f"delivery count {least}{most} {before}", actual))
+                findings.append(_format_delivery_violation(delivered, f"delivery count {least}{most} {before}", actual))
     return verdict_from_findings("C2", C2, findings, examined=examined)
 
 
@@ -92,16 +94,16 @@ def check_ordered_consumers(evidence: Evidence) -> Verdict:
     for consumer, deliveries in deliveries_by_consumer(evidence).items():
         if consumer not in terms or not terms[consumer].ordered:
             continue
-        there = _seqs_to_deliver(evidence, consumer)
+        there = _find_seqs_to_deliver(evidence, consumer)
         before: Delivered | None = None
         for delivered in sorted(deliveries, key=_delivery_time):
             examined += 1
             if before is not None and delivered.seq <= before.seq:
-                findings.append(_out_of_order_violation(delivered, before))
+                findings.append(_format_out_of_order_violation(delivered, before))
                 continue
             if before is not None:
                 findings += [
-                    _skipped_seq_violation(delivered, seq)
+                    _format_skipped_seq_violation(delivered, seq)
                     for seq in _seqs_between_deliveries(there, before, delivered)[:1]
                 ]
             before = delivered
@@ -132,7 +134,7 @@ def check_deliver_policy(evidence: Evidence) -> Verdict:
             policy = interest.terms.deliver_policy
             expected = f"at least {lowest}" if first.seq < lowest else f"at most {highest}"
             start = f"deliver policy {policy} to start at a sequence of {expected}"
-            findings.append(_delivery_violation(first, start, f"the consumer started with sequence {first.seq}"))
+            findings.append(_format_delivery_violation(first, start, f"the consumer started with sequence {first.seq}"))
     return verdict_from_findings("C8", C8, findings, examined=examined)
 
 
@@ -172,7 +174,7 @@ def earliest_send_times(evidence: Evidence) -> dict[tuple[str, Seq], Nanos]:
     return times
 
 
-def _seqs_to_deliver(evidence: Evidence, consumer: str) -> list[Seq]:
+def _find_seqs_to_deliver(evidence: Evidence, consumer: str) -> list[Seq]:
     """Return the sequences that a consumer must deliver and that at least one server holds at the end of the run."""
     interest, stream = Interest(evidence, consumer), consumer.partition("/")[0]
     matching = {p.value for p in evidence.publishes.get(stream, []) if interest.must_deliver(p)}
@@ -208,18 +210,18 @@ def _first_delivery_seq_bounds(
             return 0, min((p.seq for p in matching if p.seq in kept), default=NEVER)
 
 
-def _delivery_violation(delivered: Delivered, expected: str, actual: str) -> Finding:
+def _format_delivery_violation(delivered: Delivered, expected: str, actual: str) -> Finding:
     return format_violation(delivered.at, describe_delivery(delivered), expected=expected, actual=actual)
 
 
-def _out_of_order_violation(delivered: Delivered, before: Delivered) -> Finding:
-    return _delivery_violation(
+def _format_out_of_order_violation(delivered: Delivered, before: Delivered) -> Finding:
+    return _format_delivery_violation(
         delivered, f"a higher sequence after {_describe_delivery(before)}", f"sequence {delivered.seq} arrived"
     )
 
 
-def _skipped_seq_violation(delivered: Delivered, seq: Seq) -> Finding:
-    return _delivery_violation(
+def _format_skipped_seq_violation(delivered: Delivered, seq: Seq) -> Finding:
+    return _format_delivery_violation(
         delivered, f"the stored sequence {seq} first", f"the consumer had skipped sequence {seq}"
     )
 

@@ -344,7 +344,7 @@ def collect(history: History, bounds: Bounds | None = None, *, without_deleted: 
                 and (ended.outcome is Outcome.OK or _was_deleted_by_earlier_try(ended))
             ):
                 _drop_records_if_deleted(evidence, ended.record)
-                _drop_deliveries_after_delete(evidence, ended)
+                _drop_deliveries_of_deleted_asset(evidence, ended)
         # Most records that are neither invocations nor completions take this fast path.
         elif type(record).__name__ in evidence.others:
             evidence.others[type(record).__name__].append(record)
@@ -357,7 +357,7 @@ def collect(history: History, bounds: Bounds | None = None, *, without_deleted: 
         else:
             _store_non_operation_record(evidence, record)
     if without_deleted:
-        _drop_infos_after_delete(evidence)
+        _drop_stale_stream_infos(evidence)
     return evidence
 
 
@@ -414,7 +414,7 @@ def _drop_records_if_deleted(evidence: Evidence, request: Requested) -> None:
         ]
 
 
-def _drop_deliveries_after_delete(evidence: Evidence, created: Request) -> None:
+def _drop_deliveries_of_deleted_asset(evidence: Evidence, created: Request) -> None:
     """Drop the deliveries that were still in flight from a deleted stream or consumer with the same name.
 
     A new consumer can deliver messages before its creation is confirmed. A new stream cannot deliver messages before
@@ -428,7 +428,7 @@ def _drop_deliveries_after_delete(evidence: Evidence, created: Request) -> None:
         ]
 
 
-def _drop_infos_after_delete(evidence: Evidence) -> None:
+def _drop_stale_stream_infos(evidence: Evidence) -> None:
     """Drop the stream info that was requested before a deletion was confirmed, and that arrived after it."""
     deleted = {each.record.target: each.completed for each in evidence.asked(*DELETIONS) if each.outcome is Outcome.OK}
     evidence.others[StreamInfoSeen.__name__] = [

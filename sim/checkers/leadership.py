@@ -64,28 +64,34 @@ def check_leader_after_heal(evidence: Evidence) -> Verdict:
         return verdict_from_findings(
             "L1",
             L1,
-            [_no_leader_violation(evidence, evidence.ended_at, "the run ended before the time limit had elapsed")],
+            [
+                _format_no_leader_violation(
+                    evidence, evidence.ended_at, "the run ended before the time limit had elapsed"
+                )
+            ],
             examined=0,
             kind=Kind.LIVENESS,
         )
-    findings = [] if has_led else [_no_leader_violation(evidence, evidence.ended_at, "no group had ever had a leader")]
-    groups = _groups_needing_leader(evidence)
+    findings = (
+        [] if has_led else [_format_no_leader_violation(evidence, evidence.ended_at, "no group had ever had a leader")]
+    )
+    groups = _find_groups_that_must_have_leader(evidence)
     for group in groups:
         limit = election_deadline(evidence, group)
         is_due = limit <= evidence.ended_at and not _may_be_client_caused_election(evidence, group, limit)
         if is_due and not leaders_at(evidence.marks, limit).get(group):
-            findings.append(_no_leader_violation(evidence, limit, f"{group} had no leader"))
+            findings.append(_format_no_leader_violation(evidence, limit, f"{group} had no leader"))
     return verdict_from_findings("L1", L1, findings, examined=len(groups), kind=Kind.LIVENESS)
 
 
-def _no_leader_violation(evidence: Evidence, at: Nanos, actual: str) -> Finding:
+def _format_no_leader_violation(evidence: Evidence, at: Nanos, actual: str) -> Finding:
     request = f"elections after the faults were healed at {seconds(evidence.quiet_at or 0)}"
     return format_violation(
         at, request, expected=f"a leader within {seconds(evidence.bounds.leader_ns)}", actual=actual
     )
 
 
-def _groups_needing_leader(evidence: Evidence) -> list[str]:
+def _find_groups_that_must_have_leader(evidence: Evidence) -> list[str]:
     """Return the groups that had a leader, except those of streams that were deleted or were created late."""
     first: dict[str, Nanos] = {}
     for mark in evidence.marks:
@@ -158,20 +164,20 @@ def check_publishes_after_heal(evidence: Evidence) -> Verdict:
         for each in evidence.publishes
         if not evidence.may_be_gone(each) and not had_discard_new_limit(evidence, each)
     ]
-    asked = [publish for stream in there for publish in _publishes_to_live_stream(evidence, stream)]
+    asked = [publish for stream in there for publish in _find_publishes_to_live_stream(evidence, stream)]
     late = [publish for publish in asked if publish.invoked >= since and not _failed_due_to_crash(evidence, publish)]
     waiting = _find_waiting_publishes(evidence, asked, since) + _find_abandoned_publishes(evidence, asked, since)
     findings = [
-        _no_ack_violation(evidence, publish, since)
+        _format_no_ack_violation(evidence, publish, since)
         for publish in late + waiting
         if not _has_normal_publish_response(publish)
     ]
     pulls = [] if evidence.had_wrong_clocks() else [each for each in evidence.of(Pulled) if each.at >= since]
-    findings += _find_unanswered_pulls(evidence, pulls) + _find_unanswered_infos(evidence, since)
+    findings += _find_unanswered_pulls(evidence, pulls) + _find_unanswered_info_requests(evidence, since)
     return verdict_from_findings("L3", L3, findings, examined=len(late) + len(waiting) + len(pulls), kind=Kind.LIVENESS)
 
 
-def _publishes_to_live_stream(evidence: Evidence, stream: str) -> list[Publish]:
+def _find_publishes_to_live_stream(evidence: Evidence, stream: str) -> list[Publish]:
     """Return the publishes to a stream, except those that may have failed between its deletion and its recreation."""
     publishes = evidence.publishes[stream]
     created = [each.completed for each in evidence.asked(Action.CREATE_STREAM) if each.record.target == stream]
@@ -187,7 +193,7 @@ def _publishes_to_live_stream(evidence: Evidence, stream: str) -> list[Publish]:
     return publishes
 
 
-def _no_ack_violation(evidence: Evidence, publish: Publish, since: Nanos) -> Finding:
+def _format_no_ack_violation(evidence: Evidence, publish: Publish, since: Nanos) -> Finding:
     expected = f"an acknowledgement because the cluster should have recovered by {seconds(since)}"
     if publish.ended == NEVER:
         return format_violation(
@@ -262,7 +268,7 @@ def _failed_due_to_crash(evidence: Evidence, publish: Publish) -> bool:
     return any(since <= at <= publish.ended for at in ends)
 
 
-def _find_unanswered_infos(evidence: Evidence, since: Nanos) -> list[Finding]:
+def _find_unanswered_info_requests(evidence: Evidence, since: Nanos) -> list[Finding]:
     """Return a violation for each long period in which a client's consumer info requests got no response.
 
     A consumer info response must arrive promptly if no fault occurs. After a fault, the servers get more time to
@@ -333,7 +339,7 @@ def check_stable_leadership(evidence: Evidence) -> Verdict:
         return verdict_from_findings("L4", L4, [], examined=0, note="the run has no fault-free final phase")
     after = [mark for mark in evidence.marks if mark.mark is Mark.LED and mark.at >= evidence.quiet_at]
     first = {mark.group: mark for mark in reversed(evidence.marks) if mark.mark is Mark.LED}
-    needed = _groups_needing_leader(evidence)
+    needed = _find_groups_that_must_have_leader(evidence)
     after = [mark for mark in after if mark is not first[mark.group] or mark.group in needed]
     due = {mark.group: election_deadline(evidence, mark.group) for mark in after}
     late = [

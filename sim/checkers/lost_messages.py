@@ -45,11 +45,13 @@ def check_no_lost_messages(evidence: Evidence) -> Verdict:
     examined = 0
     if not evidence.observed and not evidence.of(Listed):
         return verdict_from_findings("P3", P3, findings, examined=examined)
-    for stream, acked, lost_on in _find_missing_by_stream(evidence):
+    for stream, acked, lost_on in _find_lost_publishes_by_stream(evidence):
         examined += len(acked)
         nodes = evidence.observed.get(stream, [])
         if acked and not nodes:
-            actual = f"no server holds the stream {stream}, although {_format_count_with_verb(acked)} acknowledged"
+            actual = (
+                f"no server holds the stream {stream}, although {_format_publish_count_with_verb(acked)} acknowledged"
+            )
             findings.append(
                 format_violation(evidence.ended_at, acked[0], expected="the message to be stored", actual=actual)
             )
@@ -66,7 +68,7 @@ def check_no_lost_messages(evidence: Evidence) -> Verdict:
 def count_lost_messages(evidence: Evidence) -> int:
     """Return the number of messages that violate P3 on at least one server."""
     count = 0
-    for stream, acked, lost_on in _find_missing_by_stream(evidence):
+    for stream, acked, lost_on in _find_lost_publishes_by_stream(evidence):
         lost = {each.value for each in acked if all(each.value in missing for missing in lost_on.values())}
         for node in evidence.observed.get(stream, []):
             lost |= {value for value, each in lost_on[node.server].items() if each.seq <= node.last_seq}
@@ -74,7 +76,9 @@ def count_lost_messages(evidence: Evidence) -> int:
     return count
 
 
-def _find_missing_by_stream(evidence: Evidence) -> list[tuple[str, list[Publish], dict[str, dict[str, Publish]]]]:
+def _find_lost_publishes_by_stream(
+    evidence: Evidence,
+) -> list[tuple[str, list[Publish], dict[str, dict[str, Publish]]]]:
     """Return each stream that P3 covers, its acknowledged publishes, and those that each server lacks."""
     found: list[tuple[str, list[Publish], dict[str, dict[str, Publish]]]] = []
     for stream, publishes in evidence.publishes.items():
@@ -117,12 +121,12 @@ def check_no_phantom_messages(evidence: Evidence) -> Verdict:
             recovered |= held & unacked
             if not held <= attempted:
                 findings += [
-                    _unexpected_value_violation(evidence, node, seq, value)
+                    _format_unexpected_value_violation(evidence, node, seq, value)
                     for seq, value in node.messages
                     if value not in attempted
                 ]
             if len(held) < len(node.messages):
-                findings += _find_stored_more_than_sent(node, publishes, evidence.sent_one_way(stream))
+                findings += _find_excess_stored_copies(node, publishes, evidence.sent_one_way(stream))
     return verdict_from_findings("P4", P4, findings, examined=examined, note=_describe_stored_but_unacked(recovered))
 
 
@@ -132,7 +136,7 @@ def _has_unrecorded_publisher(evidence: Evidence) -> bool:
     return any(isinstance(action, Backup | Converse | Play | Send | Vary) for action in actions)
 
 
-def _unexpected_value_violation(evidence: Evidence, node: Observed, seq: Seq, value: str) -> Finding:
+def _format_unexpected_value_violation(evidence: Evidence, node: Observed, seq: Seq, value: str) -> Finding:
     """Return a violation for a value that a stream should not hold, with the publish that the value came from."""
     sent = {name: each for name, all_of in evidence.publishes.items() for each in all_of if each.value == value}
     origin = next(
@@ -150,7 +154,7 @@ def _describe_final_read(node: Observed) -> str:
     return f"final read of {node.stream} on {node.server}"
 
 
-def _find_stored_more_than_sent(node: Observed, publishes: list[Publish], one_way: list[Publish]) -> list[Finding]:
+def _find_excess_stored_copies(node: Observed, publishes: list[Publish], one_way: list[Publish]) -> list[Finding]:
     """Return a violation for each value that a server holds more often than it was sent.
 
     The checker skips a value if two different leaders may have accepted one of its publishes. ``one_way`` lists the
@@ -191,7 +195,7 @@ def check_replicas_converge(evidence: Evidence) -> Verdict:
         for node in nodes:
             other = first.setdefault((node.last_seq, node.applied), node)
             if node.digest != other.digest:
-                findings.append(_describe_replica_difference(other, node))
+                findings.append(_format_replica_mismatch_violation(other, node))
     # A stream with only one replica is not counted, because there is no second replica to compare.
     examined = sum(len(nodes) for nodes in evidence.observed.values() if len(nodes) > 1)
     return verdict_from_findings("R11", R11, findings, examined=examined)
@@ -388,7 +392,7 @@ def _format_acked_count(acked: list[Publish]) -> str:
     return format_count(len(acked), "acknowledged publish")
 
 
-def _format_count_with_verb(acked: list[Publish]) -> str:
+def _format_publish_count_with_verb(acked: list[Publish]) -> str:
     return f"{format_count(len(acked), 'publish')} {'was' if len(acked) == 1 else 'were'}"
 
 
@@ -397,7 +401,7 @@ def _describe_stored_but_unacked(recovered: set[str]) -> str:
     return f"{format_count(len(recovered), 'unacknowledged publish')} stored" if recovered else ""
 
 
-def _describe_replica_difference(one: Observed, other: Observed) -> Finding:
+def _format_replica_mismatch_violation(one: Observed, other: Observed) -> Finding:
     """Describe the first difference between two replicas that have the same last sequence."""
     expected = f"state digest {one.digest[:_DIGEST_SHOWN]} as on {one.server}"
     actual = f"{other.server} held the same messages with the digest {other.digest[:_DIGEST_SHOWN]}"

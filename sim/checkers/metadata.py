@@ -120,7 +120,7 @@ def _check_peer_removed(evidence: Evidence, stream: str, servers: Sequence[str])
         last is None
         or last.outcome is not Outcome.OK
         or last.record.server not in servers
-        or _was_evacuated_or_lost(evidence)
+        or _was_any_server_evacuated_or_lost(evidence)
     ):
         return []
     if any(each is not last and each.completed > last.invoked and _may_be_reordered(each, last) for each in changes):
@@ -139,7 +139,7 @@ def _may_be_reordered(one: Request, other: Request) -> bool:
     return one.record.client != other.record.client or other.record.action is Action.MOVE
 
 
-def _was_evacuated_or_lost(evidence: Evidence) -> bool:
+def _was_any_server_evacuated_or_lost(evidence: Evidence) -> bool:
     """Return whether a server was evacuated or lost, which lets the cluster move streams on its own."""
     return any(mark.mark is Mark.GONE or (mark.mark is Mark.JOINED and mark.detail != "") for mark in evidence.marks)
 
@@ -151,7 +151,7 @@ def _may_await_replacement_replica(evidence: Evidence, stream: str) -> bool:
     because a stream never returns to a server that it was moved away from.
     """
     was_notified = any(each.record.target == stream for each in evidence.asked(Action.MOVE, Action.CANCEL_MOVE))
-    return _was_evacuated_or_lost(evidence) and (was_notified or not had_time_to_recover(evidence))
+    return _was_any_server_evacuated_or_lost(evidence) and (was_notified or not had_time_to_recover(evidence))
 
 
 def _completion_time(request: Request) -> Nanos:

@@ -69,12 +69,12 @@ class Origin(NamedTuple):
 def mirror_and_source_origins(evidence: Evidence) -> list[Origin]:
     """Return the origins of every copy. The plan of a simulated run adds further sources, filters and start options."""
     actions = () if evidence.plan is None else evidence.plan.clients or ()
-    planned = {action.stream: _planned_origins(action) for action in actions if isinstance(action, AddStream)}
+    planned = {action.stream: _parse_mirror_and_sources(action) for action in actions if isinstance(action, AddStream)}
     recorded = {name: [Origin(name, each.origin, each.is_mirror)] for name, each in evidence.copies.items()}
     return [origin for name in recorded | planned for origin in planned.get(name) or recorded.get(name, [])]
 
 
-def _planned_origins(action: AddStream) -> list[Origin]:
+def _parse_mirror_and_sources(action: AddStream) -> list[Origin]:
     usual = {"mirror": {"name": action.mirror}} if action.mirror else {"sources": [{"name": n} for n in action.sources]}
     try:
         config = msgspec.convert({**usual, **action.config}, _Copying)

@@ -46,7 +46,7 @@ def check_linearizability(evidence: Evidence) -> Verdict:
     findings: list[Finding] = []
     examined = 0
     for stream, publishes in evidence.publishes.items():
-        appends = _confirmed_appends(publishes, evidence.observed.get(stream, []))
+        appends = _collect_confirmed_appends(publishes, evidence.observed.get(stream, []))
         examined += len(appends)
         findings += _find_reordered_appends(appends)
     return verdict_from_findings("P1", P1, findings, examined=examined)
@@ -66,17 +66,19 @@ def check_unique_sequences(evidence: Evidence) -> Verdict:
                 examined += 1
                 first = holder.setdefault(publish.seq, publish.value)
                 if publish.seq < 1:
-                    findings.append(_wrong_ack_violation(publish, "a sequence number", "the acknowledgement had none"))
+                    findings.append(
+                        _format_wrong_ack_violation(publish, "a sequence number", "the acknowledgement had none")
+                    )
                 elif first != publish.value:
                     actual = f"it got sequence {publish.seq}, which was also given to {first}"
-                    findings.append(_wrong_ack_violation(publish, "an unused sequence", actual))
+                    findings.append(_format_wrong_ack_violation(publish, "an unused sequence", actual))
         findings += [
-            _reused_seq_violation(read.completed, read, read.seq, holder, f"the read returned {read.value}")
+            _format_reused_seq_violation(read.completed, read, read.seq, holder, f"the read returned {read.value}")
             for read in evidence.reads.get(stream, [])
             if read.seq and holder.setdefault(read.seq, read.value) != read.value
         ]
         findings += [
-            _reused_seq_violation(
+            _format_reused_seq_violation(
                 each.at, describe_delivery(each), each.seq, holder, f"the consumer delivered {each.value}"
             )
             for each in delivered.get(stream, [])
@@ -89,11 +91,11 @@ def check_unique_sequences(evidence: Evidence) -> Verdict:
     return verdict_from_findings("P2", P2, findings, examined=examined, note=note)
 
 
-def _wrong_ack_violation(publish: Publish, expected: str, actual: str) -> Finding:
+def _format_wrong_ack_violation(publish: Publish, expected: str, actual: str) -> Finding:
     return format_violation(publish.completed, publish, expected=expected, actual=actual)
 
 
-def _reused_seq_violation(at: Nanos, request: object, seq: Seq, holder: dict[Seq, str], actual: str) -> Finding:
+def _format_reused_seq_violation(at: Nanos, request: object, seq: Seq, holder: dict[Seq, str], actual: str) -> Finding:
     return format_violation(at, request, expected=f"{holder[seq]}, to which sequence {seq} was assigned", actual=actual)
 
 
@@ -123,7 +125,7 @@ def _find_dedup_after_window(evidence: Evidence, stream: str, groups: list[list[
     for group in groups:
         stored = {p.seq: p for p in group if p.outcome is Outcome.OK and not p.duplicate}
         findings += [
-            _wrong_ack_violation(
+            _format_wrong_ack_violation(
                 publish,
                 f"a new sequence because the duplicate window of {stored[publish.seq]} had expired",
                 "it was treated as a duplicate",
@@ -144,7 +146,7 @@ def _min_duplicate_window(evidence: Evidence, stream: str) -> Nanos:
     return max(0, min(windows) - off)
 
 
-def _confirmed_appends(publishes: list[Publish], observed: list[Observed]) -> list[_Append]:
+def _collect_confirmed_appends(publishes: list[Publish], observed: list[Observed]) -> list[_Append]:
     """Return the appends that certainly happened, because they were acknowledged or a server holds them."""
     by_key: dict[str, _Append] = {}
     # These appends reuse an expired message ID. Property P6 checks that the ID did not expire too early.
@@ -187,14 +189,14 @@ def _find_reordered_appends(appends: list[_Append]) -> list[Finding]:
         if append.latest < ended:
             ended, later = append.latest, append
         if append.earliest > ended and later is not None:
-            findings.append(_order_violation(append, later))
+            findings.append(_format_append_order_violation(append, later))
     return findings[::-1]
 
 
-def _order_violation(append: _Append, later: _Append) -> Finding:
+def _format_append_order_violation(append: _Append, later: _Append) -> Finding:
     if append is later or append.earliest == NEVER:
         expected = "a new sequence because no original could have been stored yet"
-        return _wrong_ack_violation(append.publish, expected, "it was acknowledged as a duplicate")
+        return _format_wrong_ack_violation(append.publish, expected, "it was acknowledged as a duplicate")
     return format_violation(
         append.latest if append.latest < NEVER else append.earliest,
         append.publish,
@@ -215,7 +217,7 @@ def _find_sequence_conflicts(observed: Observed, holder: dict[Seq, str]) -> list
         known = holder.setdefault(seq, value)
         if known != value:
             findings.append(
-                _reused_seq_violation(observed.at, request, seq, holder, f"{observed.server} held {value} there")
+                _format_reused_seq_violation(observed.at, request, seq, holder, f"{observed.server} held {value} there")
             )
     return findings
 
@@ -253,7 +255,7 @@ def _find_conflicting_acks(group: list[Publish], window_ns: Nanos) -> list[Findi
     for one, other in (moved or again)[:1]:
         expected = f"a duplicate of {one}, which has the same message ID"
         actual = f"it got sequence {other.seq}" if moved else "it was acknowledged as new"
-        return [_wrong_ack_violation(other, expected, actual)]
+        return [_format_wrong_ack_violation(other, expected, actual)]
     return []
 
 

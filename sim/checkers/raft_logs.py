@@ -42,7 +42,7 @@ _PROMISES: Final = {
 def check_leader_append_only(evidence: Evidence) -> Verdict:
     """R2: check that no server truncated its log while it was the leader."""
     findings = [
-        _truncation_violation(cut, f"no truncation because it was the leader in term {cut.leading}")
+        _format_truncation_violation(cut, f"no truncation because it was the leader in term {cut.leading}")
         for cut in evidence.of(CutBack)
         if cut.leading
     ]
@@ -50,7 +50,7 @@ def check_leader_append_only(evidence: Evidence) -> Verdict:
     return verdict_from_findings("R2", R2, findings, examined=led if evidence.of(Logged) else 0)
 
 
-def _truncation_violation(cut: CutBack, expected: str) -> Finding:
+def _format_truncation_violation(cut: CutBack, expected: str) -> Finding:
     actual = f"it truncated its log to index {cut.index}"
     return format_violation(cut.at, f"log update on {cut.server} in {cut.group}", expected=expected, actual=actual)
 
@@ -139,7 +139,7 @@ def check_one_vote_per_term(evidence: Evidence) -> Verdict:
 def check_commits_persist(evidence: Evidence) -> Verdict:
     """R7: check that a running server's commit index never decreases and that no server truncates committed entries."""
     findings = [
-        _truncation_violation(cut, f"the committed entries up to index {cut.committed} to stay")
+        _format_truncation_violation(cut, f"the committed entries up to index {cut.committed} to stay")
         for cut in evidence.of(CutBack)
         if cut.index < cut.committed
     ]
@@ -203,7 +203,7 @@ def check_quorum_overlap(evidence: Evidence) -> Verdict:
     gone = {mark.server: mark.at for mark in evidence.marks if mark.mark is Mark.GONE}
     findings: list[Finding] = []
     before: dict[tuple[str, Nanos], Logged] = {}
-    reports = _memberships_with_log_start(evidence)
+    reports = _pair_memberships_with_log_start(evidence)
     for start, log in sorted(reports, key=lambda report: (report[1].term, report[1].index)):
         known = before.get((log.group, start), log)
         before[log.group, start] = log
@@ -218,7 +218,7 @@ def check_quorum_overlap(evidence: Evidence) -> Verdict:
     return verdict_from_findings("R9", R9, findings, examined=len(reports))
 
 
-def _memberships_with_log_start(evidence: Evidence) -> list[tuple[Nanos, Logged]]:
+def _pair_memberships_with_log_start(evidence: Evidence) -> list[tuple[Nanos, Logged]]:
     """Pair each report of a membership with the time of the first report since all voters last lost their disks."""
     losses = [mark for mark in evidence.marks if mark.mark in (Mark.WIPED, Mark.GONE)]
     latest: dict[str, tuple[Nanos, Logged]] = {}
@@ -245,7 +245,7 @@ def check_applied_states_match(evidence: Evidence) -> Verdict:
             expected = f"the digest {other.digest[:_DIGEST_SHOWN]} as on {ways[0]}"
             actual = f"{ways[1]} had the digest {summed.digest[:_DIGEST_SHOWN]}"
             findings.append(format_violation(summed.at, request, expected=expected, actual=actual))
-    findings += [_divergence_violation(each) for each in evidence.of(Unequal)]
+    findings += [_format_divergence_violation(each) for each in evidence.of(Unequal)]
     return verdict_from_findings("R10", R10, findings, examined=len(sums))
 
 
@@ -255,11 +255,11 @@ def check_sync_before_reply(evidence: Evidence) -> Verdict:
     A server that lost its disk must also have a durable log before it votes again. A standalone server with
     ``sync_interval: always`` must make each message and ack durable before it replies to a client.
     """
-    findings = [_unsynced_reply_violation(each) for each in evidence.of(Promised)]
+    findings = [_format_unsynced_reply_violation(each) for each in evidence.of(Promised)]
     return verdict_from_findings("R13", R13, findings, examined=len(evidence.of(Voted)))
 
 
-def _unsynced_reply_violation(promise: Promised) -> Finding:
+def _format_unsynced_reply_violation(promise: Promised) -> Finding:
     action, position = _PROMISES[promise.what]
     sent, stored = [seconds(each) if promise.what == "ack" else str(each) for each in (promise.told, promise.stored)]
     return format_violation(
@@ -270,7 +270,7 @@ def _unsynced_reply_violation(promise: Promised) -> Finding:
     )
 
 
-def _divergence_violation(found: Unequal) -> Finding:
+def _format_divergence_violation(found: Unequal) -> Finding:
     """Describe a field that differs between a server's memory and a second server, or its own log, disk or snapshot."""
     request = f"{found.field} in {found.group} at log index {found.index}"
     if found.other in ("", "its disk"):

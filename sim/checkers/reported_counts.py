@@ -61,19 +61,19 @@ def check_timestamp_order(evidence: Evidence) -> Verdict:
         first = stored.setdefault(stream, {}).setdefault(delivered.seq, delivered)
         if first.stored != delivered.stored and first.value == delivered.value:
             findings.append(
-                _timestamp_violation(evidence, delivered, f"the same timestamp as at {seconds(first.at)}", first)
+                _format_timestamp_violation(evidence, delivered, f"the same timestamp as at {seconds(first.at)}", first)
             )
     for messages in stored.values():
         before: Delivered | None = None
         for _, delivered in sorted(messages.items()):
             if before is not None and delivered.stored < before.stored:
                 expected = f"a timestamp no earlier than that of {before.value} at sequence {before.seq}"
-                findings.append(_timestamp_violation(evidence, delivered, expected, before))
+                findings.append(_format_timestamp_violation(evidence, delivered, expected, before))
             before = delivered
     return verdict_from_findings("P13", P13, findings, examined=sum(map(len, stored.values())))
 
 
-def _timestamp_violation(evidence: Evidence, delivered: Delivered, expected: str, other: Delivered) -> Finding:
+def _format_timestamp_violation(evidence: Evidence, delivered: Delivered, expected: str, other: Delivered) -> Finding:
     """Return a violation for a timestamp that conflicts with that of ``other``, and name the run's clock faults."""
     gap = delivered.stored - other.stored
     actual = f"its timestamp was {abs(gap) / MILLISECOND:,.3f} ms {'later' if gap > 0 else 'earlier'}"
@@ -100,12 +100,12 @@ def check_stream_counts(evidence: Evidence) -> Verdict:
         span = reports.last_seq - reports.first_seq + 1
         if reports.messages + reports.deleted != span and reports.last_seq:
             actual = f"{format_count(reports.messages, 'message')} and {format_count(reports.deleted, 'gap')}"
-            findings.append(_wrong_info_violation(reports, f"messages and gaps to add up to {span}", actual))
+            findings.append(_format_wrong_info_violation(reports, f"messages and gaps to add up to {span}", actual))
         if reports.messages and reports.first_stored > reports.last_stored:
             actual = f"{seconds(reports.first_stored)} for the first and {seconds(reports.last_stored)} for the last"
             expected = "a first message that is no newer than the last"
             findings.append(
-                _wrong_info_violation(reports, expected, actual + _describe_clock_faults(evidence, reports.at))
+                _format_wrong_info_violation(reports, expected, actual + _describe_clock_faults(evidence, reports.at))
             )
         if reports.stream not in contents:
             contents[reports.stream] = _Content(evidence, reports.stream)
@@ -118,7 +118,9 @@ def check_stream_counts(evidence: Evidence) -> Verdict:
         least, most = content.message_count_bounds(0, 0, since, reports.at)
         if not least <= reports.messages <= most:
             findings.append(
-                _wrong_info_violation(reports, f"a message count of {_format_range(least, most)}", reports.messages)
+                _format_wrong_info_violation(
+                    reports, f"a message count of {_format_range(least, most)}", reports.messages
+                )
             )
     refused = [
         (stream, publish)
@@ -181,10 +183,12 @@ def _check_consumer_info(evidence: Evidence, content: _Content, reports: Consume
     least, most = content.message_count_bounds(reports.delivered, reports.delivered, since, reports.at)
     findings: list[Finding] = []
     if not least <= reports.pending <= most:
-        findings.append(_wrong_info_violation(reports, f"num_pending {_format_range(least, most)}", reports.pending))
+        findings.append(
+            _format_wrong_info_violation(reports, f"num_pending {_format_range(least, most)}", reports.pending)
+        )
     if reports.floor > reports.delivered:
         expected = f"an ack floor no higher than the last delivered sequence {reports.delivered}"
-        findings.append(_wrong_info_violation(reports, expected, f"ack floor {reports.floor}"))
+        findings.append(_format_wrong_info_violation(reports, expected, f"ack floor {reports.floor}"))
     return findings
 
 
@@ -315,7 +319,7 @@ def _required_freshness_time(evidence: Evidence, stream: str, server: str, since
     return since if server and not had_stale_leader(evidence, stream, since, until) else 0
 
 
-def _wrong_info_violation(info: StreamInfoSeen | ConsumerInfoSeen, expected: str, value: object) -> Finding:
+def _format_wrong_info_violation(info: StreamInfoSeen | ConsumerInfoSeen, expected: str, value: object) -> Finding:
     return format_violation(
         info.at, describe_info_request(info), expected=expected, actual=describe_reported_value(info, value)
     )

@@ -159,7 +159,7 @@ def _find_early_removals(evidence: Evidence, retention: str) -> tuple[list[Findi
         taken = {seq for name, seqs in answers.items() if name.partition("/")[0] == stream for seq in seqs}
         acked = [p for p in publishes if p.outcome is Outcome.OK and not (removals.any and removals.may_be_removed(p))]
         if removals.per_subject:
-            acked = _newest_per_subject(acked, publishes, removals.per_subject)
+            acked = _select_newest_per_subject(acked, publishes, removals.per_subject)
         examined += len(acked)
         if retention == "workqueue":
             deletions = evidence.asked(Action.DELETE_CONSUMER)
@@ -189,7 +189,7 @@ def _find_early_removals(evidence: Evidence, retention: str) -> tuple[list[Findi
     return findings, examined
 
 
-def _newest_per_subject(acked: list[Publish], publishes: list[Publish], most: int) -> list[Publish]:
+def _select_newest_per_subject(acked: list[Publish], publishes: list[Publish], most: int) -> list[Publish]:
     """Return the acknowledged publishes that are certainly among the ``most`` newest on their subject."""
     later: Counter[str] = Counter(publish.subject for publish in publishes if publish.outcome is Outcome.UNKNOWN)
     newest: list[Publish] = []

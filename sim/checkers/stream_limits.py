@@ -58,7 +58,7 @@ def check_stream_limits(evidence: Evidence) -> Verdict:
     findings += [
         excess for each in info if each.terms is not None for excess in _check_reported_limits(each, each.terms)
     ]
-    findings += _find_messages_past_max_age(evidence) + _find_expired_in_info(evidence)
+    findings += _find_messages_past_max_age(evidence) + _find_expired_messages_in_info(evidence)
     return verdict_from_findings("P8", P8, findings, examined=examined + len(info))
 
 
@@ -106,7 +106,7 @@ def _find_messages_past_max_age(evidence: Evidence) -> list[Finding]:
     return findings
 
 
-def _find_expired_in_info(evidence: Evidence) -> list[Finding]:
+def _find_expired_messages_in_info(evidence: Evidence) -> list[Finding]:
     """Return a violation for each stream info response whose first message should already have expired.
 
     Only responses after the deadline for electing leaders are checked.
@@ -146,22 +146,24 @@ def check_replica_seqs_and_counts(evidence: Evidence) -> Verdict:
         if lives.last_start_before(sized.server, sized.at) > earlier.at:
             earlier = sized  # A restarted server may report lower sequences until it has replayed its log.
         has_decreased = sized.first_seq < earlier.first_seq or sized.last_seq < earlier.last_seq
-        if has_decreased and not _is_of_deleted_stream(evidence, earlier):
+        if has_decreased and not _describes_deleted_stream(evidence, earlier):
             expected = f"no decrease from the sequence range {earlier.first_seq} to {earlier.last_seq}"
             findings.append(
-                _replica_state_violation(sized, expected, f"the range {sized.first_seq} to {sized.last_seq}")
+                _format_replica_state_violation(sized, expected, f"the range {sized.first_seq} to {sized.last_seq}")
             )
         span = sized.last_seq - sized.first_seq + 1
         if sized.messages + sized.deleted != span and sized.last_seq:
             actual = f"{format_count(sized.messages, 'message')} and {format_count(sized.deleted, 'gap')}"
             findings.append(
-                _replica_state_violation(
+                _format_replica_state_violation(
                     sized, f"messages and gaps to add up to {format_count(span, 'sequence')}", actual
                 )
             )
         if (sized.messages == 0) != (sized.size == 0):
             actual = f"{format_count(sized.messages, 'message')} in {format_count(sized.size, 'byte')}"
-            findings.append(_replica_state_violation(sized, "0 bytes if and only if there are no messages", actual))
+            findings.append(
+                _format_replica_state_violation(sized, "0 bytes if and only if there are no messages", actual)
+            )
     findings += _check_byte_counts_agree([sized for sized in counts if sized.stream not in unsure])
     return verdict_from_findings("P9", P9, findings, examined=len(counts))
 
@@ -175,18 +177,18 @@ def _check_byte_counts_agree(counts: list[Sized]) -> list[Finding]:
         if other.size != sized.size:
             messages = f"the same {format_count(sized.messages, 'message')}"
             expected = f"{format_count(other.size, 'byte')}, which {messages} occupy on {other.server}"
-            findings.append(_replica_state_violation(sized, expected, format_count(sized.size, "byte")))
+            findings.append(_format_replica_state_violation(sized, expected, format_count(sized.size, "byte")))
     return findings
 
 
-def _is_of_deleted_stream(evidence: Evidence, sized: Sized) -> bool:
+def _describes_deleted_stream(evidence: Evidence, sized: Sized) -> bool:
     """Return whether a server has missed a stream's deletion, because it has more sequences than the new stream."""
     deletions = [each for each in evidence.asked(Action.DELETE_STREAM) if each.record.target == sized.stream]
     sent = sum(each.attempts for each in evidence.publishes.get(sized.stream, []) if each.invoked <= sized.at)
     return bool(deletions) and sized.last_seq > sent
 
 
-def _replica_state_violation(sized: Sized, expected: str, held: str) -> Finding:
+def _format_replica_state_violation(sized: Sized, expected: str, held: str) -> Finding:
     request = f"state of {sized.stream} on {sized.server} after sequence {sized.last_seq}"
     return format_violation(sized.at, request, expected=expected, actual=f"it had {held}")
 
@@ -293,11 +295,13 @@ def _find_exceeded_limits(sized: Sized, limits: StreamTerms) -> list[Finding]:
     findings: list[Finding] = []
     if 0 < limits.max_msgs < sized.messages:
         findings.append(
-            _replica_state_violation(sized, f"at most {format_count(limits.max_msgs, 'message')}", str(sized.messages))
+            _format_replica_state_violation(
+                sized, f"at most {format_count(limits.max_msgs, 'message')}", str(sized.messages)
+            )
         )
     if 0 < limits.max_bytes < sized.size:
         findings.append(
-            _replica_state_violation(sized, f"at most {format_count(limits.max_bytes, 'byte')}", str(sized.size))
+            _format_replica_state_violation(sized, f"at most {format_count(limits.max_bytes, 'byte')}", str(sized.size))
         )
     return findings
 

@@ -78,15 +78,17 @@ class Administrator:
     def retry_until_done_or_replaced(self, subject: str, body: bytes) -> None:
         """Retry a request until it succeeds or until a later call to this method supersedes it."""
         self._desired += 1
-        self._attempt_latest_request(self._desired, self._record_request(subject, body), subject, body, 1)
+        self._send_until_ok_or_superseded(self._desired, self._record_request(subject, body), subject, body, 1)
 
-    def _attempt_latest_request(self, number: int, operation: int, subject: str, body: bytes, attempts: int) -> None:
+    def _send_until_ok_or_superseded(
+        self, number: int, operation: int, subject: str, body: bytes, attempts: int
+    ) -> None:
         def heard(answer: Answer) -> None:
             agreed = isinstance(answer, MsgReceived) and not no_responders(answer) and b'"error"' not in answer.payload
             if agreed:
                 self._app.history.complete(self._session.name, operation, Outcome.OK, attempts=attempts)
             elif number == self._desired:
-                again = partial(self._attempt_latest_request, number, operation, subject, body, attempts + 1)
+                again = partial(self._send_until_ok_or_superseded, number, operation, subject, body, attempts + 1)
                 self._app.world.after(SECOND, again)
 
         self._session.request(subject.encode(), body, heard, timeout_ns=API_TIMEOUT_NS)
@@ -98,7 +100,9 @@ class Administrator:
     def start_polling_ack_floor(self, consumer: str) -> None:
         """Start recording a consumer's ack floor every ``FLOOR_EVERY_NS``. ``consumer`` is ``STREAM/NAME``."""
         subject = f"$JS.API.CONSUMER.INFO.{consumer.replace('/', '.')}".encode()
-        self._session.request(subject, b"", partial(self._on_consumer_info, consumer), timeout_ns=API_TIMEOUT_NS)
+        self._session.request(
+            subject, b"", partial(self._record_ack_floor_and_poll_again, consumer), timeout_ns=API_TIMEOUT_NS
+        )
 
     def describe_unfinished_requests(self) -> list[str]:
         """Return a description of each queued request that has not succeeded, with the last error for the first one."""
@@ -143,7 +147,7 @@ class Administrator:
             self._in_doubt = True
         self._app.world.after(RETRY_NS, self._send_next_request)
 
-    def _on_consumer_info(self, consumer: str, answer: Answer) -> None:
+    def _record_ack_floor_and_poll_again(self, consumer: str, answer: Answer) -> None:
         if answer is NoAnswer.TIMED_OUT:
             self._session.switch_to_next_server()
         if isinstance(answer, MsgReceived) and b'"error"' not in answer.payload and not no_responders(answer):

@@ -73,12 +73,15 @@ class Application:
     def create_session(self, name: str, ready: Callable[[], None], first: int = 0) -> Session:
         """Return a new session that first connects to the server at index ``first``."""
         first %= len(self.servers)
-        servers, repeated = self.servers[first:] + self.servers[:first], partial(self._note_duplicate_response, name)
+        servers, repeated = (
+            self.servers[first:] + self.servers[:first],
+            partial(self._record_duplicate_if_no_faults, name),
+        )
         session = Session(self.world, self.dialer, name, servers, ready, repeated)
         session.watcher = self.history.note_received
         return session
 
-    def _note_duplicate_response(self, client: str, subject: bytes, answer: MsgReceived) -> None:
+    def _record_duplicate_if_no_faults(self, client: str, subject: bytes, answer: MsgReceived) -> None:
         """Record a duplicate response to a request, unless a fault or a leader change has occurred.
 
         A new leader may legitimately repeat a response that the previous leader already sent.

@@ -104,30 +104,34 @@ class Publisher:
             self._in_doubt = self._in_doubt or answer is not NoAnswer.UNSENT
             if answer is NoAnswer.TIMED_OUT:
                 self._session.switch_to_next_server()
-            self._retry_publish(answer.value)
+            self._retry_publish_or_give_up(answer.value)
         elif no_responders(answer):
-            self._retry_publish("no responders")
+            self._retry_publish_or_give_up("no responders")
         else:
-            self._handle_ack_or_api_error(read_response(answer.payload))
+            self._complete_or_retry_publish(read_response(answer.payload))
 
-    def _handle_ack_or_api_error(self, response: Response) -> None:
+    def _complete_or_retry_publish(self, response: Response) -> None:
         error = response.error
         if error is None:
-            self._complete_publish(Outcome.OK, seq=response.seq, duplicate=response.duplicate)
+            self._complete_and_schedule_publish(Outcome.OK, seq=response.seq, duplicate=response.duplicate)
         elif error.code in _TRANSIENT:
-            self._retry_publish(error.description)
+            self._retry_publish_or_give_up(error.description)
         else:
-            self._complete_publish(Outcome.UNKNOWN if self._in_doubt else Outcome.FAIL, error=error.description)
+            self._complete_and_schedule_publish(
+                Outcome.UNKNOWN if self._in_doubt else Outcome.FAIL, error=error.description
+            )
 
-    def _retry_publish(self, reason: str) -> None:
+    def _retry_publish_or_give_up(self, reason: str) -> None:
         """Retry the current message after a short delay, or give up if retrying is unsafe or has taken too long."""
         unsafe = self._in_doubt and not self._has_ids
         if not unsafe and self._app.world.now - self._invoked < GIVE_UP_NS:
             self._session.call_later(RETRY_NS, self._attempt_publish)
         else:
-            self._complete_publish(Outcome.UNKNOWN if self._in_doubt else Outcome.FAIL, error=reason)
+            self._complete_and_schedule_publish(Outcome.UNKNOWN if self._in_doubt else Outcome.FAIL, error=reason)
 
-    def _complete_publish(self, outcome: Outcome, *, seq: Seq = 0, duplicate: bool = False, error: str = "") -> None:
+    def _complete_and_schedule_publish(
+        self, outcome: Outcome, *, seq: Seq = 0, duplicate: bool = False, error: str = ""
+    ) -> None:
         self._record_outcome(outcome, seq=seq, duplicate=duplicate, error=error)
         one_in = self._action.again_one_in
         self._again = not self._again and one_in > 0 and self._count % one_in == 0 and outcome is Outcome.OK
@@ -150,8 +154,8 @@ class Worker:
         self._app = app
         self._action = action
         self._consumer = f"{action.stream}/{action.consumer}"
-        self._session = app.create_session(action.client, self._start_work, number)
-        self._puller = Puller(app, action, self._session, self._handle_delivery, turn)
+        self._session = app.create_session(action.client, self._start_consuming, number)
+        self._puller = Puller(app, action, self._session, self._on_delivery_or_status, turn)
         self._free_at: Nanos = 0  # the time at which the worker finishes processing its received messages
 
     def start(self) -> None:
@@ -165,10 +169,10 @@ class Worker:
         self._session.crash()
         self._free_at = 0
 
-    def _start_work(self) -> None:
+    def _start_consuming(self) -> None:
         self._puller.send_pull_request()
 
-    def _handle_delivery(self, message: MsgReceived) -> None:
+    def _on_delivery_or_status(self, message: MsgReceived) -> None:
         now, client = self._app.world.now, self._action.client
         if not message.reply.startswith(ACK_PREFIX):
             self._puller.record_pull_end(message)
@@ -197,9 +201,9 @@ class Worker:
     def _acknowledge(self, reply: Subject, seq: Seq) -> None:
         if self._session.is_connected_and_subscribed:
             self._app.history.add(Acked(self._app.world.now, self._action.client, self._consumer, seq))
-        self._session.request(reply, b"+ACK", partial(self._on_ack_response, seq), timeout_ns=API_TIMEOUT_NS)
+        self._session.request(reply, b"+ACK", partial(self._record_confirmed_ack, seq), timeout_ns=API_TIMEOUT_NS)
 
-    def _on_ack_response(self, seq: Seq, answer: Answer) -> None:
+    def _record_confirmed_ack(self, seq: Seq, answer: Answer) -> None:
         if isinstance(answer, MsgReceived) and not no_responders(answer):
             self._app.history.add(AckConfirmed(self._app.world.now, self._action.client, self._consumer, seq))
 

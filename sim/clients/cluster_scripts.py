@@ -68,7 +68,7 @@ def _adapt_step_for_cluster(step: Step, replicas: int, *, in_files: bool) -> Ste
     if isinstance(step, Restart) and step.setup is not None:
         # The servers learn each other's numbers of connections with a delay.
         setup = replace(step.setup, accounts=tuple(replace(each, max_connections=-1) for each in step.setup.accounts))
-        return replace(step, setup=_without_storage_limits(setup) if replicas > 1 else setup)
+        return replace(step, setup=_remove_storage_limits(setup) if replicas > 1 else setup)
     if isinstance(step, Request) and step.subject.startswith(_CONSUMER_CREATE) and isinstance(step.json, dict):
         config = step.json.get("config")
         if isinstance(config, dict):
@@ -83,7 +83,7 @@ def _omit_fields(fields: dict[str, Json], names: Collection[str]) -> dict[str, J
     return {name: value for name, value in fields.items() if name not in names}
 
 
-def _without_storage_limits(setup: Setup) -> Setup:
+def _remove_storage_limits(setup: Setup) -> Setup:
     def relax(account: Account) -> Account:
         return replace(account, limits=account.limits and replace(account.limits, max_memory=-1, max_storage=-1))
 

@@ -56,18 +56,18 @@ class _RequestGenerator:
 
     def generate_random_request(self, stream: str) -> Request:
         kinds = (
-            self._random_stream_request,
-            self._random_stream_request,
-            self._random_placement_request,
-            self._random_consumer_request,
-            self._random_publish_request,
+            self._generate_stream_request,
+            self._generate_stream_request,
+            self._generate_placement_request,
+            self._generate_consumer_request,
+            self._generate_publish_request,
         )
         return self.pick_random(kinds)(stream)
 
     def make_stream_create_request(self, stream: str) -> Request:
         return f"{_API}STREAM.CREATE.{stream}", self._generate_stream_config(stream)
 
-    def _random_publish_request(self, stream: str) -> Request:
+    def _generate_publish_request(self, stream: str) -> Request:
         return f"{stream.lower()}.{self.pick_random(_CONSUMERS)}", {"at": self._now()}
 
     def _generate_stream_config(self, stream: str) -> Object:
@@ -87,7 +87,7 @@ class _RequestGenerator:
         usual = {"name": stream, "subjects": subjects, "storage": self._storage[stream], "num_replicas": replicas}
         return usual | self.pick_random(more)
 
-    def _random_stream_request(self, stream: str) -> Request:
+    def _generate_stream_request(self, stream: str) -> Request:
         update: Request = f"STREAM.UPDATE.{stream}", self._generate_stream_config(stream)
         requests: Sequence[Request] = (
             (f"STREAM.CREATE.{stream}", self._generate_stream_config(stream)),
@@ -102,7 +102,7 @@ class _RequestGenerator:
         subject, body = self.pick_random(requests)
         return _API + subject, body
 
-    def _random_placement_request(self, stream: str) -> Request:
+    def _generate_placement_request(self, stream: str) -> Request:
         server = self.pick_random((*self._servers, "nobody"))
         requests: Sequence[Request] = (
             (f"STREAM.LEADER.STEPDOWN.{stream}", self.pick_random(({}, {"placement": {"preferred": server}}))),
@@ -114,7 +114,7 @@ class _RequestGenerator:
         subject, body = self.pick_random(requests)
         return _API + subject, body
 
-    def _random_consumer_request(self, stream: str) -> Request:
+    def _generate_consumer_request(self, stream: str) -> Request:
         name = self.pick_random(_CONSUMERS)
         more: Sequence[Object] = ({}, {"description": "other"}, {"filter_subject": f"{stream.lower()}.{name}"})
         config: Object = {"durable_name": name, "ack_policy": "explicit", "ack_wait": SECOND} | self.pick_random(more)

@@ -41,7 +41,7 @@ class Handler:
         self._action = action
         self._pushed = pushed
         self._consumer = f"{action.stream}/{action.consumer}"
-        self._session = app.create_session(action.client, self._start_work, number)
+        self._session = app.create_session(action.client, self._start_consuming, number)
         self._puller = Puller(app, action, self._session, self._on_message, turn)
         self._free_at: Nanos = 0  # the time at which the client finishes processing its received messages
         self._in_hand: dict[Subject, Seq] = {}
@@ -61,7 +61,7 @@ class Handler:
         self._free_at = 0
         self._in_hand.clear()
 
-    def _start_work(self) -> None:
+    def _start_consuming(self) -> None:
         if self._pushed.subject:
             self._session.replace_subscription(self._on_message, *self._pushed)
             self._send_liveness_probe()
@@ -141,10 +141,10 @@ class Handler:
         if self._session.is_connected_and_subscribed:
             self._app.history.add(Acked(now, client, self._consumer, seq, kind))
         body = _WORDS[kind] + (b' {"delay":%d}' % delay if delay else b"")
-        done = partial(self._on_ack_response, seq, kind, now, delay)
+        done = partial(self._record_confirmed_ack, seq, kind, now, delay)
         self._session.request(reply, body, done, timeout_ns=API_TIMEOUT_NS)
 
-    def _on_ack_response(self, seq: Seq, kind: Reply, since: Nanos, delay: Nanos, answer: Answer) -> None:
+    def _record_confirmed_ack(self, seq: Seq, kind: Reply, since: Nanos, delay: Nanos, answer: Answer) -> None:
         if not isinstance(answer, MsgReceived) or no_responders(answer):
             return
         now, client = self._app.world.now, self._action.client

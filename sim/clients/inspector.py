@@ -83,7 +83,7 @@ class Inspector:
         self._session.request(f"$JS.API.{subject}".encode(), b"", done, timeout_ns=API_TIMEOUT_NS)
 
     def _record_stream_info(self, since: Nanos, answer: Answer) -> None:
-        info = _STREAM.decode(self._response_payload(answer))
+        info = _STREAM.decode(self._read_payload_or_switch_server(answer))
         if info.config is None:
             return
         state, client = info.state, self._action.client
@@ -107,7 +107,7 @@ class Inspector:
         self._app.history.add(reported)
 
     def _record_consumer_info(self, since: Nanos, consumer: str, answer: Answer) -> None:
-        info = _CONSUMER.decode(self._response_payload(answer))
+        info = _CONSUMER.decode(self._read_payload_or_switch_server(answer))
         if info.config is None:
             return
         reported = ConsumerInfoSeen(
@@ -127,7 +127,7 @@ class Inspector:
         )
         self._app.history.add(reported)
 
-    def _response_payload(self, answer: Answer) -> bytes:
+    def _read_payload_or_switch_server(self, answer: Answer) -> bytes:
         """Return the response payload, or ``{}`` if no response arrived. Switch servers after a timeout."""
         if answer is NoAnswer.TIMED_OUT:
             self._session.switch_to_next_server()

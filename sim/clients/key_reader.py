@@ -53,10 +53,10 @@ class KeyReader:
         operation = self._app.history.number()
         self._app.history.add(Reading(self._app.world.now, self._client, operation, self._stream, key))
         subject, body = f"$JS.API.STREAM.MSG.GET.{self._stream}".encode(), b'{"last_by_subj":"%b"}' % key.encode()
-        done = partial(self._on_response, key, operation, found, missed)
+        done = partial(self._complete_key_read, key, operation, found, missed)
         self._session.request(subject, body, done, timeout_ns=API_TIMEOUT_NS)
 
-    def _on_response(
+    def _complete_key_read(
         self, key: str, operation: int, found: Callable[[str, Seq], None], missed: Callable[[], None], answer: Answer
     ) -> None:
         history = self._app.history

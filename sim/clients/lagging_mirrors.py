@@ -31,15 +31,19 @@ def find_lagging_mirror_positions(trace: Trace) -> set[int]:
             steps += pair
         steps.append(step)
         if isinstance(step, Request):
-            mirrors |= {(step.account, *names): step for names in _mirror_and_origin_names(step)}
+            mirrors |= {(step.account, *names): step for names in _extract_mirror_and_origin_names(step)}
     if not probes:
         return set()
     heard = refjs_replies_or_error(replace(trace, steps=steps))
     responses = {lane: _read_field(events[0], "json") for lane, events in heard.items() if events}
-    return {position for position, mirror, origin in probes if _is_behind(responses.get(mirror), responses.get(origin))}
+    return {
+        position
+        for position, mirror, origin in probes
+        if _is_mirror_behind_origin_start(responses.get(mirror), responses.get(origin))
+    }
 
 
-def _mirror_and_origin_names(request: Request) -> Iterator[tuple[str, str]]:
+def _extract_mirror_and_origin_names(request: Request) -> Iterator[tuple[str, str]]:
     name, origin = _read_field(request.json, "name"), _read_field(request.json, "mirror", "name")
     if (
         isinstance(name, str)
@@ -55,7 +59,7 @@ def _build_info_request(creation: Request, stream: str, at: int, number: int) ->
     return Request(at=at, account=creation.account, client=creation.client, lane=lane, subject=subject)
 
 
-def _is_behind(mirror: Json, origin: Json) -> bool:
+def _is_mirror_behind_origin_start(mirror: Json, origin: Json) -> bool:
     last, first = _read_field(mirror, "state", "last_seq"), _read_field(origin, "state", "first_seq")
     is_mirror = _read_field(mirror, "config", "mirror") is not None
     return is_mirror and isinstance(last, int) and isinstance(first, int) and last + 1 < first

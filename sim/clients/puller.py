@@ -92,7 +92,7 @@ class Puller:
     def schedule_next_pull(self, wait: Nanos) -> None:
         """Request the next batch after a delay, and cancel the timeout of the previous pull request."""
         self._pulls += 1
-        self._session.call_later(wait, partial(self._resume_pulling, self._pulls))
+        self._session.call_later(wait, partial(self._pull_unless_superseded, self._pulls))
 
     def count_toward_batch(self) -> bool:
         """Count a received message, and return whether it completes the batch."""
@@ -111,7 +111,7 @@ class Puller:
             self._pin = "" if message.headers.startswith(_WRONG_PIN) else pin.decode() or self._pin
         self._take(message)
 
-    def _resume_pulling(self, pulls: int) -> None:
+    def _pull_unless_superseded(self, pulls: int) -> None:
         if pulls == self._pulls:
             self.send_pull_request()
 

@@ -107,9 +107,9 @@ class _Nemesis:
 
     def _request_stream_info(self) -> None:
         subject = f"$JS.API.STREAM.INFO.{STREAM}".encode()
-        self._session.request(subject, b"", self._kill_leader, timeout_ns=API_TIMEOUT_NS)
+        self._session.request(subject, b"", self._kill_leader_or_retry_lookup, timeout_ns=API_TIMEOUT_NS)
 
-    def _kill_leader(self, answer: Answer) -> None:
+    def _kill_leader_or_retry_lookup(self, answer: Answer) -> None:
         info = msgspec.json.decode(answer.payload, type=_Info) if isinstance(answer, MsgReceived) else _Info()
         if not info.cluster.leader:
             self._live.after(RETRY_NS, self._request_stream_info)

@@ -69,9 +69,11 @@ class ReplicaReader:
 
     def _request_message(self, seq: Seq) -> None:
         subject = f"$JS.API.DIRECT.GET.{self.stream}".encode()
-        self._session.request(subject, b'{"seq":%d}' % seq, partial(self._on_response, seq), timeout_ns=_TIMEOUT_NS)
+        self._session.request(
+            subject, b'{"seq":%d}' % seq, partial(self._store_message_or_retry, seq), timeout_ns=_TIMEOUT_NS
+        )
 
-    def _on_response(self, seq: Seq, answer: Answer) -> None:
+    def _store_message_or_retry(self, seq: Seq, answer: Answer) -> None:
         if not isinstance(answer, MsgReceived) or no_responders(answer):
             self._session.call_later(RETRY_NS, partial(self._request_message, seq))
             return

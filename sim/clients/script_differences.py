@@ -44,7 +44,7 @@ def first_difference(trace: Trace, expected: Observations, actual: Observations,
     """Return the earliest difference between two sets of responses to ``trace``, or None if they match."""
     expected, actual = _sort_equal_messages(expected), _sort_equal_messages(actual)
     found = [
-        Difference(_mismatch_time(trace, each, expected, actual, tolerance), each)
+        Difference(_find_mismatch_time(trace, each, expected, actual, tolerance), each)
         for each in first_mismatch_per_lane(trace, DEFAULT, expected, actual, tolerance, strict=True)
     ]
     return min(found, key=lambda each: each.at, default=None)
@@ -60,7 +60,7 @@ def _sort_equal_messages(lanes: Observations) -> Observations:
     }
 
 
-def _mismatch_time(
+def _find_mismatch_time(
     trace: Trace, mismatch: Mismatch, expected: Observations, actual: Observations, tolerance: int
 ) -> int:
     ours, theirs = expected.get(mismatch.lane, []), actual.get(mismatch.lane, [])
@@ -115,12 +115,17 @@ def first_inactivity_timer_shift_time(baseline: Trace, faulted: Trace, tolerance
     """
     if not _SHORT_INACTIVITY.search(msgspec.json.encode(baseline)):
         return ANY_TIME
-    if _find_first_effect_of_restarts(_extend_inactivity(baseline), _extend_inactivity(faulted), tolerance) != ANY_TIME:
+    if (
+        _find_first_effect_of_restarts(
+            _extend_inactive_thresholds(baseline), _extend_inactive_thresholds(faulted), tolerance
+        )
+        != ANY_TIME
+    ):
         return ANY_TIME
     return _find_first_effect_of_restarts(baseline, faulted, tolerance)
 
 
-def _extend_inactivity(trace: Trace) -> Trace:
+def _extend_inactive_thresholds(trace: Trace) -> Trace:
     """Return a copy of the trace in which each short ``inactive_threshold`` is a thousand times as long."""
     return decode(_SHORT_INACTIVITY.sub(rb"\g<0>000", msgspec.json.encode(trace)))
 

@@ -213,7 +213,7 @@ def safe_restart_points(trace: Trace, heard: Observations, *, is_handover: bool 
     waits = (
         []
         if is_handover and not any(b"idle_heartbeat" in each for each in written)
-        else [*_pull_wait_intervals(trace, heard)]
+        else [*_find_pull_wait_intervals(trace, heard)]
     )
     # A client that reconnects repeats a refused subscription, and gets the error again.
     refusals = [arrival_time_ms(each) for lane in heard.values() for each in lane if _REFUSED_SUB.search(str(each))]
@@ -255,7 +255,7 @@ def _is_affected_by_reconnect(step: Step) -> bool:
     return is_verbose or isinstance(step, Send) or (isinstance(step, Unsubscribe) and step.max > 0)
 
 
-def _pull_wait_intervals(trace: Trace, heard: Observations) -> Iterator[tuple[int, int]]:
+def _find_pull_wait_intervals(trace: Trace, heard: Observations) -> Iterator[tuple[int, int]]:
     """Yield the start and end time, in milliseconds, of each pull request's wait."""
     for step in trace.steps:
         if isinstance(step, Request) and step.subject.startswith(_PULL):

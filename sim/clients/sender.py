@@ -49,7 +49,7 @@ class Sender:
         self.up = False
         self._app = app
         self._action = action
-        self._session = app.create_session(action.client, self._on_connected, number)
+        self._session = app.create_session(action.client, self._reset_batch_and_subscribe, number)
         self._fields = [(name.encode(), value.encode()) for name, value in action.headers.items()]
         self._since = 0
         self._count = 0
@@ -83,7 +83,7 @@ class Sender:
         self.up = False
         self._session.crash()
 
-    def _on_connected(self) -> None:
+    def _reset_batch_and_subscribe(self) -> None:
         """Subscribe to fast batch responses or republished messages. Each new connection starts a new batch."""
         self._position = 0
         heard = (
@@ -96,9 +96,9 @@ class Sender:
         usual = {"name": name, "subjects": [f"{name.lower()}.>"], "num_replicas": self._action.replicas}
         body = msgspec.json.encode(usual | self._action.config)
         subject = f"$JS.API.STREAM.CREATE.{name}".encode()
-        self._session.request(subject, body, self._on_create_response, timeout_ns=API_TIMEOUT_NS)
+        self._session.request(subject, body, self._start_sending_or_retry_create, timeout_ns=API_TIMEOUT_NS)
 
-    def _on_create_response(self, answer: Answer) -> None:
+    def _start_sending_or_retry_create(self, answer: Answer) -> None:
         if isinstance(answer, MsgReceived) and not no_responders(answer) and b'"error"' not in answer.payload:
             self._publish_or_erase_next()
             return
@@ -119,20 +119,25 @@ class Sender:
         block = headers.build(b"", self._fields) if self._fields else b""
         body = self._action.text.encode()
         if self._action.fast:
-            self._session.publish(subject, body, self._fast_batch_reply_subject(), block)
+            self._session.publish(subject, body, self._advance_batch_and_build_reply(), block)
             self._schedule_next_send()
         elif self._action.erase_one_in and self._count % self._action.erase_one_in == 0:
             secret = f"secret {self._count} of {self._action.client}."
             self._session.request(
-                subject, secret.encode(), partial(self._on_publish_ack, secret), timeout_ns=API_TIMEOUT_NS
+                subject,
+                secret.encode(),
+                partial(self._queue_acked_message_for_erase, secret),
+                timeout_ns=API_TIMEOUT_NS,
             )
         else:
-            self._session.request(subject, body, self._on_response, timeout_ns=API_TIMEOUT_NS, headers=block)
+            self._session.request(
+                subject, body, self._digest_reply_and_schedule_send, timeout_ns=API_TIMEOUT_NS, headers=block
+            )
 
-    def _on_publish_ack(self, secret: str, answer: Answer) -> None:
+    def _queue_acked_message_for_erase(self, secret: str, answer: Answer) -> None:
         if seq := _decode_response(answer).seq:
             self._secrets.append((seq, secret))
-        self._on_response(answer)
+        self._digest_reply_and_schedule_send(answer)
 
     def _erase_message(self, seq: Seq, secret: str) -> None:
         subject = f"$JS.API.STREAM.MSG.DELETE.{self._action.stream}".encode()
@@ -143,9 +148,9 @@ class Sender:
     def _on_erase_response(self, secret: str, answer: Answer) -> None:
         if _decode_response(answer).success:
             self._app.history.add(Erased(self._app.world.now, self._action.client, secret))
-        self._on_response(answer)
+        self._digest_reply_and_schedule_send(answer)
 
-    def _fast_batch_reply_subject(self) -> bytes:
+    def _advance_batch_and_build_reply(self) -> bytes:
         """Return the reply subject that encodes the next message's position in a fast batch."""
         self._batch += self._position == 0
         self._position += 1
@@ -154,7 +159,7 @@ class Sender:
         self._position %= _BATCH
         return f"_INBOX.{self._action.client}.fast.{position}.$FI".encode()
 
-    def _on_response(self, answer: Answer) -> None:
+    def _digest_reply_and_schedule_send(self, answer: Answer) -> None:
         if isinstance(answer, MsgReceived):
             self._add_response_to_digest(answer)
         elif answer is NoAnswer.TIMED_OUT:

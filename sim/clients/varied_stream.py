@@ -53,9 +53,11 @@ class VariedStream:
         self._session.connect_with_retries()
         body = msgspec.json.encode(self._action.whole_config())
         if self._count:  # An update may have changed the configuration before the client crashed.
-            self._start_work()
+            self._start_readers_and_publishing()
         else:
-            _request_until_success(self._session, f"STREAM.CREATE.{self._action.stream}", body, self._start_work)
+            _request_until_success(
+                self._session, f"STREAM.CREATE.{self._action.stream}", body, self._start_readers_and_publishing
+            )
 
     def stop(self) -> None:
         """Stop publishing, and record a digest of the responses. The consumers keep running."""
@@ -69,7 +71,7 @@ class VariedStream:
         for session in (self._session, *(reader.session for reader in self._readers)):
             session.crash()
 
-    def _start_work(self) -> None:
+    def _start_readers_and_publishing(self) -> None:
         for reader in self._readers:
             reader.session.connect_with_retries()
         self._send_next_msg_and_requests()
@@ -104,9 +106,11 @@ class VariedStream:
         self._send_request(subject, payload, headers.build(b"", fields) if fields else b"")
 
     def _send_request(self, subject: str, payload: bytes, block: bytes = b"") -> None:
-        self._session.request(subject.encode(), payload, self._on_response, timeout_ns=_TIMEOUT_NS, headers=block)
+        self._session.request(
+            subject.encode(), payload, self._record_reply_or_switch_server, timeout_ns=_TIMEOUT_NS, headers=block
+        )
 
-    def _on_response(self, answer: Answer) -> None:
+    def _record_reply_or_switch_server(self, answer: Answer) -> None:
         if isinstance(answer, MsgReceived):
             self._said.update(answer.headers + answer.payload)
             if answer.payload.startswith(b'{"stream"'):
@@ -120,7 +124,7 @@ class _Reader:
     """A client that creates one push or pull consumer, and replies to its deliveries in every possible way."""
 
     def __init__(self, app: Application, action: Vary, index: int, number: int) -> None:
-        self.session = app.create_session(action.client, self._on_connected, number)
+        self.session = app.create_session(action.client, self._subscribe_and_start_consuming, number)
         self.session.make_inbox_unique(index)
         self._config = action.consumers[index]
         self._stream = action.stream
@@ -130,7 +134,7 @@ class _Reader:
         self._connections = 0
         self._is_created = False
 
-    def _on_connected(self) -> None:
+    def _subscribe_and_start_consuming(self) -> None:
         self._connections += 1
         subject, queue = (str(self._config.get(name, "")).encode() for name in ("deliver_subject", "deliver_group"))
         self._inbox = self.session.replace_subscription(self._on_message, subject, queue)

@@ -45,17 +45,19 @@ def vectors_expected_to_pass() -> list[Entry]:
     ]
 
 
-def _with_stream_config(vector: Vector, config: dict[str, object]) -> Vector:
+def _merge_stream_config_into_vector(vector: Vector, config: dict[str, object]) -> Vector:
     """Return a copy of the vector with ``config`` merged into the configuration of every stream."""
     return (
-        replace(vector, steps=[_step_with_stream_config(step, config) for step in vector.steps]) if config else vector
+        replace(vector, steps=[_merge_stream_config_into_step(step, config) for step in vector.steps])
+        if config
+        else vector
     )
 
 
-def _step_with_stream_config(step: Step, config: dict[str, object]) -> Step:
+def _merge_stream_config_into_step(step: Step, config: dict[str, object]) -> Step:
     match step:
         case Repeat():
-            return replace(step, steps=[_step_with_stream_config(each, config) for each in step.steps])
+            return replace(step, steps=[_merge_stream_config_into_step(each, config) for each in step.steps])
         case Request(json=dict(asked)) if step.subject.startswith(CONFIGURING):
             return replace(step, json=asked | config)
         case _:
@@ -94,7 +96,7 @@ class VectorClient:
         talk = VectorRun(link, {"u": derive_unique_name_prefix(f"{client} {since} {vector.id}")})
         position = expected = actual = request = ""
         try:
-            failure = talk.run(_with_stream_config(vector, self._action.config))
+            failure = talk.run(_merge_stream_config_into_vector(vector, self._action.config))
         except RunOverError:
             return False
         except PatternError as error:

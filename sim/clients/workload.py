@@ -150,11 +150,11 @@ class Workload:
                 needed = f"{action.stream}/{action.consumer}".rstrip("/")
                 self._run_when_created(needed, partial(self._run_admin_action, action))
             case Crash():
-                self._crash_client(action)
+                self._crash_and_restart_client(action)
             case Converse() | Play() | Meddle():
-                self._queue_blocking_client(action)
+                self._queue_and_run_blocking_client(action)
             case Backup():
-                self._run_when_created(action.stream, partial(self._queue_blocking_client, action))
+                self._run_when_created(action.stream, partial(self._queue_and_run_blocking_client, action))
             case CrashService():
                 raise BadPlanError(f"the crash_service at {action.at_ms} ms is valid only for an application")
             case Step():
@@ -162,7 +162,7 @@ class Workload:
             case _:
                 self._start_client(action)
 
-    def _queue_blocking_client(self, action: Examination) -> None:
+    def _queue_and_run_blocking_client(self, action: Examination) -> None:
         """Queue a client that makes blocking calls, and run the queued clients one after another."""
         number = len(self._clients)
         if isinstance(action, Backup):
@@ -285,7 +285,7 @@ class Workload:
     ) -> None:
         self._administrator.request_with_retries(f"$JS.API.{subject}", msgspec.json.encode(request), done)
 
-    def _crash_client(self, crash: Crash) -> None:
+    def _crash_and_restart_client(self, crash: Crash) -> None:
         for client in self._clients.get(crash.client, []):
             if client.up:
                 client.crash()

@@ -44,7 +44,7 @@ class _Writer(Generic[A]):
         """Connect to a server and start the first round of writes."""
         self.up = True
         self._session.connect_with_retries()
-        self._start_work()
+        self._run_round_unless_done()
 
     def stop(self) -> None:
         """Prevent the client from starting any further writes."""
@@ -58,7 +58,7 @@ class _Writer(Generic[A]):
     def _count_connection(self) -> None:
         self._connections += 1
 
-    def _start_work(self) -> None:
+    def _run_round_unless_done(self) -> None:
         if not self._stopped and self._count != self._action.count:
             self._run_round()
 
@@ -114,7 +114,7 @@ class KeyWriter(_Writer[Contend | KeyValue]):
     def _schedule_next_round(self) -> None:
         self._session.call_later(
             self._action.every_ms * MILLISECOND if self._session.is_connected_and_subscribed else SECOND,
-            self._start_work,
+            self._run_round_unless_done,
         )
 
 
@@ -141,7 +141,7 @@ class Burster(_Writer[Burst]):
             else:
                 self._publish_individually()
             self._session.flush()
-        self._session.call_later(self._action.every_ms * MILLISECOND, self._start_work)
+        self._session.call_later(self._action.every_ms * MILLISECOND, self._run_round_unless_done)
 
     def _publish_individually(self) -> None:
         for number in range(1, self._action.size + 1):
@@ -149,7 +149,9 @@ class Burster(_Writer[Burst]):
             done = partial(self._on_publish_response, operation)
             often = self._action.headed_one_in
             block = headers.build(b"", [(b"Note", b"headed")]) if often and number % often == 0 else b""
-            self._session.request(self._publish_subject(), value.encode(), done, timeout_ns=_TIMEOUT_NS, headers=block)
+            self._session.request(
+                self._subject_for_publishes(), value.encode(), done, timeout_ns=_TIMEOUT_NS, headers=block
+            )
 
     def _publish_atomic_batch(self) -> None:
         operations: list[int] = []
@@ -159,11 +161,13 @@ class Burster(_Writer[Burst]):
             operations.append(operation)
             fields = [(b"Nats-Batch-Id", name.encode()), (b"Nats-Batch-Sequence", b"%d" % number)]
             if number < self._action.size:
-                self._session.publish(self._publish_subject(), value.encode(), headers=headers.build(b"", fields))
+                self._session.publish(self._subject_for_publishes(), value.encode(), headers=headers.build(b"", fields))
                 continue
             block = headers.build(b"", [*fields, (b"Nats-Batch-Commit", b"1")])
             done = partial(self._on_commit_response, operations)
-            self._session.request(self._publish_subject(), value.encode(), done, timeout_ns=_TIMEOUT_NS, headers=block)
+            self._session.request(
+                self._subject_for_publishes(), value.encode(), done, timeout_ns=_TIMEOUT_NS, headers=block
+            )
 
     def _record_invocation(self, number: int, batch: str = "") -> tuple[str, int]:
         value, operation = f"{self._action.client}-{self._count}.{number}", self._app.history.number()
@@ -175,7 +179,7 @@ class Burster(_Writer[Burst]):
         self._in_flight.add(operation)
         return value, operation
 
-    def _publish_subject(self) -> bytes:
+    def _subject_for_publishes(self) -> bytes:
         return f"{self._action.stream.lower()}.burst".encode()
 
     def _on_publish_response(self, operation: int, answer: Answer) -> None:

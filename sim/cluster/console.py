@@ -45,7 +45,7 @@ class Console:
         if not session.is_connected_and_subscribed:
             self._waiting.append(partial(self.request_once, request, body, heard))
             return
-        subject, answered = f"$JS.API.{request}".encode(), partial(_on_response, session, heard)
+        subject, answered = f"$JS.API.{request}".encode(), partial(_report_outcome_or_switch_server, session, heard)
         session.request(subject, msgspec.json.encode(body) if body else b"", answered, timeout_ns=_TIMEOUT_NS)
 
     def _get_or_create_session(self, *, system: bool) -> Session:
@@ -64,7 +64,7 @@ class Console:
             ask()
 
 
-def _on_response(session: Session, heard: Callable[[Reply], None], answer: Answer) -> None:
+def _report_outcome_or_switch_server(session: Session, heard: Callable[[Reply], None], answer: Answer) -> None:
     if answer is NoAnswer.TIMED_OUT:
         session.switch_to_next_server()
     if isinstance(answer, NoAnswer):

@@ -34,7 +34,7 @@ def record_final_state(history: History, brokers: Mapping[str, Broker], applied:
     ``applied`` takes a server and a group, and returns the server's applied index in that group's log.
     """
     for server, stream, group, replica in _list_replicas(brokers):
-        history.add(_replica_contents_record(history.now, server, stream, replica, applied(server, group)))
+        history.add(_build_replica_contents_record(history.now, server, stream, replica, applied(server, group)))
         store = replica.stream.store
         for name, consumer in replica.consumers.items():
             position = (
@@ -60,7 +60,7 @@ def record_final_state(history: History, brokers: Mapping[str, Broker], applied:
         history.add(Placed(history.now, stream, peers))
 
 
-def _replica_contents_record(now: Nanos, server: str, stream: str, replica: Replica, applied: int) -> Observed:
+def _build_replica_contents_record(now: Nanos, server: str, stream: str, replica: Replica, applied: int) -> Observed:
     """Return a record of the messages that a server can read from its replica of a stream.
 
     If a server finds at startup that its disk has lost messages, it fetches them from other replicas. A replica that is

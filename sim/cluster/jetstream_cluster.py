@@ -227,9 +227,9 @@ class _Machine(Machine[NodeEvent]):
         elif isinstance(effect, Send):
             self.port.send(effect.conn, effect.data)
         else:
-            self._perform_rare_effect(effect)
+            self._perform_close_or_ignore_effect(effect)
 
-    def _perform_rare_effect(self, effect: Reload | CheckPassword | CloseConnection | LogLine) -> None:
+    def _perform_close_or_ignore_effect(self, effect: Reload | CheckPassword | CloseConnection | LogLine) -> None:
         match effect:
             case Reload():
                 pass  # simulated servers have no configuration file to reload
@@ -247,7 +247,9 @@ class _Machine(Machine[NodeEvent]):
         if not power:
             self._cluster.hang_up(self._server.name)
         if self.node is not None:
-            for group, state in _list_state_machines(self.node) if self._cluster.restarts_like_nats_server else []:
+            for group, state in (
+                _list_intact_state_machines(self.node) if self._cluster.restarts_like_nats_server else []
+            ):
                 if isinstance(state, Replica) and state.stream.config.storage is StorageKind.MEMORY:
                     self._server.disk.discard(f"{group.name}/")
             for prefix in [] if self.weakening is None else self.weakening.record_stop(self.node.broker):
@@ -273,7 +275,7 @@ class _Machine(Machine[NodeEvent]):
         for group in self.node.groups():
             _finish_pending_recounts(self.node, group)
         self._check_disk_recovery(self.node)
-        for group, state in _list_state_machines(self.node):
+        for group, state in _list_intact_state_machines(self.node):
             if state is not None:
                 self._cluster.auditor.compare_replica_states(
                     self._server.name, group.name, group.raft.state.applied, state
@@ -282,7 +284,7 @@ class _Machine(Machine[NodeEvent]):
     def _check_disk_recovery(self, node: Node) -> None:
         """Compare each group's in-memory state with the state that a restart would recover from disk."""
         store = Store(self._server.name, self._server.disk, self.configuration.keys)
-        for group, state in _list_state_machines(node) if self._server.disk.is_healthy else []:
+        for group, state in _list_intact_state_machines(node) if self._server.disk.is_healthy else []:
             self._cluster.auditor.check_group_recovery(
                 store, group.name, group.raft, state if isinstance(state, Replica) else None
             )
@@ -309,12 +311,12 @@ class _Machine(Machine[NodeEvent]):
         if self._audit_in == 0 and not self._server.disk.full:
             self._check_disk_recovery(node)
         if cluster.capture is not None:
-            self._capture_progress(node, cluster.capture)
+            self._capture_log_positions_and_counts(node, cluster.capture)
         if has_left or self._turned != cluster.observer.turned:
             self._turned = cluster.observer.turned
-            self._record_leader_changes(node, groups)
+            self._record_leaders_and_inject_bugs(node, groups)
 
-    def _record_leader_changes(self, node: Node, groups: list[Group]) -> None:
+    def _record_leaders_and_inject_bugs(self, node: Node, groups: list[Group]) -> None:
         leads = {group.name: group.raft.term for group in groups if group.raft.role is Role.LEADER}
         if leads.get(META, 0) > self._leads.get(META, 0) and self._has_push_state_bug():
             self._cluster.send_stream_status(self._server.name, snapshot_metadata(node))
@@ -357,7 +359,7 @@ class _Machine(Machine[NodeEvent]):
                 and jetstream is not None
                 and group.health <= ReplicaHealth.FENCED
             ):
-                state = _group_state_machine(jetstream, group.name)
+                state = _find_group_state_machine(jetstream, group.name)
                 if state is not None:
                     observer.record_state_digest(seen, group.raft, sha256(_serialize_state(state)).hexdigest())
                     _finish_pending_recounts(node, group)
@@ -385,7 +387,7 @@ class _Machine(Machine[NodeEvent]):
         self._since[name] = since
         return seen
 
-    def _capture_progress(self, node: Node, capture: Capture) -> None:
+    def _capture_log_positions_and_counts(self, node: Node, capture: Capture) -> None:
         """Capture each group's log position and each stream's message count."""
         for group in node.groups():
             state = group.raft.state
@@ -420,7 +422,7 @@ def _send_route_event(link: _PeerLink, event: NodeEvent) -> None:
     link.pipe.send(Arrival(link.server, event))
 
 
-def _group_state_machine(jetstream: JetStream, group: str) -> JetStream | Replica | None:
+def _find_group_state_machine(jetstream: JetStream, group: str) -> JetStream | Replica | None:
     """Return the state machine of a group, or ``None`` if the server has no state machine for the group."""
     if group == META:
         return jetstream
@@ -428,12 +430,12 @@ def _group_state_machine(jetstream: JetStream, group: str) -> JetStream | Replic
     return None if host is None else host.replica
 
 
-def _list_state_machines(node: Node) -> list[tuple[Group, JetStream | Replica | None]]:
+def _list_intact_state_machines(node: Node) -> list[tuple[Group, JetStream | Replica | None]]:
     """Return each Raft group on the node whose data is not corrupt, together with the group's state machine."""
     jetstream = node.broker.jetstream
     assert jetstream is not None
     return [
-        (each, _group_state_machine(jetstream, each.name))
+        (each, _find_group_state_machine(jetstream, each.name))
         for each in node.groups()
         if each.health <= ReplicaHealth.FENCED
     ]

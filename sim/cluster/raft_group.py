@@ -87,7 +87,7 @@ class _Machine(Machine[Event]):
             config = replace(group.tuning, me=me, peers=group.peers, rules=profile.rules)
         if profile.contested:
             config = replace(config, election_min=2 * SECOND, election_max=2 * SECOND + _CLOSE_NS)
-        config = _config_with_plan_setup(config, group.setup)
+        config = _apply_setup_to_raft_config(config, group.setup)
         profile = replace(profile, compact_every=group.setup.snapshot_entries or profile.compact_every)
         inject_recovery_bugs(disk, GROUP, group.peers, profile)
         self.check_log_recovery()
@@ -358,7 +358,7 @@ class Proposer:
 
         def answer(index: int, leader: str) -> None:
             text = f"stored as {index}" if index else f"not the leader, try {leader or 'another server'}"
-            deliver = partial(self._on_response, attempt, index, leader)
+            deliver = partial(self._complete_or_redirect_proposal, attempt, index, leader)
             back.send(self._wrap_delivery_for_capture(server, self.name, Frame("answer", text), deliver))
 
         value = f"{self.name}-{self._count}"
@@ -372,7 +372,7 @@ class Proposer:
         capture = self._group.history.capture
         return deliver if capture is None else capture.follow(source, target, frame, deliver)
 
-    def _on_response(self, attempt: int, index: int, leader: str) -> None:
+    def _complete_or_redirect_proposal(self, attempt: int, index: int, leader: str) -> None:
         if attempt != self._attempt:
             return
         if index:
@@ -396,7 +396,7 @@ class Proposer:
         return self._servers[(self._servers.index(self._target) + 1) % len(self._servers)]
 
 
-def _config_with_plan_setup(config: RaftConfig, setup: Setup) -> RaftConfig:
+def _apply_setup_to_raft_config(config: RaftConfig, setup: Setup) -> RaftConfig:
     """Return ``config`` with the timeouts and the snapshot chunk size that a plan's setup asks for."""
     quicker = setup.quicker or 1
     return replace(

@@ -431,7 +431,7 @@ class RaftObserver:
             }
             voters, durable = _find_commit_quorum(raft, before, copies)
             if raft.state.members.last_change > before:
-                self._note_intermediate_voters(seen, raft, voters)
+                self._record_intermediate_voters(seen, raft, voters)
         changed = voters and (2 * len(durable) <= len(voters) or voters != group.voters)
         if changed or back or not agrees or index >= seen.noted + EVERY:
             seen.noted = index
@@ -441,7 +441,7 @@ class RaftObserver:
                 Logged(self._history.now, seen.server, seen.name, *log, committed=True, voters=voters, durable=durable)
             )
 
-    def _note_intermediate_voters(self, seen: Seen, raft: Raft, voters: tuple[str, ...]) -> None:
+    def _record_intermediate_voters(self, seen: Seen, raft: Raft, voters: tuple[str, ...]) -> None:
         """Record the intermediate voter set if the leader changed the membership twice while processing one event."""
         members, group, chain = raft.state.members, seen.group, seen.chain
         index = members.last_change - 1

@@ -143,7 +143,9 @@ class RaftSteps:
         self._world = world
         self._outbox: dict[tuple[str, str], Message] = {}
         """Every message sent so far, keyed by its target server and its text description."""
-        self._steps = [(action, found) for action in actions if (found := self._parse_step(action)) is not None]
+        self._steps = [
+            (action, found) for action in actions if (found := self._parse_step_or_apply_setting(action)) is not None
+        ]
         if not self._steps:
             raise BadPlanError("raft_steps needs a plan with steps: generate one with `refjs models --plans FOLDER`")
         self.servers: dict[str, Server[StepAction]] = {}
@@ -154,7 +156,7 @@ class RaftSteps:
             self.servers[name], self.machines[name] = server, _Machine(self, server, rng)
             server.install(self.machines[name])
 
-    def _parse_step(self, action: Action) -> re.Match[str] | None:
+    def _parse_step_or_apply_setting(self, action: Action) -> re.Match[str] | None:
         """Parse a step. If the step is a setting for all servers, apply the setting and return ``None``."""
         event = action.event if isinstance(action, Step) else ""
         terms, found = _TERMS.fullmatch(event), _EVENT.fullmatch(event)

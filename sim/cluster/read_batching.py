@@ -15,23 +15,27 @@ def pop_merged_event(waiting: deque[NodeEvent]) -> NodeEvent:
     """Dequeue the first event, and merge into it all later events of the same kind that can safely be reordered."""
     first = waiting.popleft()
     if isinstance(first, PeerReceived | PeersReceived):
-        arrivals = [each for each in _reorderable_events(waiting) if isinstance(each, PeerReceived | PeersReceived)]
+        arrivals = [
+            each for each in _leading_reorderable_events(waiting) if isinstance(each, PeerReceived | PeersReceived)
+        ]
         _remove_events(waiting, arrivals)
         return PeersReceived([message for each in (first, *arrivals) for message in _event_peer_messages(each)])
     if isinstance(first, DiskSynced):
-        syncs = [each for each in _reorderable_events(waiting) if isinstance(each, DiskSynced)]
+        syncs = [each for each in _leading_reorderable_events(waiting) if isinstance(each, DiskSynced)]
         _remove_events(waiting, syncs)
         return SyncsDone([each.ticket for each in (first, *syncs)])
     if isinstance(first, Received):
         reads = [
-            each for each in _reorderable_events(waiting) if isinstance(each, Received) and each.conn == first.conn
+            each
+            for each in _leading_reorderable_events(waiting)
+            if isinstance(each, Received) and each.conn == first.conn
         ]
         _remove_events(waiting, reads)
         return Received(first.conn, [operation for each in (first, *reads) for operation in each.operations])
     return first
 
 
-def _reorderable_events(waiting: deque[NodeEvent]) -> list[NodeEvent]:
+def _leading_reorderable_events(waiting: deque[NodeEvent]) -> list[NodeEvent]:
     """Return the queued events up to the first one that cannot be reordered, such as a connection close."""
     usual = PeerReceived, PeersReceived, DiskSynced, Received, DeadlineReached
     return list(takewhile(lambda event: isinstance(event, usual), waiting))

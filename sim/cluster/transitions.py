@@ -62,8 +62,8 @@ class Transitions:
             before = now._replace(role=0, commit=base)
         self._rafts[raft.me], self._looks[raft.me] = raft, now
         if before != now:
-            found += self._state_transitions(raft, me, before, now)
-        found += dict.fromkeys(self._response_transitions(me, now))
+            found += self._derive_state_transitions(raft, me, before, now)
+        found += dict.fromkeys(self._drain_sent_vote_ack_transitions(me, now))
         if found:
             self.lines += [*found, " ".join(map(str, ("is", me, *now)))]
 
@@ -72,13 +72,13 @@ class Transitions:
         voted = self._peers.index(vote) if vote else NOBODY
         return _SpecView(raft.term, voted, _ROLES.get(raft.role, 0), log.last_index, log.last_term, raft.commit)
 
-    def _state_transitions(self, raft: Raft, me: int, before: _SpecView, now: _SpecView) -> Iterator[str]:
+    def _derive_state_transitions(self, raft: Raft, me: int, before: _SpecView, now: _SpecView) -> Iterator[str]:
         """Yield the Promela transitions between two states of a server, starting with those in the earlier term."""
         term, length, commit = before.term, before.length, before.commit
         if before.role == _ROLES[Role.LEADER] and now.term == term:
             reached = min(now.commit, length)
-            yield from self._commit_transitions(raft, me, commit, reached)
-            yield from self._append_transitions(raft, me, length)
+            yield from self._derive_commit_transitions(raft, me, commit, reached)
+            yield from self._derive_append_transitions(raft, me, length)
             commit, length = max(commit, reached), now.length
         if now.term > term:
             campaigned = now.vote == me
@@ -95,15 +95,15 @@ class Transitions:
             if before.role != now.role or now.term > term:
                 yield f"TellVote {me} {me} 0"
                 yield f"Win {me} 0 0"
-                yield from self._append_transitions(raft, me, length + 1)
-            yield from self._commit_transitions(raft, me, commit, now.commit)
+                yield from self._derive_append_transitions(raft, me, length + 1)
+            yield from self._derive_commit_transitions(raft, me, commit, now.commit)
         else:
             last = before.last if length == before.length else now.last
-            yield from self._follower_transitions(
+            yield from self._derive_follower_transitions(
                 raft, me, before._replace(length=length, last=last, commit=commit), now
             )
 
-    def _append_transitions(self, raft: Raft, me: int, length: int) -> Iterator[str]:
+    def _derive_append_transitions(self, raft: Raft, me: int, length: int) -> Iterator[str]:
         """Yield the transitions for the entries that a leader appended."""
         log = raft.state.memory_log
         for entry in log.slice(length + 1, log.last_index):
@@ -112,14 +112,14 @@ class Transitions:
             changes = voters and voters != old
             yield f"Change {me} {voters} {entry.index}" if changes else f"Append {me} 0 0"
 
-    def _commit_transitions(self, raft: Raft, me: int, commit: int, reached: int) -> Iterator[str]:
+    def _derive_commit_transitions(self, raft: Raft, me: int, commit: int, reached: int) -> Iterator[str]:
         """Yield the Promela transitions for a leader's commit, in which its own log may count towards the quorum."""
         if reached > commit:
             stored = min(raft.state.durable, reached)
             yield f"Store {me} {raft.term} {stored}"
             yield f"Conclude {me} 0 {reached}"
 
-    def _follower_transitions(self, raft: Raft, me: int, before: _SpecView, now: _SpecView) -> Iterator[str]:
+    def _derive_follower_transitions(self, raft: Raft, me: int, before: _SpecView, now: _SpecView) -> Iterator[str]:
         """Yield the transitions for the entries, snapshot or commit index that a follower accepted."""
         base = raft.state.memory_log.base_index
         if (now.length, now.last) != (before.length, before.last):
@@ -128,7 +128,7 @@ class Transitions:
         if now.commit > before.commit:
             yield f"Learn {me} {now.term} {now.commit}"
 
-    def _response_transitions(self, me: int, now: _SpecView) -> Iterator[str]:
+    def _drain_sent_vote_ack_transitions(self, me: int, now: _SpecView) -> Iterator[str]:
         """Yield the Promela transitions for the votes and log acknowledgements that the server sent in this step.
 
         The specification allows a server to send a vote or an acknowledgement only after it is durable.

@@ -46,10 +46,10 @@ def measure() -> dict[str, float]:
         "simulated s/s, 3 servers, 10 pub/s and a worker": _measure_simulation_speed(cluster, worked_on, _BUSY),
         "simulated s/s, 3 servers, 10 pub/s": _measure_simulation_speed(cluster, ten, _BUSY),
         "simulated s/s, 3 servers, 100 pub/s": _measure_simulation_speed(cluster, hundred, _BUSIEST),
-        "runs/s, 3 servers, chaos of 120 s, 5 pub/s": _short_chaos_runs_per_second(),
+        "runs/s, 3 servers, chaos of 120 s, 5 pub/s": _measure_short_chaos_run_rate(),
         "simulated s/s, 3 Raft replicas idle": _measure_simulation_speed(raft, (), _IDLE),
         "simulated s/s, 3 Raft replicas, 10 pub/s": _measure_simulation_speed(raft, appends, _BUSY),
-        "runs/s, Raft chaos of 90 s": _runs_per_second(raft),
+        "runs/s, Raft chaos of 90 s": _measure_runs_per_second(raft),
         "operations/s, P1 linearizable appends": _measure_checker_rate("P1"),
         "operations/s, P3 nothing lost on 3 servers": _measure_checker_rate("P3"),
     }
@@ -57,8 +57,8 @@ def measure() -> dict[str, float]:
 
 def exercise() -> None:
     """Run typical simulations for a few seconds to collect data for profile-guided optimisation."""
-    _short_chaos_runs_per_second()
-    _runs_per_second(scenario_named("chaos"))
+    _measure_short_chaos_run_rate()
+    _measure_runs_per_second(scenario_named("chaos"))
     for publishers in range(2):
         _measure_simulation_speed(
             scenario_named("leader_crash"), default_workload(publishers=publishers, workers=0, every_ms=92), _PROFILE_MS
@@ -69,7 +69,7 @@ def _measure_simulation_speed(scenario: Scenario, clients: tuple[Action, ...], e
     return run(scenario, 1, Plan(heal_ms=1_000, end_ms=end_ms, clients=clients)).speed
 
 
-def _short_chaos_runs_per_second() -> float:
+def _measure_short_chaos_run_rate() -> float:
     """Return the number of short chaos runs per second, including checking, using the fastest time for each seed."""
     scenario = scenario_named("chaos")
     clients = default_workload(publishers=1, workers=0, every_ms=192)
@@ -84,7 +84,7 @@ def _short_chaos_runs_per_second() -> float:
     return _CHAOS_SEEDS / sum(map(min, taken))
 
 
-def _runs_per_second(scenario: Scenario) -> float:
+def _measure_runs_per_second(scenario: Scenario) -> float:
     started = process_time()
     with infrequent_gc():
         for seed in range(_CHAOS_SEEDS):

@@ -38,24 +38,26 @@ _NO_FAILURES: Final = (Kind.OK, Kind.ALLOWED_LOSS)
 
 def run_campaign(args: Namespace) -> int:
     """Run the seeds that have no saved result yet, and return the exit code of the worst verdict."""
-    plan = _load_plan(args)
+    plan = _load_plan_and_set_scenario(args)
     results = Results(args.out) if args.out else None
     tally = _Tally(args)
     started = perf_counter()
     with sigterm_as_interrupt():
-        interrupted = any(_run_seeds(args, plan, seeds, results, tally) for seeds in _seed_batches(args, tally))
+        interrupted = any(
+            _run_seeds(args, plan, seeds, results, tally) for seeds in _generate_seed_batches(args, tally)
+        )
         ordered = [tally.rows[seed] for seed in sorted(tally.rows)]
         if args.json:
             tally.print_remaining_results()
         else:
             _print_summary(ordered, args, tally.new, perf_counter() - started)
         if interrupted:
-            print(escape_control_chars(_format_resume_hint(args, ordered)), file=sys.stderr)
+            print(escape_control_chars(_save_and_format_resume_hint(args, ordered)), file=sys.stderr)
             return INTERRUPTED
     return Exit[_worst_outcome(ordered).name]
 
 
-def _load_plan(args: Namespace) -> Plan | None:
+def _load_plan_and_set_scenario(args: Namespace) -> Plan | None:
     """Return the plan that ``--plan`` names, if any. The plan's scenario is the default for ``args.scenario``."""
     plan = load_plan(args.plan) if args.plan else None
     args.scenario = args.scenario or (plan.scenario if plan else "")
@@ -106,7 +108,7 @@ class _Tally:
             print(msgspec.json.encode(self.rows[seed]).decode())
 
 
-def _seed_batches(args: Namespace, tally: _Tally) -> Iterator[range]:
+def _generate_seed_batches(args: Namespace, tally: _Tally) -> Iterator[range]:
     """Yield the ranges of seeds to run: the requested range, or ranges of doubling size until a run fails."""
     if args.seeds or not args.until_failure:
         args.seeds = args.seeds or SEEDS
@@ -160,7 +162,7 @@ def _run_seeds(args: Namespace, plan: Plan | None, seeds: range, results: Result
     return False
 
 
-def _format_resume_hint(args: Namespace, rows: list[Row]) -> str:
+def _save_and_format_resume_hint(args: Namespace, rows: list[Row]) -> str:
     """Return a message with the command that resumes the campaign.
 
     If ``--out`` was not given, this function first saves the results to a file with a default name.

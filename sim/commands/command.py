@@ -64,12 +64,12 @@ def add_parser(subparsers: SubParsers) -> None:
     one.add_argument("--plan", type=Path, metavar="FILE", help="run this YAML plan instead of generating one")
     one.add_argument("--trace", type=Path, metavar="FILE", help="play this JSON trace, such as one that a hunt saved")
     size = "with --trace: the number of servers and of each stream's replicas (default: 1, a standalone server)"
-    one.add_argument("--servers", type=_bounded_int_type(5), metavar="N", help=size)
+    one.add_argument("--servers", type=_make_bounded_int_parser(5), metavar="N", help=size)
     _add_profile_option(one)
     one.add_argument("--save-plan", type=Path, metavar="FILE", help="save the plan as YAML, to edit or replay it")
     _add_output_options(one)
     _add_real_server_options(one)
-    one.set_defaults(sim_run=_lazy_command("run_command", "run_one"))
+    one.set_defaults(sim_run=_make_lazy_command("run_command", "run_one"))
     _add_app_command(commands)
     _add_whatif_command(commands)
     _add_plan_commands(commands)
@@ -78,19 +78,19 @@ def add_parser(subparsers: SubParsers) -> None:
     again.add_argument("--scenario", default="", help="check this scenario's properties, for example mine.py:NAME")
     again.add_argument("--partial", action="store_true", help="accept a history that has no `ended` record")
     _add_output_options(again)
-    again.set_defaults(sim_run=_lazy_command("run_command", "check_file"))
+    again.set_defaults(sim_run=_make_lazy_command("run_command", "check_file"))
     does = "reproduce published bugs of nats-server releases"
     found = _add_subcommand(commands, "gallery", does, "gallery power_failure")
     names = ", ".join(finding.name for finding in FINDINGS)
     found.add_argument("finding", nargs="*", metavar="FINDING", help=f"the findings to run (default: all): {names}")
     found.add_argument("--json", action="store_true", help="print one line of JSON per finding")
     found.add_argument("--plans", action="store_true", help="print the plan of each finding as YAML")
-    found.set_defaults(sim_run=_lazy_command("gallery_command", "show_gallery"))
+    found.set_defaults(sim_run=_make_lazy_command("gallery_command", "show_gallery"))
     _add_campaign_command(commands)
     _add_explore_command(commands)
 
 
-def _lazy_command(module: str, name: str) -> Command:
+def _make_lazy_command(module: str, name: str) -> Command:
     """Return a command that imports its module only when it runs, so that ``list`` and ``--help`` start quickly."""
 
     def carry_out(args: Namespace) -> int:
@@ -113,13 +113,17 @@ def _add_app_command(commands: SubParsers) -> None:
     which = "a Python script, or its async function, which takes the server URLs or reads NATS_URL"
     app.add_argument("application", nargs="?", metavar="FILE.py:FUNCTION", help=which)
     app.add_argument(
-        "--seeds", type=_bounded_int_type(SEEDS_MAX), default=100, metavar="N", help="number of seeds (default: 100)"
+        "--seeds",
+        type=_make_bounded_int_parser(SEEDS_MAX),
+        default=100,
+        metavar="N",
+        help="number of seeds (default: 100)",
     )
     app.add_argument("--first", type=int, default=0, metavar="SEED", help="the first seed (default: 0)")
     _add_profile_option(app)
     which = f"switch off a guarantee that only refjs gives; can be repeated: {', '.join(Guarantee)}"
     app.add_argument("--without", action="append", default=[], metavar="GUARANTEE", help=which)
-    seconds = _bounded_int_type(86_400)
+    seconds = _make_bounded_int_parser(86_400)
     how = "end a Python service that never returns after this simulated time"
     app.add_argument("--stop-after", type=seconds, metavar="SECONDS", help=how)
     app.add_argument("--args", metavar="WORDS", help="the Python program's own arguments, as in --args='-n 5 orders'")
@@ -133,11 +137,11 @@ def _add_app_command(commands: SubParsers) -> None:
     )
     real.add_argument("--exec", metavar="COMMAND", help="a shell command that connects to NATS_URL and exits with 0")
     real.add_argument("--kill", action="store_true", help="allow faults that kill the command and start it again")
-    real.add_argument("--jobs", type=_bounded_int_type(64), metavar="N", help="runs at a time (default: 1)")
+    real.add_argument("--jobs", type=_make_bounded_int_parser(64), metavar="N", help="runs at a time (default: 1)")
     how = "when a run counts as stalled (default: 90 s plus three times the run without faults)"
     real.add_argument("--timeout", type=seconds, metavar="SECONDS", help=how)
     real.add_argument("--plan", type=Path, metavar="FILE", help="repeat a saved plan instead of searching")
-    app.set_defaults(sim_run=_lazy_command("app_command", "run_app"))
+    app.set_defaults(sim_run=_make_lazy_command("app_command", "run_app"))
 
 
 def _add_whatif_command(commands: SubParsers) -> None:
@@ -148,27 +152,35 @@ def _add_whatif_command(commands: SubParsers) -> None:
     which = "simulate only this failure, such as kill or power_all; can be repeated"
     ask.add_argument("--failure", action="append", metavar="NAME", help=which)
     ask.add_argument(
-        "--seeds", type=_bounded_int_type(1_000), default=8, metavar="N", help="runs per figure (default: 8)"
+        "--seeds", type=_make_bounded_int_parser(1_000), default=8, metavar="N", help="runs per figure (default: 8)"
     )
     ask.add_argument(
-        "--servers", type=_bounded_int_type(9), metavar="N", help="cluster size (default: inferred from the files)"
+        "--servers",
+        type=_make_bounded_int_parser(9),
+        metavar="N",
+        help="cluster size (default: inferred from the files)",
     )
     ask.add_argument(
-        "--rate", type=_bounded_int_type(100), metavar="N", help="messages per second (default: 3; at most 100)"
+        "--rate", type=_make_bounded_int_parser(100), metavar="N", help="messages per second (default: 3; at most 100)"
     )
     ask.add_argument(
-        "--work-ms", type=_bounded_int_type(60_000), metavar="MS", help="time to process a message (default: 200)"
+        "--work-ms",
+        type=_make_bounded_int_parser(60_000),
+        metavar="MS",
+        help="time to process a message (default: 200)",
     )
     ask.add_argument(
-        "--batch", type=_bounded_int_type(1_000), metavar="N", help="messages per pull request (default: 10)"
+        "--batch", type=_make_bounded_int_parser(1_000), metavar="N", help="messages per pull request (default: 10)"
     )
-    ask.add_argument("--down", type=_bounded_int_type(600), metavar="SECONDS", help="length of an outage (default: 20)")
+    ask.add_argument(
+        "--down", type=_make_bounded_int_parser(600), metavar="SECONDS", help="length of an outage (default: 20)"
+    )
     release = "the nats-server release to model (default: nats-2.15)"
     ask.add_argument("--profile", type=_parse_release, metavar="RELEASE", help=release)
     ask.add_argument("--plans", type=Path, metavar="FOLDER", help="save the plan of each failure's worst run")
-    ask.add_argument("--jobs", type=_bounded_int_type(JOBS_MAX), metavar="N", help=_JOBS)
+    ask.add_argument("--jobs", type=_make_bounded_int_parser(JOBS_MAX), metavar="N", help=_JOBS)
     ask.add_argument("--json", action="store_true", help="print the report as one JSON object")
-    ask.set_defaults(sim_run=_lazy_command("whatif_command", "run_whatif"))
+    ask.set_defaults(sim_run=_make_lazy_command("whatif_command", "run_whatif"))
 
 
 def _add_plan_commands(commands: SubParsers) -> None:
@@ -178,7 +190,7 @@ def _add_plan_commands(commands: SubParsers) -> None:
     again.add_argument("file", type=Path, metavar="FILE", help="a plan or a history")
     again.add_argument("--json", action="store_true", help="print the verdicts as one JSON object")
     _add_verbose_option(again)
-    again.set_defaults(sim_run=_lazy_command("plan_commands", "replay"))
+    again.set_defaults(sim_run=_make_lazy_command("plan_commands", "replay"))
     less = _add_subcommand(commands, "shrink", "reduce a failing plan to a minimal one", "shrink failing.yaml")
     which = "a plan, a history, or a scenario (a name or FILE.py:NAME) to run with --seed"
     less.add_argument("what", metavar="FILE|SCENARIO", help=which)
@@ -186,12 +198,12 @@ def _add_plan_commands(commands: SubParsers) -> None:
     _add_profile_option(less)
     less.add_argument("--out", type=Path, metavar="FILE", help="save the minimal plan instead of printing it")
     less.add_argument("--json", action="store_true", help="print the verdicts and the plan as one JSON object")
-    less.set_defaults(sim_run=_lazy_command("plan_commands", "shrink_plan"))
+    less.set_defaults(sim_run=_make_lazy_command("plan_commands", "shrink_plan"))
     two = _add_subcommand(commands, "diff", "show the first difference between two runs", "diff one.jsonl other.yaml")
     two.add_argument("one", type=Path, metavar="A", help="a history, or a plan to run")
     two.add_argument("other", type=Path, metavar="B", help="the history or plan to compare it with")
     two.add_argument("--json", action="store_true", help="print the differences as one JSON object")
-    two.set_defaults(sim_run=_lazy_command("plan_commands", "diff"))
+    two.set_defaults(sim_run=_make_lazy_command("plan_commands", "diff"))
 
 
 def _add_campaign_command(commands: SubParsers) -> None:
@@ -202,19 +214,19 @@ def _add_campaign_command(commands: SubParsers) -> None:
     many.add_argument("scenario", nargs="?", help=f"{_WHICH} (default: the plan's scenario)")
     many.add_argument("--plan", type=Path, metavar="FILE", help="run this YAML plan with every seed")
     how_many = f"number of seeds (default: 100, or unlimited with --until-failure; at most {SEEDS_MAX:,})"
-    many.add_argument("--seeds", type=_bounded_int_type(SEEDS_MAX), metavar="N", help=how_many)
+    many.add_argument("--seeds", type=_make_bounded_int_parser(SEEDS_MAX), metavar="N", help=how_many)
     many.add_argument("--until-failure", action="store_true", help="stop at the first run that fails")
     many.add_argument("--first", type=int, default=0, metavar="SEED", help="the first seed (default: 0)")
     _add_profile_option(many)
     many.add_argument(
         "--out", type=Path, metavar="FILE", help="save results to this .jsonl or .parquet file, or resume from it"
     )
-    many.add_argument("--jobs", type=_bounded_int_type(JOBS_MAX), metavar="N", help=_JOBS)
+    many.add_argument("--jobs", type=_make_bounded_int_parser(JOBS_MAX), metavar="N", help=_JOBS)
     many.add_argument(
         "--scheduler", default="", metavar="ADDRESS", help="address of a Dask scheduler, such as tcp://host:8786"
     )
     many.add_argument("--json", action="store_true", help="print one line of JSON per run, in seed order")
-    many.set_defaults(sim_run=_lazy_command("campaign_command", "run_campaign"))
+    many.set_defaults(sim_run=_make_lazy_command("campaign_command", "run_campaign"))
 
 
 def _add_explore_command(commands: SubParsers) -> None:
@@ -222,21 +234,21 @@ def _add_explore_command(commands: SubParsers) -> None:
     new = _add_subcommand(commands, "explore", does, "explore --minutes 10")
     new.add_argument(
         "--minutes",
-        type=_bounded_int_type(MINUTES_MAX),
+        type=_make_bounded_int_parser(MINUTES_MAX),
         metavar="N",
         help="time limit (default: run until interrupted)",
     )
-    new.add_argument("--runs", type=_bounded_int_type(INT64_MAX), metavar="N", help="maximum number of runs")
+    new.add_argument("--runs", type=_make_bounded_int_parser(INT64_MAX), metavar="N", help="maximum number of runs")
     where = "save plans in this folder, and resume from the plans in it (default: exploration)"
     new.add_argument("--out", type=Path, default=Path("exploration"), metavar="FOLDER", help=where)
     jobs = f"{_JOBS}; with --start, the most clusters at once (default: 12 per core, up to 48)"
-    new.add_argument("--jobs", type=_bounded_int_type(JOBS_MAX), metavar="N", help=jobs)
+    new.add_argument("--jobs", type=_make_bounded_int_parser(JOBS_MAX), metavar="N", help=jobs)
     which = "explore only this scenario; can be repeated (default: all fully randomised scenarios)"
     new.add_argument("--scenario", action="append", type=current_scenario_name, metavar="NAME", help=which)
     new.add_argument("--seed", type=int, help="seed for generating plans (default: the current time)")
     new.add_argument("--json", action="store_true", help="print one line of JSON per violation")
     _add_real_server_options(new, has_keep=False)
-    new.set_defaults(sim_run=_lazy_command("explore_command", "run_exploration"))
+    new.set_defaults(sim_run=_make_lazy_command("explore_command", "run_exploration"))
 
 
 def run(args: Namespace) -> int:
@@ -287,7 +299,7 @@ def _parse_release(text: str) -> Release:
         raise argparse.ArgumentTypeError(f"unknown release {text!r}; choose from {', '.join(Release)}") from None
 
 
-def _bounded_int_type(most: int) -> Callable[[str], int]:
+def _make_bounded_int_parser(most: int) -> Callable[[str], int]:
     """Return an argument type that accepts the whole numbers from 1 to ``most``."""
 
     def count(text: str) -> int:

@@ -33,7 +33,7 @@ def show_gallery(args: Namespace) -> int:
             progress.advance()
     if args.json:
         for shown in reproductions:
-            print(_reproduction_json(shown))
+            print(_reproduction_to_json(shown))
     elif args.plans:
         for shown in reproductions:
             print(f"# {shown.finding.name}: {shown.finding.story}\n{plan_with_result(shown.historic).dump()}")
@@ -67,7 +67,7 @@ def _print_bug_reproductions(reproductions: list[Reproduction]) -> None:
         console.print(f"  {shown.evidence or 'not reproduced'}", style="dim")
 
 
-def _reproduction_json(shown: Reproduction) -> str:
+def _reproduction_to_json(shown: Reproduction) -> str:
     finding = shown.finding
     record = {
         "finding": finding.name,

@@ -142,7 +142,7 @@ def shrink_plan(args: Namespace) -> int:
     if args.out:
         args.out.parent.resolve(strict=True)  # report a missing folder before shrinking, not after
     with Progress("shrinking") as progress:
-        failing = _load_failing_run(args)
+        failing = _run_scenario_or_saved_plan(args)
         best, interrupted = failing, False
         try:
             for shrunk in shrink(failing, run_plan):
@@ -164,7 +164,7 @@ def shrink_plan(args: Namespace) -> int:
     return INTERRUPTED if interrupted else best.result.exit_code
 
 
-def _load_failing_run(args: Namespace) -> Run:
+def _run_scenario_or_saved_plan(args: Namespace) -> Run:
     if args.what in SCENARIOS or file_part_of_name(args.what) is not None:
         scenario = scenario_named(args.what)
         return run(scenario, args.seed, generate_plan(scenario, args.seed, args.profile))

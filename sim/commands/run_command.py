@@ -66,7 +66,7 @@ def run_one(args: Namespace) -> int:
         print(format_result_json(outcome.result, outcome.history, scenario=outcome.scenario, seed=outcome.seed))
     else:
         _print_verdict_and_summary(scenario, outcome, verbose=args.verbose)
-        _print_run_narrative(args, outcome.history, outcome.result)
+        _print_story_if_requested(args, outcome.history, outcome.result)
     return outcome.result.exit_code
 
 
@@ -117,7 +117,7 @@ def _run_on_real_servers(args: Namespace, scenario: Scenario, seed: int, plan: P
         )
     else:
         real_output.print_run_result(real, report, verbose=args.verbose)
-        _print_run_narrative(args, outcome.history, outcome.result)
+        _print_story_if_requested(args, outcome.history, outcome.result)
     return outcome.result.exit_code
 
 
@@ -132,7 +132,7 @@ def check_file(args: Namespace) -> int:
         print(format_result_json(result, history))
     else:
         print_verdict(make_console(), result, verbose=args.verbose)
-        _print_run_narrative(args, history, result)
+        _print_story_if_requested(args, history, result)
     return result.exit_code
 
 
@@ -168,7 +168,7 @@ def _validate_output_paths(args: Namespace) -> None:
                 raise UsageError(f"{other} and {option} name the same file, {path}")
 
 
-def _print_run_narrative(args: Namespace, history: History, result: CheckResult) -> None:
+def _print_story_if_requested(args: Namespace, history: History, result: CheckResult) -> None:
     if args.story:
         print()
         for paragraph in story.describe_run(history, result):

@@ -86,26 +86,31 @@ class Features:
 
     def collect_features(self, history: History) -> frozenset[str]:
         """Return the coverage features of the finished run."""
-        self._process_new_records(history.records)
+        self._add_features_from_new_records(history.records)
         transitions = {
             f"{kind}: {before} > {then}{_count_bucket_label(times)}"
             for (kind, before, then), times in self._pairs.items()
             if before
         }
         return frozenset(
-            {*transitions, *self._client_features(history), *self._coincidences, *self._option_event_pair_features()}
+            {
+                *transitions,
+                *self._derive_response_limit_features(history),
+                *self._coincidences,
+                *self._derive_option_event_features(),
+            }
         )
 
     def _record_committed_entries(self, group: str, entries: Sequence[Entry]) -> None:
         """Record a group's committed entries, after processing the history records that preceded them."""
         assert self._history is not None
-        self._process_new_records(self._history.records)
+        self._add_features_from_new_records(self._history.records)
         for entry in entries:
             name = self._entry_type_name(group, entry)
             self._count_event_sequence(group, name)
             self._committed[group] = self._history.now, name
 
-    def _process_new_records(self, records: Sequence[Record]) -> None:
+    def _add_features_from_new_records(self, records: Sequence[Record]) -> None:
         """Process the history records that were added since the last call."""
         for record in records[self._read :]:
             match record:
@@ -130,7 +135,7 @@ class Features:
             if entry and when - at < _COINCIDES_NS:
                 self._coincidences.add(f"{what} just after {entry}")
 
-    def _option_event_pair_features(self) -> Iterator[str]:
+    def _derive_option_event_features(self) -> Iterator[str]:
         """Yield a coverage feature for each pair of a stream option and an event that affected the stream."""
         for action in self._actions:
             if isinstance(action, AddStream | AddConsumer | Send | Vary):
@@ -164,7 +169,7 @@ class Features:
             return type(command.entry).__name__ + ("s" if len(seqs) > 1 else "")
         return type(command).__name__ if not isinstance(command, Publishes) else "Publish"
 
-    def _client_features(self, history: History) -> Iterator[str]:
+    def _derive_response_limit_features(self, history: History) -> Iterator[str]:
         """Yield coverage features for the responses that clients received and the limits that streams reached."""
         counts: Counter[str] = Counter()
         publishes = {record.operation for record in history.of(Invoked)}

@@ -171,7 +171,7 @@ def _repeat_fault(rng: Rng, plan: Plan, other: Plan) -> Plan:
     return replace(plan, faults=(*plan.faults, replace(fault, at_ms=min(later, plan.heal_ms))))
 
 
-def _copy_other_plans_faults(rng: Rng, plan: Plan, other: Plan) -> Plan:
+def _use_faults_of_other_plan(rng: Rng, plan: Plan, other: Plan) -> Plan:
     del rng
     return replace(plan, faults=other.faults)
 
@@ -239,7 +239,7 @@ _MUTATORS: Final[tuple[Mutator, ...]] = (
     _replace_fault,
     _replace_fault,
     _repeat_fault,
-    _copy_other_plans_faults,
+    _use_faults_of_other_plan,
     _add_action,
     _remove_action,
     _mutate_action,

@@ -111,7 +111,7 @@ def generate_plans(
     sequence does not depend on the machine's speed.
     """
     known = [plan for plan in seeds if plan.scenario in scenarios]
-    sources = [(_GENERATED_SHARE, _new_and_mutated_plans(rng, corpus, scenarios, known))]
+    sources = [(_GENERATED_SHARE, _generate_new_and_mutated_plans(rng, corpus, scenarios, known))]
     if is_new:
         sources = [(_SEED_SHARE, iter(known)), (_PASS_SHARE, _yield_conformance_plans(rng, scenarios)), *sources]
     turns = [(0.0, number) for number in range(len(sources))]
@@ -127,7 +127,9 @@ def _yield_conformance_plans(rng: Rng, scenarios: Sequence[str]) -> Iterator[Pla
     yield from conformance_plans(rng, scenarios)
 
 
-def _new_and_mutated_plans(rng: Rng, corpus: Corpus, scenarios: Sequence[str], known: Sequence[Plan]) -> Iterator[Plan]:
+def _generate_new_and_mutated_plans(
+    rng: Rng, corpus: Corpus, scenarios: Sequence[str], known: Sequence[Plan]
+) -> Iterator[Plan]:
     """Yield new plans, mutations of the seed corpus, and mutations of the plans that covered rare features."""
     while True:
         plan = generate_random_plan(rng, scenarios)

@@ -152,9 +152,9 @@ class _Evacuation:
         """How long the old server has continuously been in lame duck mode."""
         self._is_over = False
         context.record_injected([old], "emptied")
-        self._poll_and_advance()
+        self._poll_and_advance_evacuation()
 
-    def _poll_and_advance(self) -> None:
+    def _poll_and_advance_evacuation(self) -> None:
         """Poll the cluster and take the next possible step of the evacuation."""
         context, cluster, old = self._context, self._context.cluster, self._old
         if self._is_over or not context.resolve([old.name]):
@@ -169,7 +169,7 @@ class _Evacuation:
         if old.life is ProcessState.RUNNING:
             context.deployment.retire(old.name)
         self._retired_ms = self._retired_ms + _AGAIN_MS if old.life is ProcessState.RUNNING else 0
-        context.after_ms(_AGAIN_MS, self._poll_and_advance)
+        context.after_ms(_AGAIN_MS, self._poll_and_advance_evacuation)
 
     def _retire_server(self) -> None:
         self._is_over = True

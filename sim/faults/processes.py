@@ -287,9 +287,9 @@ class Rekey(FaultBase, tag="rekey", frozen=True):
             context.kill(host, self)
             context.deployment.configure(host.name, NewKey())
         context.record_injected(hosts, "a new key")
-        return partial(self._restart_hosts, context, hosts)
+        return partial(self._restart_hosts_with_power_cut, context, hosts)
 
-    def _restart_hosts(self, context: FaultContext, hosts: list[Host]) -> None:
+    def _restart_hosts_with_power_cut(self, context: FaultContext, hosts: list[Host]) -> None:
         for host in hosts if self.writes else ():
             host.cut_in_write(self.writes - 1, partial(context.cut_power, host, Fate.TORN, self))
             context.bring_back([host], self)

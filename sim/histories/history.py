@@ -153,7 +153,7 @@ def load(path: Path, *, require_end: bool = False) -> History:
             continue  # text editors often add blank lines
         try:
             record = decode_record(line)
-            _check_record_order(record, records, begun, ended)
+            _check_order_and_track_operation(record, records, begun, ended)
             if isinstance(record, Completed) and b'"seq"' not in line and not _is_simulated(records[0]):
                 _check_seq_may_be_omitted(record, begun[record.operation])
         except BadRecordError as error:
@@ -171,7 +171,7 @@ def _can_end_history(record: Record) -> bool:
     return isinstance(record, Ended) or (isinstance(record, Failed) and record.what != "clients")
 
 
-def _check_record_order(
+def _check_order_and_track_operation(
     record: Record, before: list[Record], begun: dict[int, Invoked | Reading | Requested], ended: set[int]
 ) -> None:
     """Raise ``BadRecordError`` if ``record`` cannot follow the records in ``before``.

@@ -49,13 +49,13 @@ class _Client:
         self._checker = checker
         self._all: list[Subscriber] = []
         self._parser = ClientParser()
-        server.on_start, server.on_client_data = self._connect, self._handle_server_data
+        server.on_start, server.on_client_data = self._connect, self._check_deliveries_and_answer_pings
 
     def _connect(self) -> None:
         self.subscribed, self._parser = {}, ClientParser()
         self.server.receive_client_data(wire.connect(b'{"verbose":false,"echo":true}'))
 
-    def _handle_server_data(self, data: bytes) -> None:
+    def _check_deliveries_and_answer_pings(self, data: bytes) -> None:
         for event in self._parser.feed(data):
             if isinstance(event, MsgReceived):
                 self._checker.check_delivery(int(event.payload), self._all[int(event.sid)], self.server.hub_connections)

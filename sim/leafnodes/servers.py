@@ -102,7 +102,7 @@ class SiteServer(Machine[NodeEvent]):
             elif isinstance(effect, Send) and effect.conn in self._links:
                 self._links[effect.conn].write(effect.data)
             elif isinstance(effect, CloseConnection) and effect.conn in self._links:
-                self._remove_leaf_link(self._links[effect.conn], effect.retry_after).close()
+                self._remove_leaf_link_and_redial(self._links[effect.conn], effect.retry_after).close()
             elif isinstance(effect, LogLine):
                 self.log.append(effect.text)
 
@@ -139,16 +139,16 @@ class SiteServer(Machine[NodeEvent]):
 
     def on_route_closed(self, peer: str, mine: int, theirs: int) -> None:
         """Notice that the peer's process ``theirs`` has closed its route."""
-        if self._has_route(peer, mine, theirs):
+        if self._has_route_for_generations(peer, mine, theirs):
             del self._routes[peer]
             self.host.receive(PeerLost(ServerId(peer)))
 
     def receive_route_frame(self, peer: str, mine: int, theirs: int, frame: bytes) -> None:
         """Receive a frame, unless its route has been closed or replaced."""
-        if self._has_route(peer, mine, theirs):
+        if self._has_route_for_generations(peer, mine, theirs):
             self.host.receive(PeerReceived(codec.restore_sender(codec.decode(frame), peer)))
 
-    def _has_route(self, peer: str, mine: int, theirs: int) -> bool:
+    def _has_route_for_generations(self, peer: str, mine: int, theirs: int) -> bool:
         return mine == self.host.generation and peer in self._routes and self._routes[peer][2] == theirs
 
     def _send_on_route(self, effect: SendPeer) -> None:
@@ -196,7 +196,7 @@ class SiteServer(Machine[NodeEvent]):
 
     def _close_if_no_greeting(self, end: _LinkEnd) -> None:
         if end.awaits_greeting and end.conn in self._links:
-            self._remove_leaf_link(end, 0).close()
+            self._remove_leaf_link_and_redial(end, 0).close()
 
     # -- both directions ------------------------------------------------------------------------------------------
 
@@ -208,9 +208,9 @@ class SiteServer(Machine[NodeEvent]):
     def on_leaf_link_closed(self, end: _LinkEnd) -> None:
         """Notify the server that the other side has closed a leaf node connection."""
         if end.conn in self._links:
-            self.host.receive(ConnectionClosed(self._remove_leaf_link(end, 0).conn))
+            self.host.receive(ConnectionClosed(self._remove_leaf_link_and_redial(end, 0).conn))
 
-    def _remove_leaf_link(self, end: _LinkEnd, retry_after: Nanos) -> _LinkEnd:
+    def _remove_leaf_link_and_redial(self, end: _LinkEnd, retry_after: Nanos) -> _LinkEnd:
         del self._links[end.conn]
         if end.is_inbound and end.connection is not None:
             del self._inbound[end.connection]

@@ -67,7 +67,7 @@ def sample_mutants(module: str, size: int, seed: int) -> list[Mutant]:
 
 def _generate_mutations(function: Function) -> Iterator[Change]:
     for statement in function.body:
-        for node in _mutable_nodes(statement):
+        for node in _walk_mutation_candidates(statement):
             match node:
                 case ast.stmt():
                     yield from _mutate_statement(node)
@@ -77,7 +77,7 @@ def _generate_mutations(function: Function) -> Iterator[Change]:
                     pass
 
 
-def _mutable_nodes(node: ast.AST) -> Iterator[ast.AST]:
+def _walk_mutation_candidates(node: ast.AST) -> Iterator[ast.AST]:
     """Yield the nodes that may be mutated.  F-strings are skipped because their nodes have no reliable positions."""
     match node:
         case ast.Assert() | ast.JoinedStr() | ast.Expr(value=ast.Constant()):
@@ -92,7 +92,7 @@ def _mutable_nodes(node: ast.AST) -> Iterator[ast.AST]:
             children = ast.iter_child_nodes(node)
     yield node
     for child in children:
-        yield from _mutable_nodes(child)
+        yield from _walk_mutation_candidates(child)
 
 
 def _mutate_statement(node: ast.stmt) -> Iterator[Change]:

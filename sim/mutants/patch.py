@@ -253,12 +253,14 @@ def apply_mutants(*mutants: Mutant) -> Iterator[None]:
             edits[key] = (*edits.get(key, ()), mutant.edit)
     with ExitStack() as stack:
         for (module, function), own in edits.items():
-            stack.enter_context(override_function_code(module, function, _mutated_code(module, function, own)))
+            stack.enter_context(
+                override_function_code(module, function, _compile_mutated_function(module, function, own))
+            )
         yield
 
 
 @lru_cache(maxsize=4096)
-def _mutated_code(module: str, function: str, edits: tuple[Edit, ...]) -> CodeType:
+def _compile_mutated_function(module: str, function: str, edits: tuple[Edit, ...]) -> CodeType:
     return find_function_code_object(
         compile(module_source(module).with_edits(edits), module_path(module), "exec", dont_inherit=True), function
     )

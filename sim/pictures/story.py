@@ -183,7 +183,7 @@ def _describe_first_leader(history: History, evidence: Evidence) -> str:
     A history without leadership records does not prove that no leader existed. The text says that no leader was elected
     only if the history comes from the simulator and no publish was acknowledged.
     """
-    first = next(iter(_first_stream_leaders(evidence)), None)
+    first = next(iter(_leaders_of_first_stream(evidence)), None)
     if first is not None:
         return f" {first[1]} became the first leader at {_format_seconds(first[0].begin)}."
     if len(evidence.servers) == 1:
@@ -194,7 +194,7 @@ def _describe_first_leader(history: History, evidence: Evidence) -> str:
 
 
 def _describe_fault_periods(evidence: Evidence, killed: str) -> list[Incident]:
-    found, leaders = fault_intervals(evidence, killed), _first_stream_leaders(evidence)
+    found, leaders = fault_intervals(evidence, killed), _leaders_of_first_stream(evidence)
     bounds = [*merge_fault_intervals(found), (NEVER, NEVER)]
     return [_describe_fault_period(evidence, found, leaders, one, until) for one, (until, _) in pairwise(bounds)]
 
@@ -262,12 +262,12 @@ def _describe_faults(fault_text: list[FaultInterval], leaders: list[tuple[Span, 
         lasting = f" for {_format_seconds(fault.end - fault.begin)}" if fault.end > fault.begin else ""
         start = _format_seconds(fault.begin)
         when = "" if start == _format_seconds(begin) else f"at {start}, "
-        words.append(when + f"{whom} {_fault_phrase(fault)}{lasting}".strip())
+        words.append(when + f"{whom} {_format_fault_phrase(fault)}{lasting}".strip())
     more = len(fault_text) - _FAULTS_NAMED
     return "; ".join([*words, *([f"plus {format_count(more, 'more fault')}"] if more > 0 else [])])
 
 
-def _fault_phrase(fault: FaultInterval) -> str:
+def _format_fault_phrase(fault: FaultInterval) -> str:
     """Return a verb phrase for a fault on one server, or a complete clause for any other fault."""
     if fault.mark is Mark.WEATHER:
         return "the network is unreliable"
@@ -324,7 +324,7 @@ def _describe_verdict(result: CheckResult) -> str:
     return " ".join([*sentences, f"{said[0].upper()}{said[1:]}."])
 
 
-def _first_stream_leaders(evidence: Evidence) -> list[tuple[Span, str]]:
+def _leaders_of_first_stream(evidence: Evidence) -> list[tuple[Span, str]]:
     """Return the leaders of the first stream's Raft group, in time order."""
     found = [
         (span, lane.server)

@@ -96,7 +96,7 @@ def _draw_server_role_lanes(axes: Axes, generated: list[Lane]) -> None:
     for row, lane in enumerate(reversed(generated)):
         for span in lane.spans:
             begin, width = span.begin / SECOND, (span.end - span.begin) / SECOND
-            face, hatch = _span_style(span)
+            face, hatch = _span_color_and_hatch(span)
             bar = (begin, width), (row - _LANE / 2, _LANE)
             axes.broken_barh([bar[0]], bar[1], facecolor=face, hatch=hatch, edgecolor="#ffffff", linewidth=0.8)
             text = _longest_fitting_label(span, width / span_seconds)
@@ -117,7 +117,7 @@ def _longest_fitting_label(span: Span, share: float) -> str:
     return texts.get(span.role, ("", "", "down", "down"))[fits]
 
 
-def _span_style(span: Span) -> tuple[str, str | None]:
+def _span_color_and_hatch(span: Span) -> tuple[str, str | None]:
     match span.role:
         case Role.LEADER:
             return COLORS[span.term % len(COLORS)], None

@@ -153,7 +153,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         for name in ("clients", "faults"):
             steps = ordered.get(name)
             if isinstance(steps, list | tuple):
-                ordered[name] = [_with_time_field_first(step) for step in steps]
+                ordered[name] = [_put_time_first_and_drop_empty(step) for step in steps]
         return ordered
 
 
@@ -283,7 +283,7 @@ def _check_request_recordable(action: Action) -> None:
         raise BadPlanError(f"the request at {action.at_ms} ms is invalid: expected {example}") from error
 
 
-def _with_time_field_first(step: dict[str, object]) -> dict[str, object]:
+def _put_time_first_and_drop_empty(step: dict[str, object]) -> dict[str, object]:
     """Return a fault or action with its start time as the first field, and without empty fields."""
     said = {name: value for name, value in step.items() if value or name not in _SELDOM_DONE}
     if step.get("do") in ("update", "update_consumer") and not said["config"]:

@@ -68,7 +68,7 @@ def parse_yaml(text: str, kind: type[T], *, choices: Mapping[str, Sequence[str]]
     except msgspec.ValidationError as error:
         path = str(error).partition(" - at `")[2].rstrip("`")
         problem = format_validation_error(error, choices.get(path.rpartition(".")[2], ()))
-        raise _error_at(_closest_node_at_path(root, path), problem) from error
+        raise _make_error_at_node(_find_closest_node_at_path(root, path), problem) from error
 
 
 def union_member_tags(union: object) -> tuple[str, ...]:
@@ -92,7 +92,7 @@ def _dump_inline(value: object) -> str:
     return text.removesuffix("\n").removesuffix("\n...")
 
 
-def _error_at(node: yaml.Node, problem: str) -> BadYamlError:
+def _make_error_at_node(node: yaml.Node, problem: str) -> BadYamlError:
     return BadYamlError(f"line {node.start_mark.line + 1}: {problem}")
 
 
@@ -109,25 +109,25 @@ class _Inspection:
         if node in self._measured:
             known = self._measured[node]
             if known is None:
-                raise _error_at(node, "an alias refers to the value that contains it")
+                raise _make_error_at_node(node, "an alias refers to the value that contains it")
             return known
         if node.tag not in _TAGS:
-            raise _error_at(node, f"the YAML type {node.tag.removeprefix(_TAG)!r} is not supported")
+            raise _make_error_at_node(node, f"the YAML type {node.tag.removeprefix(_TAG)!r} is not supported")
         self._measured[node] = None
         if isinstance(node, yaml.ScalarNode):
             size, depth = 1 + len(node.value), 0
         else:
-            children = [self.check_expanded_size_and_depth(child) for child in _child_nodes(node)]
+            children = [self.check_expanded_size_and_depth(child) for child in _check_keys_and_yield_children(node)]
             size, depth = 1 + sum(size for size, _ in children), 1 + max((depth for _, depth in children), default=0)
         if depth > DEPTH_MAX:
-            raise _error_at(node, _TOO_DEEP)
+            raise _make_error_at_node(node, _TOO_DEEP)
         if size > self._size_max:
-            raise _error_at(node, f"aliases expand the YAML by more than {EXPANSION_MAX:,} characters")
+            raise _make_error_at_node(node, f"aliases expand the YAML by more than {EXPANSION_MAX:,} characters")
         self._measured[node] = size, depth
         return size, depth
 
 
-def _child_nodes(node: yaml.Node) -> Iterator[yaml.Node]:
+def _check_keys_and_yield_children(node: yaml.Node) -> Iterator[yaml.Node]:
     """Yield a list's elements or a mapping's keys and values. Keys are converted to strings and must be unique."""
     if isinstance(node, yaml.SequenceNode):
         yield from node.value
@@ -135,10 +135,10 @@ def _child_nodes(node: yaml.Node) -> Iterator[yaml.Node]:
     lines: dict[str, int] = {}
     for key, value in node.value:
         if not isinstance(key, yaml.ScalarNode):
-            raise _error_at(key, "a key must be a name, not a list or a mapping")
+            raise _make_error_at_node(key, "a key must be a name, not a list or a mapping")
         if key.tag != _MERGE:
             if key.value in lines:
-                raise _error_at(key, f"duplicate key {key.value!r} (first used on line {lines[key.value]})")
+                raise _make_error_at_node(key, f"duplicate key {key.value!r} (first used on line {lines[key.value]})")
             lines[key.value] = key.start_mark.line + 1
             key.tag = _STR
         yield from (key, value)
@@ -183,23 +183,23 @@ class _Constructor(yaml.constructor.SafeConstructor):
             return super().construct_object(node, deep)
         text: str = node.value
         if _SURROGATE.search(text):
-            raise _error_at(node, "a string contains a surrogate escape; write the character itself")
+            raise _make_error_at_node(node, "a string contains a surrogate escape; write the character itself")
         if node.tag in (_INT, _FLOAT) and ":" in text:
             return text
         if node.tag == _INT and len(text) > DIGITS_MAX:
-            raise _error_at(node, f"a number has more than {DIGITS_MAX} digits")
+            raise _make_error_at_node(node, f"a number has more than {DIGITS_MAX} digits")
         if node.tag == _INT and _DECIMAL.fullmatch(text):
             return int(text.replace("_", ""))
         try:
             value = super().construct_object(node, deep)
         except (ValueError, LookupError, AttributeError) as error:  # The date is invalid, or the tag is wrong.
-            raise _error_at(node, f"{text!r} is not a valid {node.tag.removeprefix(_TAG)}") from error
+            raise _make_error_at_node(node, f"{text!r} is not a valid {node.tag.removeprefix(_TAG)}") from error
         if isinstance(value, float) and not math.isfinite(value):
-            raise _error_at(node, f"{text} is not a finite number")
+            raise _make_error_at_node(node, f"{text} is not a finite number")
         return value
 
 
-def _closest_node_at_path(root: yaml.Node, path: str) -> yaml.Node:
+def _find_closest_node_at_path(root: yaml.Node, path: str) -> yaml.Node:
     """Return the node at a path such as ``$.faults[3].at_ms``, or its closest ancestor that exists."""
     node = root
     for name, index in _STEP.findall(path):

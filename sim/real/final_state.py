@@ -86,7 +86,7 @@ class FinalState:
             with self._fleet.relay.block_all_routes():
                 held, copies = self._read_replicas()
         placed = [Placed(self._at, name, self._stream_replica_servers(name)) for name in self._infos]
-        return [*self._build_content_records(held, copies), *self._consumer_position_records(held), *placed]
+        return [*self._build_content_records(held, copies), *self._build_consumer_position_records(held), *placed]
 
     def delete_streams(self) -> bool:
         """Delete every stream, and return whether no server holds a replica afterwards."""
@@ -195,7 +195,7 @@ class FinalState:
             records.append(Listed(self._at, server, tuple(sorted({*streams, *elsewhere, *consumers}))))
         return records
 
-    def _consumer_position_records(self, held: dict[str, dict[str, StreamDetail]]) -> list[Record]:
+    def _build_consumer_position_records(self, held: dict[str, dict[str, StreamDetail]]) -> list[Record]:
         return [
             Position(
                 self._at,

@@ -81,9 +81,12 @@ def find_harms(history: History, result: CheckResult) -> list[Harm]:
         rest = History(records=[unknown(each) if _is_ack_without_sequence(each) else each for each in history.records])
         sentence = HARM_TYPES["unnumbered"].sentence.format(format_count(len(unnumbered), "duplicate"))
         example = f"P2: at {seconds(unnumbered[0].at)}, {unnumbered[0].client} got an ack with the sequence 0"
-        return [*find_harms(rest, _check_again(rest, result)), Harm("unnumbered", Kind.SAFETY, f"{sentence}.", example)]
+        return [
+            *find_harms(rest, _recheck_corrected_history(rest, result)),
+            Harm("unnumbered", Kind.SAFETY, f"{sentence}.", example),
+        ]
     if (corrected := correct_stream_deletions(history)) is not history:
-        history, result = corrected, _check_again(corrected, result)
+        history, result = corrected, _recheck_corrected_history(corrected, result)
     violated = [each for each in result.verdicts if each.kind not in (Kind.OK, Kind.ALLOWED_LOSS)]
     evidence, harms = collect(history, without_deleted=True), list[Harm]()
     violated = [
@@ -91,14 +94,14 @@ def find_harms(history: History, result: CheckResult) -> list[Harm]:
     ]
     for name, harm in HARM_TYPES.items():
         verdicts = [each for each in violated if each.property_id in harm.properties]
-        if count := sum(_count_affected(evidence, each) for each in verdicts):
+        if count := sum(_count_items_affected_by_violation(evidence, each) for each in verdicts):
             first, sentence = verdicts[0], harm.sentence.format(format_count(count, harm.noun))
             example = _max_replica_lag(evidence)[1] if name == "behind" else first.findings[0]
             harms.append(Harm(name, first.kind, f"{sentence}.", f"{first.property_id}: {example}"))
     return harms
 
 
-def _check_again(history: History, result: CheckResult) -> CheckResult:
+def _recheck_corrected_history(history: History, result: CheckResult) -> CheckResult:
     """Return the verdicts on a corrected history. Those that no checker gave, such as a crash, are kept."""
     checked = check_run(history, [each.property_id for each in result.verdicts if each.property_id in PROPERTY_IDS])
     new = {each.property_id: each for each in checked.verdicts}
@@ -115,7 +118,7 @@ def _drop_findings_before_deadline(evidence: Evidence, verdict: Verdict) -> Verd
     return replace(verdict, findings=late, latest=late)
 
 
-def _count_affected(evidence: Evidence, verdict: Verdict) -> int:
+def _count_items_affected_by_violation(evidence: Evidence, verdict: Verdict) -> int:
     streams = evidence.observed.values()
     match verdict.property_id:
         case "P3":

@@ -43,7 +43,7 @@ class RouteCues:
             for batch in parser.feed(data):
                 for each in batch.messages if isinstance(batch, MessageBatch) else ():
                     is_refjs = True
-                    for cue, server in self._events_in_refjs_message(each) if isinstance(each, GroupMessage) else ():
+                    for cue, server in self._find_cues_in_refjs_message(each) if isinstance(each, GroupMessage) else ():
                         self.emit(cue, server)
             if not is_refjs:
                 buffer.extend(data)
@@ -52,7 +52,7 @@ class RouteCues:
 
         return read
 
-    def _events_in_refjs_message(self, sent: GroupMessage) -> Iterator[tuple[Cue, str]]:
+    def _find_cues_in_refjs_message(self, sent: GroupMessage) -> Iterator[tuple[Cue, str]]:
         match message := sent.message:
             case raft.RequestVote(pre=False):
                 yield Cue.CAMPAIGNS, message.source

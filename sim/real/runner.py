@@ -285,7 +285,7 @@ def _collect_warnings(live: Live, fleet: Fleet, cluster: RealCluster, plan: Plan
     return notes
 
 
-def _with_fault_or_upgrade_details(record: Record, setup: Setup, cluster: RealCluster) -> Record:
+def _add_fault_or_upgrade_details(record: Record, setup: Setup, cluster: RealCluster) -> Record:
     """Add the damaged files to a fault's record, or replace an upgrade's release with the option that named it."""
     if not isinstance(record, Marked) or record.mark is not Mark.STRUCK:
         return record
@@ -303,7 +303,7 @@ def _record_final_state(live: Live, played: _Played, fleet: Fleet, cluster: Real
         if added.mirror or added.sources:
             history.add(Copies(end, added.stream, added.mirror or added.sources[0], bool(added.mirror)))
     history.records[:] = [
-        *(_with_fault_or_upgrade_details(record, fleet.setup, cluster) for record in history.records),
+        *(_add_fault_or_upgrade_details(record, fleet.setup, cluster) for record in history.records),
         *records,
     ]
     played.notes += final_state.notes

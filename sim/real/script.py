@@ -64,14 +64,16 @@ def generate_reproduction_script(plan: Plan, history: History, harm: Harm, confi
     }
     schedule = "\n".join(["def schedule_steps() -> None:", '    """The steps, with their times in seconds."""', *calls])
     last_line = f"reproduce(schedule_steps, {plan.end_ms / 1000}, {check})"
-    imports, variables, functions = _definitions_used_by_main(f"{schedule}\n{last_line}", values)
+    imports, variables, functions = _collect_definitions_used_by_main(f"{schedule}\n{last_line}", values)
     upgrade = " 'UPGRADED-SERVER -c {config}'" * any(isinstance(each, f.Upgrade) for each in plan.faults)
     header = _HEADER.format(sentence=harm.sentence, upgrade=upgrade, seconds=plan.end_ms / 1000)
     parts = [f"{header}\n\n" + "\n".join(imports), schedule, "\n".join(variables), *functions, last_line]
     return "\n\n\n".join(parts) + "\n"
 
 
-def _definitions_used_by_main(main: str, values: Mapping[str, object]) -> tuple[list[str], list[str], list[str]]:
+def _collect_definitions_used_by_main(
+    main: str, values: Mapping[str, object]
+) -> tuple[list[str], list[str], list[str]]:
     """Return the imports, variables and functions that ``main`` uses, directly or indirectly."""
     parts: list[tuple[set[str], ast.stmt, str]] = []
     for name in ("script_parts.py", "nats_routes.py"):

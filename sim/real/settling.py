@@ -20,7 +20,7 @@ def has_all_leaders_and_replicas(pages: Mapping[str, Jsz | None]) -> bool:
     """Return whether the servers agree on the leader of every group, and every stream has all its replicas."""
     if not all(pages.values()) or not _has_agreed_leader([page.meta_cluster for page in pages.values() if page]):
         return False
-    for replicas in _replicas_by_stream(pages).values():
+    for replicas in _group_replicas_by_stream(pages).values():
         consumers: dict[str, list[Placement]] = {}
         for replica in replicas:
             for consumer in replica.consumer_detail:
@@ -37,7 +37,7 @@ def has_converged(pages: Mapping[str, Jsz | None], consumers: Collection[str], o
 
     ``origins`` maps each mirror or sourcing stream to its origin.
     """
-    streams = _replicas_by_stream(pages)
+    streams = _group_replicas_by_stream(pages)
     for name, replicas in streams.items():
         if len({(each.state.last_seq, each.state.messages) for each in replicas}) > 1:
             return False
@@ -57,7 +57,7 @@ def _has_agreed_leader(views: list[Placement]) -> bool:
     return len(leaders) == 1 and "" not in leaders
 
 
-def _replicas_by_stream(pages: Mapping[str, Jsz | None]) -> dict[str, list[StreamDetail]]:
+def _group_replicas_by_stream(pages: Mapping[str, Jsz | None]) -> dict[str, list[StreamDetail]]:
     streams: dict[str, list[StreamDetail]] = {}
     for page in filter(None, pages.values()):
         for name, replica in page.streams_by_name().items():

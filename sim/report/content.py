@@ -155,7 +155,7 @@ def build_report_data(history: History, result: CheckResult, question: str = "")
         texts=texts.strings_in_index_order(),
         fates=[fate.value for fate in PublishOutcome],
         faults=[
-            Fault(t.begin, t.end, t.server, str(t), _fault_detail(t, kills))
+            Fault(t.begin, t.end, t.server, str(t), _describe_fault_detail(t, kills))
             for t in fault_intervals(evidence, kills.words)
         ],
         groups={group: _build_server_lanes(evidence, group, capture) for group in groups(evidence) or [""]},
@@ -169,7 +169,7 @@ def build_report_data(history: History, result: CheckResult, question: str = "")
     )
 
 
-def _fault_detail(fault: FaultInterval, kills: KillKind) -> str:
+def _describe_fault_detail(fault: FaultInterval, kills: KillKind) -> str:
     if fault.mark is Mark.KILLED:
         return fault.detail or kills.explanation
     return "" if fault.detail == fault.what else fault.detail

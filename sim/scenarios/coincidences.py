@@ -51,7 +51,7 @@ def _server_names(plan: Plan) -> tuple[str, ...]:
     return (plan.setup or Setup()).server_names
 
 
-def _with_faults(plan: Plan, *faults: Fault) -> Plan:
+def _add_faults(plan: Plan, *faults: Fault) -> Plan:
     return replace(plan, faults=(*plan.faults, *faults))
 
 
@@ -70,7 +70,7 @@ def _generate_short_outage(rng: Rng, at: int, server: str, plan: Plan) -> Fault:
     return pick_one(rng, crashes if len(_server_names(plan)) == 1 else (*crashes, *stalls))
 
 
-def _handover_faults(plan: Plan, at: int, server: str) -> list[Fault]:
+def _build_handover_faults(plan: Plan, at: int, server: str) -> list[Fault]:
     """Return the faults that ask the leaders of all replicated streams to hand over to one server."""
     owners = [each for each in plan.clients or () if isinstance(each, AddStream | Send | Vary) and each.replicas > 1]
     return [HandOver(at, 0, stream, to=server) for stream in dict.fromkeys(each.stream for each in owners)]
@@ -86,7 +86,7 @@ def _admin_request_times(plan: Plan) -> list[int]:
     return [at for at in times if _READY_MS <= at < plan.heal_ms]
 
 
-def _fail_server_during_request(rng: Rng, plan: Plan) -> Plan:
+def _add_fault_during_admin_request(rng: Rng, plan: Plan) -> Plan:
     """Fail a server, or all of them, while an administrator's request is being committed or just afterwards."""
     for _ in range(_ATTEMPTS):
         if _admin_request_times(plan) or not any(isinstance(each, AddStream) for each in plan.clients or ()):
@@ -94,20 +94,20 @@ def _fail_server_during_request(rng: Rng, plan: Plan) -> Plan:
         plan = with_random_action(rng, plan)
     at = pick_one(rng, _admin_request_times(plan) or [_READY_MS]) + rng.below(_COMMIT_MS)
     if rng.below(3) == 0:
-        return _with_faults(
+        return _add_faults(
             plan, PowerFailure(at, random_log_uniform(rng, 300), _server_names(plan), pick_one(rng, tuple(Fate)))
         )
-    return _with_faults(plan, _generate_short_outage(rng, at, pick_one(rng, (LEADER, *_server_names(plan))), plan))
+    return _add_faults(plan, _generate_short_outage(rng, at, pick_one(rng, (LEADER, *_server_names(plan))), plan))
 
 
 def _add_late_cluster_restart(rng: Rng, plan: Plan) -> Plan:
     """Restart every server after most of the work is done, sometimes twice, so that all state comes from disk."""
     at = rng.between((_READY_MS + plan.heal_ms) // 2, max(_READY_MS, plan.heal_ms - 50))
     times = (at, at + 60 + random_log_uniform(rng, 1_500))[: rng.between(1, 2)]
-    return _with_faults(plan, *(Kill(when, 50, server) for when in times for server in _server_names(plan)))
+    return _add_faults(plan, *(Kill(when, 50, server) for when in times for server in _server_names(plan)))
 
 
-def _promote_recovered_server(rng: Rng, plan: Plan) -> Plan:
+def _add_handover_to_recovered_server(rng: Rng, plan: Plan) -> Plan:
     """Make a server the leader directly after it has restarted or caught up from a snapshot."""
     server, away = pick_one(rng, _server_names(plan)), rng.between(200, 1_200)
     at = rng.between(_READY_MS, max(_READY_MS, plan.heal_ms - away - _CATCH_UP_MS))
@@ -119,7 +119,7 @@ def _promote_recovered_server(rng: Rng, plan: Plan) -> Plan:
     gone = pick_one(rng, absences)
     setup = replace(plan.setup or Setup(), snapshot_entries=pick_one(rng, SNAPSHOTS[:3]))
     back = at + away + rng.between(_CATCH_UP_MS // 2, _CATCH_UP_MS)
-    return replace(_with_faults(plan, gone, *_handover_faults(plan, back, server)), setup=setup)
+    return replace(_add_faults(plan, gone, *_build_handover_faults(plan, back, server)), setup=setup)
 
 
 def with_leader_lost_before_commit(rng: Rng, plan: Plan, at: int = 0) -> Plan:
@@ -127,7 +127,7 @@ def with_leader_lost_before_commit(rng: Rng, plan: Plan, at: int = 0) -> Plan:
     at = at or rng.between(_READY_MS, max(_READY_MS, plan.heal_ms - 2 * ELECTION_MS[1]))
     delay = rng.between(40, 120)
     fails = at + rng.between(3 * delay, 6 * delay)
-    return _with_faults(
+    return _add_faults(
         plan, SlowLinks(at, fails - at, (LEADER,), delay), _generate_short_outage(rng, fails, LEADER, plan)
     )
 
@@ -136,25 +136,25 @@ def with_isolated_leader(rng: Rng, plan: Plan, server: str) -> Plan:
     """Make a server the leader of every replicated stream, and then partition it while clients can still reach it."""
     at = rng.between(_READY_MS, _READY_MS + 200)
     cut = Partition(at + rng.between(300, 800), ELECTION_MS[1] + rng.between(*ELECTION_MS), (server,))
-    return _with_faults(plan, *_handover_faults(plan, at, server), cut)
+    return _add_faults(plan, *_build_handover_faults(plan, at, server), cut)
 
 
-def _fail_leader_of_all_streams(rng: Rng, plan: Plan) -> Plan:
+def _add_outage_of_all_streams_leader(rng: Rng, plan: Plan) -> Plan:
     """Make one server the leader of every stream, and then fail it, sometimes while its disk is slow."""
     server = pick_one(rng, _server_names(plan))
     at = rng.between(_READY_MS, max(_READY_MS, plan.heal_ms - 2 * ELECTION_MS[0]))
     fails = at + rng.between(100, 500)
     slow = [SlowDisk(at, fails - at, server, random_log_uniform(rng, 1_000))] if rng.below(3) == 0 else []
-    return _with_faults(
-        plan, *_handover_faults(plan, at, server), *slow, _generate_short_outage(rng, fails, server, plan)
+    return _add_faults(
+        plan, *_build_handover_faults(plan, at, server), *slow, _generate_short_outage(rng, fails, server, plan)
     )
 
 
-_OF_ONE: Final[tuple[Callable[[Rng, Plan], Plan], ...]] = (_fail_server_during_request, _add_late_cluster_restart)
+_OF_ONE: Final[tuple[Callable[[Rng, Plan], Plan], ...]] = (_add_fault_during_admin_request, _add_late_cluster_restart)
 _OF_MANY: Final = (
     *_OF_ONE,
-    _promote_recovered_server,
-    _promote_recovered_server,
-    _fail_leader_of_all_streams,
+    _add_handover_to_recovered_server,
+    _add_handover_to_recovered_server,
+    _add_outage_of_all_streams_leader,
     with_leader_lost_before_commit,
 )

@@ -77,7 +77,7 @@ def generate_random_options_plan(rng: Rng) -> Plan:
         kind = pick_one(rng, ("mirror", "sources"))
         source = _generate_source_config(rng, kind, names[0], options.SOURCE_OPTIONS)
         actions.append(
-            _generate_client_with_stream(rng, "W1", setup.servers, _mirror_or_sources_config(kind, [source]))
+            _generate_client_with_stream(rng, "W1", setup.servers, _build_mirror_or_sources_config(kind, [source]))
         )
         if "consumer" in source:
             feed = options.FEED | {"durable_name": "feed", "ack_policy": "flow_control", "max_ack_pending": 8}
@@ -88,7 +88,7 @@ def generate_random_options_plan(rng: Rng) -> Plan:
     return Plan(heal_ms, heal_ms + QUIET_MS, (), tuple(actions), setup)
 
 
-def _mirror_or_sources_config(kind: str, sources: list[Config]) -> Config:
+def _build_mirror_or_sources_config(kind: str, sources: list[Config]) -> Config:
     return {"mirror": sources[0], "subjects": []} if kind == "mirror" else {"sources": sources}
 
 
@@ -96,7 +96,9 @@ def _generate_source_config(rng: Rng, kind: str, origin: str, choices: tuple[Con
     """Generate the configuration of a mirror or a source."""
 
     def accepts(source: Config) -> bool:
-        return stream_config_if_accepted({"name": "COPY", **_mirror_or_sources_config(kind, [source])}) is not None
+        return (
+            stream_config_if_accepted({"name": "COPY", **_build_mirror_or_sources_config(kind, [source])}) is not None
+        )
 
     return merge_random_options(rng, {"name": origin}, choices, origin, accepts) if rng.below(3) else {"name": origin}
 
@@ -181,7 +183,7 @@ def _generate_sourcing_plan(rng: Rng) -> Plan:
     for kind in shuffled(rng, ("mirror", "sources"))[: 1 if has_queue else 2]:
         sources = [_generate_source_config(rng, kind, name, options.CHECKED_SOURCE_OPTIONS) for name in names]
         copy = AddStream(
-            BEGIN_MS, kind.upper(), pick_one(rng, replicas), config=_mirror_or_sources_config(kind, sources)
+            BEGIN_MS, kind.upper(), pick_one(rng, replicas), config=_build_mirror_or_sources_config(kind, sources)
         )
         actions.append(replace(copy, mirror=names[0]) if kind == "mirror" else replace(copy, sources=names))
     # The first three publishers connect to different servers, so one of them can reach a leader that is partitioned.

@@ -61,7 +61,7 @@ def load_scenario(name: str, setup: Setup | None = None) -> Scenario:
     assert found is not None, "the scenario name must contain a file name"
     path = Path(found["file"])
     if is_entry_point(path, found["name"] or ""):
-        return _application_scenario(name, path, found["name"], setup)
+        return _load_application_scenario(name, path, found["name"], setup)
     try:
         module = _load_module(path.resolve(), path.read_bytes())
     except OSError as error:
@@ -77,7 +77,7 @@ def load_scenario(name: str, setup: Setup | None = None) -> Scenario:
         )
         return replace(scenario, name=name, plan=plan, checkers=checkers)
     if inspect.iscoroutinefunction(scenario):
-        return _application_scenario(name, path, found["name"], setup)
+        return _load_application_scenario(name, path, found["name"], setup)
     there = [f"{path}:{key}" for key, value in vars(module).items() if isinstance(value, Scenario)]
     there += [f"{path}:{key}" for key, value in vars(module).items() if is_own_async_function(value, module)]
     if not there:
@@ -96,12 +96,12 @@ def load_application(name: str, setup: Setup) -> Scenario:
     if is_called_on_import(path, function):
         raise BadScenarioError(f"{path} calls {function} itself when it is imported; run it as {path}:{SCRIPT}")
     try:
-        return _application_scenario(f"{found['file']}:{function}", path, function, setup)
+        return _load_application_scenario(f"{found['file']}:{function}", path, function, setup)
     except OSError as error:
         raise BadScenarioError(f"cannot read the application {path}: {error.strerror}") from error
 
 
-def _application_scenario(name: str, path: Path, function: str, setup: Setup | None) -> Scenario:
+def _load_application_scenario(name: str, path: Path, function: str, setup: Setup | None) -> Scenario:
     """Return the scenario for an application. Each run executes the file again, to reset its global variables."""
     from sim.scenarios.application import build_application_scenario  # noqa: PLC0415 - other scenarios do not need asyncio
 
@@ -123,7 +123,7 @@ def _load_module(path: Path, source: bytes) -> ModuleType:
     try:
         exec(compile(source, str(path), "exec"), vars(module))  # noqa: S102 - the user's own program
     except Exception as error:
-        raise _user_code_error(path, error) from error
+        raise _make_user_code_error(path, error) from error
     return module
 
 
@@ -154,7 +154,7 @@ def _wrap_with_scenario_errors(
         try:
             returned = function(*args, **kwargs)
         except Exception as error:
-            raise _user_code_error(path, error) from error
+            raise _make_user_code_error(path, error) from error
         if not is_right(returned):
             name = getattr(function, "__name__", "a function")
             raise BadScenarioError(f"{path}: {name} must return {what}, not {returned!r:.60}")
@@ -163,7 +163,7 @@ def _wrap_with_scenario_errors(
     return guarded
 
 
-def _user_code_error(path: Path, error: Exception) -> BadScenarioError:
+def _make_user_code_error(path: Path, error: Exception) -> BadScenarioError:
     """Return an error that names the exception raised by the user's file and its line number."""
     lines = [frame.lineno for frame in extract_tb(error.__traceback__) if frame.filename == str(path.resolve())]
     if isinstance(error, SyntaxError):

@@ -202,10 +202,10 @@ def single_trace_plan(playing: Play, servers: int, snapshot_entries: int = 10, s
     end_ms = (
         playing.at_ms + spare_ms + expected_play_time_ms(playing, is_standalone=servers == 1) + DRAIN_NS // MILLISECOND
     )
-    return Plan(1, end_ms, (), (playing,), _setup_for_scripts(servers, snapshot_entries), "traces")
+    return Plan(1, end_ms, (), (playing,), _build_setup_for_scripts(servers, snapshot_entries), "traces")
 
 
-def _setup_for_scripts(servers: int, snapshot_entries: int) -> Setup:
+def _build_setup_for_scripts(servers: int, snapshot_entries: int) -> Setup:
     setup = Setup(servers, _NEAR_NS, Weather(_NEAR_NS // 5), routes_end=True, quicker=8)
     return replace(setup, snapshot_entries=snapshot_entries, exact_clocks=servers > 1)
 
@@ -260,7 +260,7 @@ def _generate_script_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
 
     del servers
     count, entries = pick_one(rng, (1, 1, 1, 3)), pick_one(rng, (3, 10))
-    setup = _setup_for_scripts(count, entries)
+    setup = _build_setup_for_scripts(count, entries)
     restarts = pick_one(rng, (0, 0, 1, 3)) if count == 1 else rng.below(3)
     names = [pick_one(rng, pick_one(rng, case_names_by_title())) for _ in range(_CASES // count)]
     names += [random_script_name(rng) for _ in range(_TRACES // count)]

@@ -157,16 +157,20 @@ def with_operator_actions(rng: Rng, plan: Plan, scope_of: Callable[[Plan], Scope
     """Extend a fault-free plan with operator actions that change servers, stream placement and limits."""
     setup = plan.setup or Setup()
     if setup.servers == 1:
-        return _with_extra_fault(plan, generate_fault_or_action(rng, pick_one(rng, _OF_ONE), scope_of(plan)))
-    plan = _with_r1_consumers(rng, plan)
+        return _add_fault_and_postpone_healing(
+            plan, generate_fault_or_action(rng, pick_one(rng, _OF_ONE), scope_of(plan))
+        )
+    plan = _make_some_consumers_r1(rng, plan)
     for _ in range(random_log_uniform(rng, 4)):
-        more = _with_extra_fault(plan, generate_fault_or_action(rng, pick_one(rng, _KINDS), scope_of(plan)))
+        more = _add_fault_and_postpone_healing(
+            plan, generate_fault_or_action(rng, pick_one(rng, _KINDS), scope_of(plan))
+        )
         if can_run_operator_actions(more) and assess_survivability(more, setup).survivable:
             plan = more
-    return _with_peer_removals_and_tags(rng, plan, scope_of(plan)) if len(plan.server_names) > _REPLICAS else plan
+    return _add_peer_removals_and_tags(rng, plan, scope_of(plan)) if len(plan.server_names) > _REPLICAS else plan
 
 
-def _with_extra_fault(plan: Plan, fault: Fault) -> Plan:
+def _add_fault_and_postpone_healing(plan: Plan, fault: Fault) -> Plan:
     """Add a fault to the plan, and postpone healing if the fault needs more time."""
     if isinstance(fault, Decommission):
         fault = replace(fault, lasting_ms=fault.lasting_ms + _EMPTIED_MS)
@@ -175,7 +179,7 @@ def _with_extra_fault(plan: Plan, fault: Fault) -> Plan:
     return with_catch_up_time(replace(plan, faults=(*plan.faults, fault)))
 
 
-def _with_r1_consumers(rng: Rng, plan: Plan) -> Plan:
+def _make_some_consumers_r1(rng: Rng, plan: Plan) -> Plan:
     """Give some consumers a single replica, which is allowed only on streams with limits retention."""
     actions = list(plan.clients or ())
     keeping = {each.stream for each in actions if isinstance(each, AddStream) and "retention" not in each.config}
@@ -185,7 +189,7 @@ def _with_r1_consumers(rng: Rng, plan: Plan) -> Plan:
     return replace(plan, clients=tuple(actions))
 
 
-def _with_peer_removals_and_tags(rng: Rng, plan: Plan, scope: Scope) -> Plan:
+def _add_peer_removals_and_tags(rng: Rng, plan: Plan, scope: Scope) -> Plan:
     """Add peer removals to the plan. If the initial cluster is large enough, also place streams by tag."""
     setup, stream = plan.setup or Setup(), pick_one(rng, scope.streams)
     times = sorted(rng.between(scope.from_ms, scope.until_ms) for _ in range(2))

@@ -35,99 +35,101 @@ _LATE: Final = "2026-01-01T00:00:04Z"
 _MS: Final = MILLISECOND
 
 
-def _value_variants(name: str, *values: object) -> tuple[Config, ...]:
+def _build_config_per_value(name: str, *values: object) -> tuple[Config, ...]:
     return tuple({name: value} for value in values)
 
 
-def _flag_variants(*names: str) -> tuple[Config, ...]:
+def _build_config_per_flag(*names: str) -> tuple[Config, ...]:
     return tuple({name: True} for name in names)
 
 
 NEUTRAL_STREAM_OPTIONS: Final[tuple[Config, ...]] = (
-    *_flag_variants("allow_direct", "allow_msg_ttl", "allow_batched", "deny_delete"),
-    *_value_variants("description", "varied"),
-    *_value_variants("metadata", {"owner": "sim"}),
-    *_value_variants("compression", "s2", "none"),
-    *_value_variants("max_consumers", 20),
-    *_value_variants("max_msg_size", 50_000),
-    *_value_variants(
+    *_build_config_per_flag("allow_direct", "allow_msg_ttl", "allow_batched", "deny_delete"),
+    *_build_config_per_value("description", "varied"),
+    *_build_config_per_value("metadata", {"owner": "sim"}),
+    *_build_config_per_value("compression", "s2", "none"),
+    *_build_config_per_value("max_consumers", 20),
+    *_build_config_per_value("max_msg_size", 50_000),
+    *_build_config_per_value(
         "republish", {"src": "own.>", "dest": "again.own.>"}, {"src": "own.0", "dest": "again", "headers_only": True}
     ),
 )
 """The stream options that do not change what the checkers expect of ordinary publishes."""
 STREAM_OPTIONS: Final[tuple[Config, ...]] = (
     *NEUTRAL_STREAM_OPTIONS,
-    *_flag_variants("allow_rollup_hdrs", "allow_msg_ttl", "allow_msg_counter", "allow_atomic", "allow_msg_schedules"),
-    *_flag_variants("deny_purge", "no_ack", "mirror_direct", "sealed"),
-    *_value_variants("retention", "limits", "interest", "workqueue"),
-    *_value_variants("storage", "file", "memory"),
-    *_value_variants("discard", "old", "new"),
-    *_value_variants("persist_mode", "default", "async"),
-    *_value_variants("max_msgs", 1, 7, -1),
-    *_value_variants("max_bytes", 400, 2_000),
-    *_value_variants("max_age", 300 * _MS, SECOND, 3 * SECOND),
-    *_value_variants("max_msgs_per_subject", 1, 3),
-    *_value_variants("max_msg_size", 120),
-    *_value_variants("max_consumers", 2),
-    *_value_variants("duplicate_window", 100 * _MS, SECOND),
-    *_value_variants("first_seq", 2, 1_000, 1 << 40),
-    *_value_variants("subject_delete_marker_ttl", SECOND),
-    *_value_variants("placement", {"tags": [TAG]}, {"cluster": "sim"}),
-    *_value_variants(
+    *_build_config_per_flag(
+        "allow_rollup_hdrs", "allow_msg_ttl", "allow_msg_counter", "allow_atomic", "allow_msg_schedules"
+    ),
+    *_build_config_per_flag("deny_purge", "no_ack", "mirror_direct", "sealed"),
+    *_build_config_per_value("retention", "limits", "interest", "workqueue"),
+    *_build_config_per_value("storage", "file", "memory"),
+    *_build_config_per_value("discard", "old", "new"),
+    *_build_config_per_value("persist_mode", "default", "async"),
+    *_build_config_per_value("max_msgs", 1, 7, -1),
+    *_build_config_per_value("max_bytes", 400, 2_000),
+    *_build_config_per_value("max_age", 300 * _MS, SECOND, 3 * SECOND),
+    *_build_config_per_value("max_msgs_per_subject", 1, 3),
+    *_build_config_per_value("max_msg_size", 120),
+    *_build_config_per_value("max_consumers", 2),
+    *_build_config_per_value("duplicate_window", 100 * _MS, SECOND),
+    *_build_config_per_value("first_seq", 2, 1_000, 1 << 40),
+    *_build_config_per_value("subject_delete_marker_ttl", SECOND),
+    *_build_config_per_value("placement", {"tags": [TAG]}, {"cluster": "sim"}),
+    *_build_config_per_value(
         "subject_transform", {"src": "own.*", "dest": "own.to.{{wildcard(1)}}"}, {"src": "own.0", "dest": "own.1"}
     ),
-    *_value_variants("consumer_limits", {"max_ack_pending": 5}, {"inactive_threshold": 3 * SECOND}),
+    *_build_config_per_value("consumer_limits", {"max_ack_pending": 5}, {"inactive_threshold": 3 * SECOND}),
     {"discard": "new", "discard_new_per_subject": True, "max_msgs_per_subject": 2},
     {"allow_msg_ttl": True, "max_age": SECOND},
     {"subject_delete_marker_ttl": 2 * SECOND, "max_age": 500 * _MS},
 )
 CHECKED_SOURCE_OPTIONS: Final[tuple[Config, ...]] = (
-    *_value_variants("filter_subject", "own.a", "own.*"),
-    *_value_variants("opt_start_seq", 5),
-    *_value_variants(
+    *_build_config_per_value("filter_subject", "own.a", "own.*"),
+    *_build_config_per_value("opt_start_seq", 5),
+    *_build_config_per_value(
         "subject_transforms", [{"src": "own.a", "dest": "moved.a"}], [{"src": "own.*", "dest": "to.{{wildcard(1)}}"}]
     ),
 )
 """The options of a mirror or source for which the checkers know which messages must be copied."""
 SOURCE_OPTIONS: Final[tuple[Config, ...]] = (
     *CHECKED_SOURCE_OPTIONS[1:],
-    *_value_variants("filter_subject", "own.0"),
-    *_value_variants("subject_transforms", [{"src": "own.0", "dest": ""}, {"src": "own.1", "dest": "moved.1"}]),
-    *_value_variants("opt_start_time", _EARLY),
-    *_value_variants("external", {"api": "$JS.elsewhere.API", "deliver": "copies"}),
-    *_value_variants("consumer", FEED),
+    *_build_config_per_value("filter_subject", "own.0"),
+    *_build_config_per_value("subject_transforms", [{"src": "own.0", "dest": ""}, {"src": "own.1", "dest": "moved.1"}]),
+    *_build_config_per_value("opt_start_time", _EARLY),
+    *_build_config_per_value("external", {"api": "$JS.elsewhere.API", "deliver": "copies"}),
+    *_build_config_per_value("consumer", FEED),
 )
 NEUTRAL_CONSUMER_OPTIONS: Final[tuple[Config, ...]] = (
-    *_value_variants("description", "varied"),
-    *_value_variants("metadata", {"owner": "sim"}),
-    *_value_variants("max_batch", 100),
-    *_value_variants("max_expires", 5 * SECOND),
-    *_value_variants("max_bytes", 1 << 20),
-    *_value_variants("sample_freq", "100%"),
-    *_value_variants("replay_policy", "instant"),
+    *_build_config_per_value("description", "varied"),
+    *_build_config_per_value("metadata", {"owner": "sim"}),
+    *_build_config_per_value("max_batch", 100),
+    *_build_config_per_value("max_expires", 5 * SECOND),
+    *_build_config_per_value("max_bytes", 1 << 20),
+    *_build_config_per_value("sample_freq", "100%"),
+    *_build_config_per_value("replay_policy", "instant"),
 )
 """The consumer options that do not change what the checkers expect of deliveries."""
 CONSUMER_OPTIONS: Final[tuple[Config, ...]] = (
     *NEUTRAL_CONSUMER_OPTIONS,
-    *_flag_variants("headers_only", "mem_storage", "sourcing"),
-    *_value_variants("deliver_policy", "all", "last", "new"),
-    *_value_variants("ack_policy", "none", "all", "explicit"),
-    *_value_variants("ack_wait", 100 * _MS, SECOND),
-    *_value_variants("max_deliver", 1, 2, 4),
-    *_value_variants("backoff", [100 * _MS], [200 * _MS, 600 * _MS]),
-    *_value_variants("filter_subject", "own.0", "own.*"),
-    *_value_variants("filter_subjects", ["own.0", "own.2"], ["own.1", "own.to.*"]),
-    *_value_variants("replay_policy", "original"),
-    *_value_variants("max_waiting", 1, 3),
-    *_value_variants("max_ack_pending", 1, 4, -1),
-    *_value_variants("max_batch", 4),
-    *_value_variants("inactive_threshold", 1_500 * _MS, 60 * SECOND),
-    *_value_variants("num_replicas", 1, 3),
-    *_value_variants("pause_until", _EARLY, _LATE),
-    *_value_variants("rate_limit_bps", 8_000),
-    *_value_variants("deliver_group", "clerks"),
-    *_value_variants("idle_heartbeat", 500 * _MS),
-    *_value_variants("priority_policy", "none"),
+    *_build_config_per_flag("headers_only", "mem_storage", "sourcing"),
+    *_build_config_per_value("deliver_policy", "all", "last", "new"),
+    *_build_config_per_value("ack_policy", "none", "all", "explicit"),
+    *_build_config_per_value("ack_wait", 100 * _MS, SECOND),
+    *_build_config_per_value("max_deliver", 1, 2, 4),
+    *_build_config_per_value("backoff", [100 * _MS], [200 * _MS, 600 * _MS]),
+    *_build_config_per_value("filter_subject", "own.0", "own.*"),
+    *_build_config_per_value("filter_subjects", ["own.0", "own.2"], ["own.1", "own.to.*"]),
+    *_build_config_per_value("replay_policy", "original"),
+    *_build_config_per_value("max_waiting", 1, 3),
+    *_build_config_per_value("max_ack_pending", 1, 4, -1),
+    *_build_config_per_value("max_batch", 4),
+    *_build_config_per_value("inactive_threshold", 1_500 * _MS, 60 * SECOND),
+    *_build_config_per_value("num_replicas", 1, 3),
+    *_build_config_per_value("pause_until", _EARLY, _LATE),
+    *_build_config_per_value("rate_limit_bps", 8_000),
+    *_build_config_per_value("deliver_group", "clerks"),
+    *_build_config_per_value("idle_heartbeat", 500 * _MS),
+    *_build_config_per_value("priority_policy", "none"),
     {"direct": True, "durable_name": ""},
     {"durable_name": ""},
     {"flow_control": True, "idle_heartbeat": 500 * _MS},

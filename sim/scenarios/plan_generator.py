@@ -164,7 +164,7 @@ def generate_complete_plan(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
     if (plan.setup or Setup()).servers > 1 and rng.below(6) == 0:
         plan = with_flapping_partition(rng, plan, BEGIN_MS)
     if rng.below(6) == 0:
-        plan = _with_cluster_power_failure(rng, plan)
+        plan = _add_cluster_power_failure(rng, plan)
     while rng.below(3) == 0:
         plan = with_event_triggered_fault(rng, plan, BEGIN_MS)
     if rng.below(4) == 0:
@@ -272,7 +272,7 @@ def with_flapping_partition(rng: Rng, plan: Plan, from_ms: int) -> Plan:
     return replace(plan, faults=tuple(faults))
 
 
-def _with_cluster_power_failure(rng: Rng, plan: Plan) -> Plan:
+def _add_cluster_power_failure(rng: Rng, plan: Plan) -> Plan:
     """Add a cluster-wide power failure that occurs while a disk is slow or soon after a disk is lost."""
     servers = (plan.setup or Setup()).server_names
     at, server = rng.between(BEGIN_MS + 300, plan.heal_ms - 100), pick_one(rng, servers)
@@ -307,14 +307,18 @@ def with_event_triggered_fault(rng: Rng, plan: Plan, from_ms: int) -> Plan:
         writes=pick_one(rng, (0, random_log_uniform(rng, 8))) if blow is Blow.POWER_FAILURE else 0,
     )
     slow = [SlowDisk(at, ambush.lasting_ms, name, random_log_uniform(rng, 100)) for name in setup.server_names]
-    faults = (*_faults_provoking_event(rng, cue, at, setup.server_names), ambush, *(slow if rng.below(4) == 0 else ()))
+    faults = (
+        *_generate_faults_to_provoke_cue(rng, cue, at, setup.server_names),
+        ambush,
+        *(slow if rng.below(4) == 0 else ()),
+    )
     if cue in (*_OF_SNAPSHOTS, Cue.COMPACTS_ITS_LOG):
         setup = replace(setup, snapshot_entries=pick_one(rng, SNAPSHOTS[:3]), snapshot_part=pick_one(rng, (128, 512)))
     more = replace(plan, faults=(*plan.faults, *faults), setup=setup)
     return more if is_feasible_and_survivable(more) else plan
 
 
-def _faults_provoking_event(rng: Rng, cue: Cue, at: int, servers: tuple[str, ...]) -> tuple[Fault, ...]:
+def _generate_faults_to_provoke_cue(rng: Rng, cue: Cue, at: int, servers: tuple[str, ...]) -> tuple[Fault, ...]:
     """Generate faults that provoke the event ``cue``, unless the event occurs in normal operation."""
     server, away = pick_one(rng, servers), rng.between(*ELECTION_MS)
     lags: tuple[Fault, ...] = Partition(at, away, (server,)), Kill(at, away, server), LostDisk(at, 100, server)
@@ -540,7 +544,7 @@ def _generate_mixed_workload(rng: Rng, setup: Setup, heal_ms: int) -> tuple[Acti
     )
     if setup.servers == 1 and rng.below(4) == 0:
         actions = (*actions, *_generate_large_stream(rng))
-    return (*actions, *_generate_mirror_or_source(rng, streams, setup.servers), *own)
+    return (*actions, *_maybe_generate_mirror_or_source(rng, streams, setup.servers), *own)
 
 
 def _generate_rare_feature_client(rng: Rng, servers: int) -> Send:
@@ -611,7 +615,7 @@ def _generate_large_stream(rng: Rng) -> tuple[Action, ...]:
     return (stream, *keeping, filling, pick_one(rng, removals))
 
 
-def _generate_mirror_or_source(rng: Rng, streams: list[AddStream], servers: int) -> tuple[AddStream, ...]:
+def _maybe_generate_mirror_or_source(rng: Rng, streams: list[AddStream], servers: int) -> tuple[AddStream, ...]:
     """Sometimes generate a mirror or a sourcing stream whose origins use limits retention."""
     origins = tuple(stream.stream for stream in streams if "retention" not in stream.config)
     if not origins or rng.below(2):

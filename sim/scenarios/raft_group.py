@@ -167,11 +167,11 @@ def _generate_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
         if fault.at_ms < _HEAL_MS and is_feasible_and_survivable(more):
             plan = more
     if rng.below(8) == 0:
-        plan = replace(plan, faults=(*plan.faults, _isolate_new_leaders(rng)))
+        plan = replace(plan, faults=(*plan.faults, _generate_new_leader_isolation(rng)))
     return with_flapping_partition(rng, plan, _BEGIN_MS) if rng.below(4) == 0 else plan
 
 
-def _isolate_new_leaders(rng: Rng) -> Ambush:
+def _generate_new_leader_isolation(rng: Rng) -> Ambush:
     """Generate a fault that isolates each new leader with unreplicated entries, forcing log truncations."""
     away, reign = rng.between(2 * _ELECTION_MS, 3 * _ELECTION_MS), rng.between(20, _ELECTION_MS)
     return Ambush(0, _HEAL_MS, Cue.WINS, Blow.PARTITION, down_ms=away, times=_FAULTS_MAX, late_ms=reign)

@@ -76,7 +76,7 @@ def check_run(
     history: History, properties: Iterable[str] = PROPERTY_IDS, checkers: Iterable[CustomChecker] = ()
 ) -> CheckResult:
     """Check a history and report failures of the run itself. An aborted run reports only why it aborted."""
-    failed = tuple(_failure_verdict(failure) for failure in history.of(Failed))
+    failed = tuple(_build_verdict_from_failure(failure) for failure in history.of(Failed))
     if failed and next(history.of(Ended), None) is None:
         return CheckResult(failed)
     own = [_run_custom_checker(history, checker) for checker in checkers]
@@ -117,7 +117,7 @@ def _run_custom_checker(history: History, checker: CustomChecker) -> Verdict:
     return verdict_from_findings(name, title, [Finding(str(finding)) for finding in found], examined=1)
 
 
-def _failure_verdict(failure: Failed) -> Verdict:
+def _build_verdict_from_failure(failure: Failed) -> Verdict:
     title, kind, step, expected = _RUNS[failure.what]
     request = failure.request or step
     findings = [format_violation(failure.at, request, expected=expected, actual=each) for each in failure.findings]

@@ -63,7 +63,7 @@ def _generate_plan(choices: Sequence[tuple[Action, ...]], rng: Rng, servers: tup
         plan = with_random_fault(rng, plan)
     if not plan.faults or rng.below(2):
         plan = with_changing_leaders(rng, plan)
-    return _with_inactive_thresholds(plan) if rng.below(4) == 0 else plan
+    return _add_inactive_thresholds(plan) if rng.below(4) == 0 else plan
 
 
 def _accelerate_action(rng: Rng, action: Action) -> Action:
@@ -98,7 +98,7 @@ def _generate_large_batches(rng: Rng) -> tuple[Action, ...]:
     )
 
 
-def _with_inactive_thresholds(plan: Plan) -> Plan:
+def _add_inactive_thresholds(plan: Plan) -> Plan:
     """Give each polled consumer an ``inactive_threshold``, and delay the writes and faults until it has passed once."""
     actions = plan.clients or ()
     polled = {(each.stream, each.consumer) for each in actions if isinstance(each, Pull | Work)}

@@ -61,7 +61,7 @@ class Failure:
         return settings.num_replicas >= self.replicas_min and settings.servers >= self.servers_min
 
 
-def _rolling_restart_faults(at: int, _down: int, servers: tuple[str, ...]) -> tuple[Fault, ...]:
+def _build_rolling_restart_faults(at: int, _down: int, servers: tuple[str, ...]) -> tuple[Fault, ...]:
     return tuple(LameDuck(at + n * _ROLLING_MS, _RESTART_MS, name, _GRACE_MS) for n, name in enumerate(servers))
 
 
@@ -147,7 +147,7 @@ FAILURES: Final = {
         Failure(
             "rolling_restart",
             "the servers restart one by one through lame duck mode, each down for 3 s",
-            _rolling_restart_faults,
+            _build_rolling_restart_faults,
             _HANDOVER,
             is_compared=True,
         ),

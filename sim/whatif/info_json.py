@@ -145,7 +145,10 @@ def _average_message_rate(state: _State) -> float | None:
 def _parse_consumer_info(info: _Info, path: str) -> ConsumerFile:
     config = info.config
     fields = {name: config[name] for name in CONSUMER_FIELDS if config.get(name)}
-    fields |= {"name": info.name or config.get("durable_name") or "worker", "is_push": bool(config.get("deliver_subject"))}
+    fields |= {
+        "name": info.name or config.get("durable_name") or "worker",
+        "is_push": bool(config.get("deliver_subject")),
+    }
     if fields.get("ack_policy") == "flow_control":
         raise BadSettingsError(f"{path} describes the internal consumer of a mirror or source; leave the file out")
     consumer = msgspec.convert(fields, Consumer)

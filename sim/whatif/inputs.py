@@ -93,7 +93,7 @@ def _combine_settings(
         notes.warnings.append(f"Only {SERVERS_MAX} of the {size} servers are simulated.")
     size = min(size, SERVERS_MAX)
     notes.used.append(Used("servers", str(size), why))
-    settings = replace(settings, servers=size, sync_interval=_longest_sync_interval(configs, notes))
+    settings = replace(settings, servers=size, sync_interval=_choose_and_record_sync_interval(configs, notes))
     origin = stream.path if stream else NO_STREAM_INFO
     window = format_short_duration(settings.duplicate_window)
     values = {"num_replicas": settings.num_replicas, "storage": settings.storage, "duplicate_window": window}
@@ -106,9 +106,11 @@ def _combine_settings(
             f"pass at most {CONSUMERS_MAX} consumers of {escape_control_chars(settings.stream)}, not {len(consumers)}"
         )
     if not consumers:
-        notes.used += _consumer_settings(Consumer(), "assumed, because no consumer info was given")
+        notes.used += _list_used_consumer_settings(Consumer(), "assumed, because no consumer info was given")
         return settings, notes
-    return replace(settings, consumers=tuple(_validate_consumer(file, settings, notes) for file in consumers)), notes
+    return replace(
+        settings, consumers=tuple(_validate_and_record_consumer(file, settings, notes) for file in consumers)
+    ), notes
 
 
 def _infer_cluster_size(configs: list[ServerFile], stream: StreamFile | None) -> tuple[int, str]:
@@ -128,7 +130,7 @@ def _infer_cluster_size(configs: list[ServerFile], stream: StreamFile | None) ->
     return max(sizes, key=lambda size: size[0])
 
 
-def _longest_sync_interval(configs: list[ServerFile], notes: Provenance) -> Nanos:
+def _choose_and_record_sync_interval(configs: list[ServerFile], notes: Provenance) -> Nanos:
     """Return the longest ``sync_interval`` of any server."""
     found = [
         (SYNC_INTERVAL, _DEFAULT) if each.sync_interval is None else (each.sync_interval, each.path) for each in configs
@@ -145,7 +147,7 @@ def _longest_sync_interval(configs: list[ServerFile], notes: Provenance) -> Nano
     return simulated
 
 
-def _validate_consumer(file: ConsumerFile, settings: Settings, notes: Provenance) -> Consumer:
+def _validate_and_record_consumer(file: ConsumerFile, settings: Settings, notes: Provenance) -> Consumer:
     consumer = file.consumer
     bench = Workbench()
     bench.stream("S", "s")
@@ -153,7 +155,7 @@ def _validate_consumer(file: ConsumerFile, settings: Settings, notes: Provenance
         bench.consumer("S", "C", **consumer_config(consumer, 0))
     except RefusedError as error:
         raise BadSettingsError(f"a server would reject the consumer in {file.path}: {error}") from None
-    notes.used += _consumer_settings(consumer, file.path)
+    notes.used += _list_used_consumer_settings(consumer, file.path)
     if file.in_memory or 0 < file.replicas < settings.num_replicas:
         notes.warnings.append(
             f"The consumer {consumer.name} has fewer replicas than its stream or is stored in memory, which is not "
@@ -165,7 +167,7 @@ def _validate_consumer(file: ConsumerFile, settings: Settings, notes: Provenance
     return replace(consumer, ack_wait=backoff[0] if backoff else ack_wait, backoff=tuple(backoff))
 
 
-def _consumer_settings(consumer: Consumer, origin: str) -> list[Used]:
+def _list_used_consumer_settings(consumer: Consumer, origin: str) -> list[Used]:
     values: dict[str, object] = {"mode": "push" if consumer.is_push else "pull", "ack_policy": consumer.ack_policy}
     if consumer.ack_policy != "none":
         values |= {"ack_wait": format_short_duration(consumer.ack_wait), "max_ack_pending": consumer.max_ack_pending}

@@ -94,9 +94,9 @@ def parse_server_settings(text: str, path: str) -> ServerFile:
         raise BadSettingsError(f"{path} disables JetStream; pass only the files of servers that run JetStream")
     cluster = _lowercase_fields(top["cluster"].content) if "cluster" in top else None
     ignored = [
-        *_other_setting_names("", top, "jetstream", "cluster"),
-        *_other_setting_names("jetstream.", jetstream, "enabled", *_SYNC),
-        *_other_setting_names("cluster.", cluster or {}, "routes"),
+        *_find_ignored_setting_names("", top, "jetstream", "cluster"),
+        *_find_ignored_setting_names("jetstream.", jetstream, "enabled", *_SYNC),
+        *_find_ignored_setting_names("cluster.", cluster or {}, "routes"),
     ]
     return ServerFile(path, _parse_sync_interval(jetstream, path), _count_routes(cluster), tuple(ignored))
 
@@ -105,7 +105,7 @@ def _lowercase_fields(content: Content) -> dict[str, Value]:
     return {key.lower(): value for key, value in content.items()} if isinstance(content, dict) else {}
 
 
-def _other_setting_names(prefix: str, fields: dict[str, Value], *used: str) -> Iterator[str]:
+def _find_ignored_setting_names(prefix: str, fields: dict[str, Value], *used: str) -> Iterator[str]:
     """Yield the names of the other settings. A key of any other form may be a stray part of a secret."""
     others = (key for key, value in fields.items() if key not in used and not value.used)
     return (f"{prefix}{key}" for key in others if _SETTING.fullmatch(key))

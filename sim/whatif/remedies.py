@@ -130,7 +130,7 @@ def _suggest_timing_settings(settings: Settings, load: Load, now: Prediction) ->
         yield Candidate(text, replace(settings, consumers=tuple(longer)), ("duplicates",))
 
 
-def _low_max_ack_pending_consumers(settings: Settings, now: Prediction) -> list[Consumer]:
+def _find_ack_pending_limited_consumers(settings: Settings, now: Prediction) -> list[Consumer]:
     """Return the consumers with a low ``max_ack_pending``, if consumers stall for longer than publishers."""
     if not _is_significantly_reduced(
         "consumer_stall_seconds", now.consumer_stall_seconds.worst, now.stall_seconds.worst
@@ -142,7 +142,7 @@ def _low_max_ack_pending_consumers(settings: Settings, now: Prediction) -> list[
 
 
 def _suggest_consumer_limits(settings: Settings, load: Load, now: Prediction) -> Iterator[Candidate]:
-    blocked, consumers = _low_max_ack_pending_consumers(settings, now), settings.consumers
+    blocked, consumers = _find_ack_pending_limited_consumers(settings, now), settings.consumers
     targets: tuple[Figure, ...] = ("consumer_stall_seconds",)
     if blocked:
         raised = tuple(replace(each, max_ack_pending=_ACK_PENDING) if each in blocked else each for each in consumers)

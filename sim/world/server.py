@@ -155,10 +155,10 @@ class Server(Generic[E]):
     def receive(self, event: E) -> None:
         """Deliver an event to the node. A paused or busy server queues the event, and a stopped server drops it."""
         if self.life is ProcessState.RUNNING and not self.step_ns and not self._busy:
-            self._process_event(event)
+            self._step_machine_with_event(event)
         elif self.life is not ProcessState.DOWN:
             self._waiting.append(event)
-            self._process_queue()
+            self._schedule_step_if_idle()
 
     def receiver(self, event: E) -> Callable[[], None]:
         """Return a callback that delivers ``event`` unless the current server process has terminated by then."""
@@ -203,8 +203,8 @@ class Server(Generic[E]):
             return
         self.life = ProcessState.RUNNING
         while self._waiting and self.life is ProcessState.RUNNING and not self.step_ns:
-            self._process_queued_event()
-        self._process_queue()
+            self._step_with_next_queued_event()
+        self._schedule_step_if_idle()
         self._arm_timer()
 
     def set_clock(self, by_ns: Nanos) -> None:
@@ -219,24 +219,24 @@ class Server(Generic[E]):
         self._due = NEVER
         self._arm_timer()
 
-    def _process_queue(self) -> None:
+    def _schedule_step_if_idle(self) -> None:
         """Start processing the queued events, unless a step is already in progress."""
         if self._waiting and not self._busy and self.life is ProcessState.RUNNING:
             self._busy = True
             generation = self._generation
-            self._world.after(self.step_ns, lambda: self._finish_step(generation))
+            self._world.after(self.step_ns, lambda: self._run_step_and_schedule_next(generation))
 
-    def _finish_step(self, generation: int) -> None:
+    def _run_step_and_schedule_next(self, generation: int) -> None:
         if generation != self._generation:
             return
         self._busy = False
         if self._waiting and self.life is ProcessState.RUNNING:
-            self._process_queued_event()
-        self._process_queue()
+            self._step_with_next_queued_event()
+        self._schedule_step_if_idle()
 
-    def _process_queued_event(self) -> None:
+    def _step_with_next_queued_event(self) -> None:
         assert self._machine is not None
-        self._process_event(self._machine.take(self._waiting))
+        self._step_machine_with_event(self._machine.take(self._waiting))
 
     def _stop_process(self, *, power: bool) -> None:
         if self.life is ProcessState.DOWN:
@@ -249,7 +249,7 @@ class Server(Generic[E]):
         assert self._machine is not None
         self._machine.stopped(power=power)
 
-    def _process_event(self, event: E) -> None:
+    def _step_machine_with_event(self, event: E) -> None:
         machine = self._machine
         assert machine is not None
         self.steps += 1
@@ -280,9 +280,9 @@ class Server(Generic[E]):
         self._set_timer(when, self._wakeup, self._generation)
 
     def _set_timer(self, when: Nanos, wakeup: int, generation: int) -> None:
-        self._world.at(when, lambda: self._on_timer(wakeup, generation))
+        self._world.at(when, lambda: self._fire_deadline_or_rearm_timer(wakeup, generation))
 
-    def _on_timer(self, wakeup: int, generation: int) -> None:
+    def _fire_deadline_or_rearm_timer(self, wakeup: int, generation: int) -> None:
         if generation != self._generation or wakeup != self._wakeup:
             return
         self._armed_at = self._due = NEVER

@@ -15,7 +15,7 @@ def find_account_errors(claims: AccountClaims, verify: Verify) -> list[str]:
     found: list[str] = []
     imports: list[StreamImport | ServiceImport] = [*claims.stream_imports, *claims.service_imports]
     for each in imports:
-        found += _import_errors(claims.claims.subject, each, verify)
+        found += _find_import_errors(claims.claims.subject, each, verify)
     exports = [each.subject for each in claims.stream_exports] + [each.subject for each in claims.service_exports]
     found += ["subject cannot be empty" for subject in exports if not subject]
     found += find_permission_errors(claims.default_permissions)
@@ -29,7 +29,7 @@ def find_account_errors(claims: AccountClaims, verify: Verify) -> list[str]:
     return found
 
 
-def _import_errors(account: str, wanted: StreamImport | ServiceImport, verify: Verify) -> list[str]:
+def _find_import_errors(account: str, wanted: StreamImport | ServiceImport, verify: Verify) -> list[str]:
     found: list[str] = []
     if not wanted.account:
         found.append("account to import from is not specified")

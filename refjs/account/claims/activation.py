@@ -23,11 +23,13 @@ def is_import_authorized(
     subject = wanted.subject.encode()
     for export in exports:
         if is_subset(subject, export.subject.encode()):
-            return not export.token_required or _is_token_valid(importer, exporter, export.subject, wanted, verify, now)
+            return not export.token_required or _is_activation_token_valid(
+                importer, exporter, export.subject, wanted, verify, now
+            )
     return False
 
 
-def _is_token_valid(
+def _is_activation_token_valid(
     importer: str,
     exporter: AccountClaims,
     export: str,

@@ -50,11 +50,11 @@ class Request:
 
     def to_signed_jwt(self, sign: Sign) -> str:
         """Return the request as a JWT signed by the server."""
-        payload = self._payload_json("")
+        payload = self._encode_jwt_payload("")
         digest = base64.b32encode(hashlib.sha256(payload.encode()).digest()).decode().rstrip("=")
-        return encode_jwt(self._payload_json(digest).encode(), sign)
+        return encode_jwt(self._encode_jwt_payload(digest).encode(), sign)
 
-    def _payload_json(self, token_id: str) -> str:
+    def _encode_jwt_payload(self, token_id: str) -> str:
         server = Members()
         server.text("name", self.server_name)
         server.text("host", self.server_host)
@@ -126,13 +126,13 @@ def read_callout_response(token: str, verify: Verify, *, is_strict: bool = False
         raise ClaimsError("Not an authorization response claim")
     body = claims.body
     response = Response(claims, body.get_string("jwt"), body.get_string("error"), body.get_string("issuer_account"))
-    fault = _response_validation_error(response, is_strict=is_strict)
+    fault = _find_response_error(response, is_strict=is_strict)
     if fault:
         raise ClaimsError(f"Authorization response had validation errors: {fault}")
     return response
 
 
-def _response_validation_error(response: Response, *, is_strict: bool) -> str:
+def _find_response_error(response: Response, *, is_strict: bool) -> str:
     if not is_public_key(response.claims.subject, Role.USER):
         return "Subject must be a user public key"
     if not is_public_key(response.claims.audience, Role.SERVER):

@@ -159,7 +159,7 @@ class ActivationClaims:
 
 def read_operator_jwt(token: str, verify: Verify) -> OperatorClaims:
     """Parse an operator JWT. Raise ``ClaimsError`` if the JWT is invalid."""
-    claims = _read_claims(token, verify, "operator", (Role.OPERATOR,))
+    claims = _decode_and_verify_claims(token, verify, "operator", (Role.OPERATOR,))
     body = claims.body
     return OperatorClaims(
         claims=claims,
@@ -173,7 +173,7 @@ def read_operator_jwt(token: str, verify: Verify) -> OperatorClaims:
 
 def read_account_jwt(token: str, verify: Verify) -> AccountClaims:
     """Parse an account JWT. Raise ``ClaimsError`` if the JWT is invalid."""
-    return _read_account_claims(_read_claims(token, verify, "account", (Role.ACCOUNT, Role.OPERATOR)))
+    return _read_account_claims(_decode_and_verify_claims(token, verify, "account", (Role.ACCOUNT, Role.OPERATOR)))
 
 
 def unlimited_placeholder_claims(name: str) -> AccountClaims:
@@ -216,13 +216,13 @@ def _read_account_claims(claims: Claims) -> AccountClaims:
 
 def read_user_jwt(token: str, verify: Verify) -> UserClaims:
     """Parse a user JWT. Raise ``ClaimsError`` if the JWT is invalid."""
-    claims = _read_claims(token, verify, "user", (Role.ACCOUNT,))
+    claims = _decode_and_verify_claims(token, verify, "user", (Role.ACCOUNT,))
     return UserClaims(claims, claims.body.get_string("issuer_account"), read_user_limits(claims.body))
 
 
 def read_activation_jwt(token: str, verify: Verify) -> ActivationClaims:
     """Parse an activation token. Raise ``ClaimsError`` if the token is invalid."""
-    claims = _read_claims(token, verify, "activation", (Role.ACCOUNT, Role.OPERATOR))
+    claims = _decode_and_verify_claims(token, verify, "activation", (Role.ACCOUNT, Role.OPERATOR))
     body = claims.body
     kind = body.get_string("kind")
     return ActivationClaims(
@@ -230,7 +230,7 @@ def read_activation_jwt(token: str, verify: Verify) -> ActivationClaims:
     )
 
 
-def _read_claims(token: str, verify: Verify, kind: str, issuers: tuple[Role, ...]) -> Claims:
+def _decode_and_verify_claims(token: str, verify: Verify, kind: str, issuers: tuple[Role, ...]) -> Claims:
     claims = decode_jwt(token, verify)
     if claims.kind != kind:
         raise ClaimsError(f"not {kind} claim")
@@ -246,7 +246,7 @@ def read_user_limits(body: Fields) -> UserLimits:
         max_subscriptions=body.get_integer("subs"),
         max_data=body.get_integer("data"),
         max_payload=body.get_integer("payload"),
-        sources=_source_networks(body),
+        sources=_read_source_networks(body),
         times=tuple([_read_time_range(item) for item in body.get_objects("times")]),
         times_location=body.get_string("times_location"),
         bearer=body.get_bool("bearer_token"),
@@ -287,7 +287,7 @@ def _read_signing_key(item: Json) -> tuple[str, UserLimits | None]:
     return scope.get_string("key"), read_user_limits(scope.get_object("template"))
 
 
-def _source_networks(body: Fields) -> tuple[str, ...]:
+def _read_source_networks(body: Fields) -> tuple[str, ...]:
     """Return the networks in the ``src`` field, which is an array or, in older JWTs, a comma-separated string."""
     value = body.get_value("src")
     if value is None:

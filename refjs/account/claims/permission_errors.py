@@ -18,23 +18,23 @@ def find_permission_errors(permissions: Permissions) -> list[str]:
     found: list[str] = []
     subscribe, publish = permissions.subscribe, permissions.publish
     for entry in (*(subscribe.allow or ()), *subscribe.deny):
-        found += _permission_entry_errors(entry, may_name_queue=True)
+        found += _find_permission_entry_errors(entry, may_name_queue=True)
     for entry in (*(publish.allow or ()), *publish.deny):
-        found += _permission_entry_errors(entry, may_name_queue=False)
+        found += _find_permission_entry_errors(entry, may_name_queue=False)
     return found
 
 
-def _permission_entry_errors(entry: str, *, may_name_queue: bool) -> list[str]:
+def _find_permission_entry_errors(entry: str, *, may_name_queue: bool) -> list[str]:
     words = entry.split(" ")
     if len(words) > _SUBJECT_AND_QUEUE:
         return [f"Permission Subject {go_quote(entry)} contains too many spaces"]
-    found = [fault for word in words for fault in _subject_errors(word)]
+    found = [fault for word in words for fault in _find_subject_errors(word)]
     if len(words) == _SUBJECT_AND_QUEUE and not may_name_queue:
         found.append(f"Permission Subject {go_quote(entry)} is not allowed to contain queue")
     return found
 
 
-def _subject_errors(subject: str) -> list[str]:
+def _find_subject_errors(subject: str) -> list[str]:
     if not subject:
         return ["subject cannot be empty"]
     found: list[str] = []

@@ -64,11 +64,11 @@ class Template:
         if not calls:
             return [text]
         rest = _PLACEHOLDER.split(text)[::2]
-        choices = itertools.product(*[self._placeholder_values(call.strip().lower()) for call in calls])
+        choices = itertools.product(*[self._resolve_placeholder(call.strip().lower()) for call in calls])
         filled = ["".join([rest[0], *[a + b for a, b in zip(choice, rest[1:], strict=True)]]) for choice in choices]
         return [each for each in filled if each.split() == [each] and is_valid_pattern(each.encode())]
 
-    def _placeholder_values(self, call: str) -> list[str]:
+    def _resolve_placeholder(self, call: str) -> list[str]:
         if call in self._simple:
             return [self._simple[call]]
         tag = _TAG.fullmatch(call)

@@ -141,19 +141,19 @@ class Callout(Worker):
     def work(self) -> None:
         answers, self._answers = self._answers, []
         for question, body in answers:
-            self._apply_response(question, body, has_waited=False)
+            self._decide_login_from_response(question, body, has_waited=False)
 
-    def _apply_response(self, question: _Question, body: bytes, *, has_waited: bool) -> None:
+    def _decide_login_from_response(self, question: _Question, body: bytes, *, has_waited: bool) -> None:
         """Apply a response, after waiting once for the assigned account to be loaded."""
         verdict: Admitted | LoginRefused = LoginRefused()
         try:
             user = self._validate_and_get_user_jwt(question, body)
             authority = question.callout_authority
             if not has_waited and not authority.load_user_account(
-                user, lambda: self._apply_response(question, body, has_waited=True)
+                user, lambda: self._decide_login_from_response(question, body, has_waited=True)
             ):
                 return
-            verdict = self._build_login_result(question, user)
+            verdict = self._validate_user_and_build_grant(question, user)
         except ClaimsError as error:
             self._engine.log(Level.WARN, str(error))
         self._engine.hooks.decide(question.connection.id, verdict)
@@ -193,7 +193,7 @@ class Callout(Worker):
         require_allowed_algorithm(user.claims, allowed)
         return user
 
-    def _build_login_result(self, question: _Question, user: UserClaims) -> Admitted:
+    def _validate_user_and_build_grant(self, question: _Question, user: UserClaims) -> Admitted:
         """Return a successful login result that is built from the user JWT issued by the auth service.
 
         The user JWT supplies the user's name, permissions and limits.

@@ -70,7 +70,7 @@ class ClaimLedger:
 
     def store_jwt(self, claims: Claims) -> str:
         """Store an uploaded account JWT. Return an error message, or an empty string on success."""
-        fault = self._outdated_reason(claims) if self._engine.profile.strict_jwts else ""
+        fault = self._find_outdated_jwt_error(claims) if self._engine.profile.strict_jwts else ""
         return fault or self._save_jwt(claims, self._engine.now)
 
     def delete_account_jwt(self, account: str, request: Claims) -> str:
@@ -92,7 +92,7 @@ class ClaimLedger:
         theirs = (claims.issued_at, received)
         # If nothing else orders the two JWTs, their text does, so that all servers choose the same one.
         is_newer = theirs > ours or (theirs == ours and claims.token > stored)
-        if stored == claims.token or not is_newer or self._outdated_reason(claims):
+        if stored == claims.token or not is_newer or self._find_outdated_jwt_error(claims):
             return False
         return not self._save_jwt(claims, received)
 
@@ -108,7 +108,7 @@ class ClaimLedger:
 
     # -- the store ----------------------------------------------------------------------------------------------
 
-    def _outdated_reason(self, claims: Claims) -> str:
+    def _find_outdated_jwt_error(self, claims: Claims) -> str:
         if issued_at(self._store.load(claims.subject)) > claims.issued_at:
             return OLDER
         is_deleted = issued_at(self._store.load_deletion_record(claims.subject)) >= claims.issued_at

@@ -55,7 +55,7 @@ class ClaimLookups(Worker):
         self._pack_timer = Timer(self._on_pack_request_timer)
         if self._store.writable:
             accounts.fetch = self._start_lookup
-            self._system.subscribe(Subscription(self._inbox + b"*", sink=self._receive_reply))
+            self._system.subscribe(Subscription(self._inbox + b"*", sink=self._handle_lookup_or_pack_reply))
             self._system.observers.append(self._query_newly_seen_resolver)
         if self._store.complete:
             engine.timers.set(self._pack_timer, engine.now + self._store.interval)
@@ -119,26 +119,26 @@ class ClaimLookups(Worker):
         """
         if not self._store.writable or name in self._lookups or not is_public_key(name, Role.ACCOUNT):
             return
-        if self._lookup_responders(name) or not self._engine.cluster_view.is_standalone:
+        if self._find_lookup_responders(name) or not self._engine.cluster_view.is_standalone:
             self._lookups[name] = delay = _Delay(name, self._on_lookup_timeout)
             self._engine.timers.set(delay.timer, self._engine.now + self._store.timeout)
             self._send_lookup(name)
 
-    def _lookup_responders(self, name: str) -> list[Subscription]:
+    def _find_lookup_responders(self, name: str) -> list[Subscription]:
         """Return the subscriptions of clients and other servers that receive a lookup of the account ``name``."""
-        return [each for each in self._system.matching_subscriptions(_lookup_subject(name)) if each.sink is None]
+        return [each for each in self._system.matching_subscriptions(_build_lookup_subject(name)) if each.sink is None]
 
     def _send_lookup(self, name: str) -> None:
-        responders = [each for each in self._lookup_responders(name) if each.subject == LOOKUP]
+        responders = [each for each in self._find_lookup_responders(name) if each.subject == LOOKUP]
         # One subscription of a leaf node can stand for any number of servers.
         self._lookups[name].unanswered += len(responders) if all(each.peer for each in responders) else 0
-        self._engine.router.post(self._system, _lookup_subject(name), self._inbox + name.encode(), 0, b"")
+        self._engine.router.post(self._system, _build_lookup_subject(name), self._inbox + name.encode(), 0, b"")
 
     def _on_lookup_timeout(self, name: str) -> None:
         self._engine.log_rate_limited(Level.WARN, "Account fetch failed: fetching jwt timed out")
         self._release_delayed_logins(self._lookups.pop(name))
 
-    def _receive_reply(self, message: Message) -> bool:
+    def _handle_lookup_or_pack_reply(self, message: Message) -> bool:
         """Handle a reply to a lookup or to a pack request."""
         topic, text = message.target[len(self._inbox) :], message.payload().decode("utf-8", "replace")
         if topic == _PACKED:
@@ -191,5 +191,5 @@ def hash_stored_jwts(store: ClaimStore) -> bytes:
     return value.to_bytes(_HASH_SIZE, "big")
 
 
-def _lookup_subject(name: str) -> Subject:
+def _build_lookup_subject(name: str) -> Subject:
     return LOOKUP.replace(b"*", name.encode())

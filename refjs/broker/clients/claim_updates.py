@@ -38,12 +38,12 @@ class ClaimUpdates:
             if admitted is None or connection.closing:
                 continue
             self._engine.router.dirty.append(connection)
-            if _close_if_rejected(connection, admitted, before, claims):
+            if _close_if_user_jwt_invalidated(connection, admitted, before, claims):
                 continue
             is_changed = has_new_defaults and admitted.has_default_permissions
             if connection.kind not in LEAF_KINDS:
                 regrants.apply_to_connection(
-                    connection, admitted, _with_default_permissions(admitted, claims) if is_changed else admitted
+                    connection, admitted, _apply_default_permissions(admitted, claims) if is_changed else admitted
                 )
             elif is_changed:  # A leaf node learns its permissions only in the handshake, so it must reconnect.
                 connection.closing = "Credentials Revoked"
@@ -64,7 +64,7 @@ class ClaimUpdates:
                     connection.close_with_error(VIOLATION)
 
 
-def _close_if_rejected(
+def _close_if_user_jwt_invalidated(
     connection: Connection, admitted: Admitted, before: AccountClaims, claims: AccountClaims
 ) -> bool:
     """Close a connection if the new claims no longer accept its user JWT. Return whether it was closed."""
@@ -81,7 +81,7 @@ def _close_if_rejected(
     return bool(connection.closing)
 
 
-def _with_default_permissions(admitted: Admitted, claims: AccountClaims) -> Admitted:
+def _apply_default_permissions(admitted: Admitted, claims: AccountClaims) -> Admitted:
     permissions = claims.default_permissions
     if admitted.by_callout and claims.callout.auth_users:
         permissions = deny_callout_subjects(permissions)

@@ -282,7 +282,7 @@ class ClaimedAccounts:
             timer = self._renewals[name] = Timer(_Renewal(self, name).on_timeout)
         if timer is not None:
             self._engine.timers.set(timer, min(future, default=None))
-        return self._engine.accounts.add_or_update(self._with_authorized_imports(config))
+        return self._engine.accounts.add_or_update(self._drop_unauthorized_imports(config))
 
     def apply_saved_jwt(self, name: str, token: str) -> None:
         """Apply an account JWT that has just been stored, if the account is in use.
@@ -294,7 +294,7 @@ class ClaimedAccounts:
         elif name in self._importers or name in self._wanted:
             self.find(name)
 
-    def _with_authorized_imports(self, config: AccountConfig) -> AccountConfig:
+    def _drop_unauthorized_imports(self, config: AccountConfig) -> AccountConfig:
         """Return a copy of an account configuration without the imports that are not authorized.
 
         An import is rejected if the exporting account is unknown or does not allow the import. Each rejected import is
@@ -303,7 +303,7 @@ class ClaimedAccounts:
         faults: dict[StreamImport | ServiceImport, str] = {}
         imports: list[StreamImport | ServiceImport] = [*config.service_imports, *config.stream_imports]
         for wanted in imports:
-            fault = self._import_error(config, wanted)
+            fault = self._fetch_exporter_and_check_import(config, wanted)
             if fault:
                 faults[wanted] = fault
         reported = self._faults.get(config.name, [])
@@ -317,7 +317,7 @@ class ClaimedAccounts:
             service_imports=tuple([each for each in config.service_imports if each not in faults]),
         )
 
-    def _import_error(self, importer: AccountConfig, wanted: StreamImport | ServiceImport) -> str:
+    def _fetch_exporter_and_check_import(self, importer: AccountConfig, wanted: StreamImport | ServiceImport) -> str:
         """Return the reason for rejecting an import, or an empty string if the import is valid (PRO-AUT-016)."""
         kind = "service" if isinstance(wanted, ServiceImport) else "stream"
         exporter = self.find(wanted.account)

@@ -266,8 +266,8 @@ class Clients:
         if len(message.body) > connection.max_payload and not self._guard.enforce_max_payload(connection, message):
             return
         if options.pedantic and message.subject != connection.literal:
-            self._check_pedantic_subject(connection, message.subject)
-        if message.header_size and not self._begin_trace(connection, message):
+            self._report_if_invalid_subject(connection, message.subject)
+        if message.header_size and not self._authorize_and_start_trace(connection, message):
             return
         asked, mappings = message.subject, connection.account.mappings
         if mappings is not None:
@@ -297,7 +297,7 @@ class Clients:
         if message.reply and connection.options.no_responders:
             self._send_no_responders(connection, message.subject, message.reply)
 
-    def _check_pedantic_subject(self, connection: Connection, subject: Subject) -> None:
+    def _report_if_invalid_subject(self, connection: Connection, subject: Subject) -> None:
         """Send an error to a client in pedantic mode if its publish subject is not a valid literal."""
         if is_valid_literal(subject):
             connection.literal = subject
@@ -314,7 +314,7 @@ class Clients:
 
     # -- tracing ------------------------------------------------------------------------------------------------
 
-    def _begin_trace(self, connection: Connection, message: Message) -> bool:
+    def _authorize_and_start_trace(self, connection: Connection, message: Message) -> bool:
         """Start tracing a message if its headers or its account's settings request a trace (PRO-TRC-001).
 
         Return False if the client is not allowed to publish to the trace destination that its message names. If this

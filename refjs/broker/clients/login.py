@@ -108,7 +108,7 @@ class Logins:
         """
         options = parse_connect(operation.options, connection.options if connection.connected else None)
         if options is not None and connection.cookies is not None:
-            _use_cookie_credentials(options, connection.cookies)
+            _fill_credentials_from_cookies(options, connection.cookies)
         if options is not None and not self._engine.options.headers:
             options.headers = False
         if options is None:
@@ -164,14 +164,14 @@ class Logins:
     def _apply_auth_result(self, connection: Connection, options: ConnectOptions, verdict: Verdict) -> None:
         match verdict:
             case Admitted():
-                self._admit_client(connection, options, verdict)
+                self._admit_or_refuse_client(connection, options, verdict)
             case LoginRefused():
                 self._refuse_login(connection, options, verdict)
             case Undecided():
                 self._cancel_login_timer(connection)  # The auth callout and account lookups have their own timeouts.
                 self._start_buffering_operations(connection, options)
             case Hashed():
-                self._check_password_hash(connection, options, verdict)
+                self._start_bcrypt_password_check(connection, options, verdict)
             case _:
                 assert_never(verdict)
 
@@ -181,7 +181,7 @@ class Logins:
         connection.held_size = 0
         connection.asked = options
 
-    def _check_password_hash(self, connection: Connection, options: ConnectOptions, hashed: Hashed) -> None:
+    def _start_bcrypt_password_check(self, connection: Connection, options: ConnectOptions, hashed: Hashed) -> None:
         """Check a client's password against a bcrypt hash (PRO-AUT-002).
 
         If ``passwords_outside`` is set, the application that embeds the broker performs the password check.
@@ -202,7 +202,7 @@ class Logins:
         """Remove and return the login result that a connection will receive if its password is correct."""
         return self._pending_grants.pop(conn, None)
 
-    def _admit_client(self, connection: Connection, options: ConnectOptions, admitted: Admitted) -> None:
+    def _admit_or_refuse_client(self, connection: Connection, options: ConnectOptions, admitted: Admitted) -> None:
         account = self._engine.accounts.get(admitted.account)
         if account is None:
             self._refuse_login(connection, options, LoginRefused(), admitted)
@@ -216,7 +216,7 @@ class Logins:
             return
         if not connection.named and options is not connection.options:
             connection.named = True
-            connection.label += _log_label_suffix(account, options, admitted)
+            connection.label += _format_log_label_suffix(account, options, admitted)
         if options.protocol not in _PROTOCOLS:
             self._close_with_error(connection, "invalid client protocol")
         elif options.no_responders and not options.headers:
@@ -284,7 +284,7 @@ def _min_optional_limit(limit: int, other: int) -> int:
     return other if other > NO_LIMIT and (other < limit or limit <= NO_LIMIT) else limit
 
 
-def _use_cookie_credentials(options: ConnectOptions, cookies: Cookies) -> None:
+def _fill_credentials_from_cookies(options: ConnectOptions, cookies: Cookies) -> None:
     """Use the WebSocket cookies to fill in any credentials that are missing from CONNECT (CFG-WS-004)."""
     options.user = options.user or cookies.user
     options.password = options.password or cookies.password
@@ -309,7 +309,7 @@ def rejected_user_log_suffix(
     return ' - Token "[REDACTED]"' if options.auth_token else ""
 
 
-def _log_label_suffix(account: Account, options: ConnectOptions, admitted: Admitted) -> str:
+def _format_log_label_suffix(account: Account, options: ConnectOptions, admitted: Admitted) -> str:
     """Return the client and user details that are appended to a connection's log label after CONNECT."""
     version = f"v{options.version}" if options.version else ""
     client = ":".join(part for part in (version, options.lang, options.name) if part)

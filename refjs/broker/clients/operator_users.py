@@ -57,10 +57,10 @@ class OperatorUsers(Authenticator):
         try:
             user = read_user_jwt(options.jwt, self._engine.crypto.signature_matches)
         except ClaimsError:
-            return self._refuse_login(connection, "Authentication requires a user JWT")
-        fault = self._user_claims_error(user)
+            return self._log_and_build_refusal(connection, "Authentication requires a user JWT")
+        fault = self._find_user_claims_error(user)
         if fault:
-            return self._refuse_login(connection, fault)
+            return self._log_and_build_refusal(connection, fault)
         if self._lookups.load_account_for_login(user.account, lambda: self._resume_login(connection, options, user)):
             return self._authenticate_user(connection, options, user)
         return Undecided()
@@ -80,8 +80,12 @@ class OperatorUsers(Authenticator):
         """Decide a login that has waited for its account."""
         if connection.closing or connection.stopped:
             return
-        fault = self._user_claims_error(user)  # A reload may have changed the result.
-        verdict = self._refuse_login(connection, fault) if fault else self._authenticate_user(connection, options, user)
+        fault = self._find_user_claims_error(user)  # A reload may have changed the result.
+        verdict = (
+            self._log_and_build_refusal(connection, fault)
+            if fault
+            else self._authenticate_user(connection, options, user)
+        )
         if not isinstance(verdict, Undecided):
             self._engine.hooks.decide(connection.id, verdict)
 
@@ -90,48 +94,48 @@ class OperatorUsers(Authenticator):
     ) -> Admitted | LoginRefused | Undecided:
         account = self._accounts.find(user.account)
         if isinstance(account, str):
-            return self._refuse_login(connection, f"Account JWT lookup error: {account}")
+            return self._log_and_build_refusal(connection, f"Account JWT lookup error: {account}")
         if has_expired_operator(self._engine, self._accounts, account):
             return LoginRefused()
         try:
             limits = effective_user_limits(user, account)
         except ClaimsError as error:
-            return self._refuse_login(connection, str(error))
-        fault = self._account_claims_error(user, account, limits) or self._type_or_signature_error(
+            return self._log_and_build_refusal(connection, str(error))
+        fault = self._find_account_claims_error(user, account, limits) or self._find_conn_type_or_signature_error(
             connection, options, user, limits
         )
         if fault:
-            return self._refuse_login(connection, fault)
+            return self._log_and_build_refusal(connection, fault)
         if account.is_user_revoked(user.claims.subject, user.claims.issued_at):
-            return self._refuse_login(connection, "User authentication revoked")
-        fault = self._address_or_time_error(connection, limits)
+            return self._log_and_build_refusal(connection, "User authentication revoked")
+        fault = self._find_address_or_time_error(connection, limits)
         if fault:
-            return self._refuse_login(connection, fault, Level.ERROR)
+            return self._log_and_build_refusal(connection, fault, Level.ERROR)
         if account.callout.auth_users and user.claims.subject not in account.callout.auth_users:
             callout_authority = ClaimedAuthority(account, self._accounts, self._lookups, self._engine)
             return self._callout.send_auth_request(connection, options, callout_authority, user.claims)
         return self._build_login_result(user, account, limits)
 
-    def _refuse_login(self, connection: Connection, reason: str, level: Level = Level.DEBUG) -> LoginRefused:
+    def _log_and_build_refusal(self, connection: Connection, reason: str, level: Level = Level.DEBUG) -> LoginRefused:
         self._engine.log(level, f"{connection.label} - {reason}")
         return LoginRefused()
 
     # -- checks, in order (each returns an error message or an empty string) --------------------------------------
 
-    def _user_claims_error(self, user: UserClaims) -> str:
+    def _find_user_claims_error(self, user: UserClaims) -> str:
         faults = find_user_errors(user, self._zones, self._engine.now)
         if faults:
             return f"User JWT no longer valid: &{{Issues:[{' '.join(faults)}]}}"
         return self.user_exclusion_reason(user)
 
-    def _account_claims_error(self, user: UserClaims, account: AccountClaims, limits: UserLimits) -> str:
+    def _find_account_claims_error(self, user: UserClaims, account: AccountClaims, limits: UserLimits) -> str:
         if self._accounts.is_expired(user.account):
             return "Account JWT has expired"
         if limits.bearer and account.limits.disallow_bearer:
             return "Account does not allow bearer tokens"
         return "proxy connection required" if limits.proxy_required else ""
 
-    def _type_or_signature_error(
+    def _find_conn_type_or_signature_error(
         self, connection: Connection, options: ConnectOptions, user: UserClaims, limits: UserLimits
     ) -> str:
         """Check the connection type and the nonce signature, and return any error (PRO-AUT-003, PRO-AUT-009)."""
@@ -151,7 +155,7 @@ class OperatorUsers(Authenticator):
         made = self._engine.crypto.signature_matches(key, connection.nonce.encode(), signature)
         return "" if made else "Signature not verified"
 
-    def _address_or_time_error(self, connection: Connection, limits: UserLimits) -> str:
+    def _find_address_or_time_error(self, connection: Connection, limits: UserLimits) -> str:
         if limits.sources and not is_in_networks(connection.host, limits.sources):
             return f"Bad src Ip {connection.host}"
         return "Outside connect times" if is_outside_allowed_times(limits, self._zones, self._engine.now) else ""

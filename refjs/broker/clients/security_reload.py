@@ -108,7 +108,7 @@ class SecurityReload:
             else:
                 self._logins.cancel_auth_timeout(connection)
         elif admitted.by_callout:
-            self._recheck_callout_login(connection, admitted)
+            self._close_if_callout_login_invalid(connection, admitted)
         elif admitted.user and self._users.account_of(admitted.user) != admitted.account:
             connection.closing = _REVOKED
         else:
@@ -120,7 +120,7 @@ class SecurityReload:
             else:
                 self._logins.refuse_unauthenticated(connection)
 
-    def _recheck_callout_login(self, connection: Connection, admitted: Admitted) -> None:
+    def _close_if_callout_login_invalid(self, connection: Connection, admitted: Admitted) -> None:
         """Close a connection that was accepted by auth callout if the reload invalidates its login (CFG-RLD-005).
 
         The connection stays open only if its account still exists, its JWT's algorithm is still allowed, and

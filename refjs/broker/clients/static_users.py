@@ -165,13 +165,13 @@ class StaticUsers(Authenticator):
         for config in configs:
             user = keys.get(config.nkey) if config.nkey else users.get(config.name)
             if user is None or not user.matches_config(account, config, default):
-                user = self._track_credential_change(user, _User(account, config, default))
+                user = self._restrict_user_and_track_changes(user, _User(account, config, default))
             if config.nkey:
                 self._keys[config.nkey] = user
             else:
                 self._users[config.name] = user
 
-    def _track_credential_change(self, before: _User | None, user: _User) -> _User:
+    def _restrict_user_and_track_changes(self, before: _User | None, user: _User) -> _User:
         """Record whether a reload changed a user's credentials, and return the new user entry."""
         callout, config = self._security.callout, user.config
         if callout is not None and not callout.allowed_accounts and callout.account == user.account:
@@ -244,19 +244,19 @@ class StaticUsers(Authenticator):
         if self._security.verify_and_map:
             return self._find_by_certificate(connection.tls)
         if options.nkey and self._keys:
-            return self._find_by_nkey(connection.nonce, options)
+            return self._authenticate_by_nkey(connection.nonce, options)
         if options.user:
             return self._users.get(options.user)
-        return None if options.password or options.auth_token else self._use_default_user(options)
+        return None if options.password or options.auth_token else self._apply_no_auth_user_credentials(options)
 
-    def _use_default_user(self, options: ConnectOptions) -> _User | None:
+    def _apply_no_auth_user_credentials(self, options: ConnectOptions) -> _User | None:
         """Return the default user, and copy its credentials into the client's options [observed 2.15.1]."""
         nobody = self._anonymous
         if nobody is not None and nobody.config.name in self._users:
             options.user, options.password = nobody.config.name, nobody.config.password
         return nobody
 
-    def _find_by_nkey(self, nonce: str, options: ConnectOptions) -> _User | None:
+    def _authenticate_by_nkey(self, nonce: str, options: ConnectOptions) -> _User | None:
         """Return the user whose nkey signed the nonce (PRO-AUT-003)."""
         user = self._keys.get(options.nkey)
         signature = decode_signature(options.sig)

@@ -62,7 +62,7 @@ class SubscriptionReviews:
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
-        self._timer = Timer(self._on_timeout)
+        self._timer = Timer(self._on_recheck_timer)
         self.waiting: OrderedDict[ConnId, _Review] = OrderedDict()
 
     def begin(self, connection: Connection, user: str, before: CompiledPermissions | None) -> None:
@@ -90,7 +90,7 @@ class SubscriptionReviews:
         if self.waiting:
             self._engine.timers.set(self._timer, self._engine.now + 1)
 
-    def _on_timeout(self, _now: Nanos) -> None:
+    def _on_recheck_timer(self, _now: Nanos) -> None:
         self.recheck_next_batch()
 
     def recheck_connection_batch(self, conn: ConnId) -> None:

@@ -106,7 +106,7 @@ class Sharing(AccountWatcher):
             self._install_mappings(account)
 
     def _install_mappings(self, account: Account) -> None:
-        account.mappings = make_mappings(self._mappings_of(account), self._engine.options.cluster_name)
+        account.mappings = make_mappings(self._collect_subject_mappings(account), self._engine.options.cluster_name)
 
     def on_account_changed(self, account: Account) -> None:
         self._install_mappings(account)
@@ -123,7 +123,7 @@ class Sharing(AccountWatcher):
         if not self._is_waiting:
             self._update_cross_account_routes()
 
-    def _mappings_of(self, account: Account) -> list[MappingConfig]:
+    def _collect_subject_mappings(self, account: Account) -> list[MappingConfig]:
         """Return an account's configured subject mappings and the mappings for the server's JetStream domains."""
         options = self._engine.options
         configs = list(account.config.mappings)
@@ -140,13 +140,13 @@ class Sharing(AccountWatcher):
         """Update the cross-account routes to match the account configurations."""
         old_watches: list[_ImporterWatch] = []
         opened: dict[_Wiring, None] = {}
-        for wiring in self._take_affected_accounts():
+        for wiring in self._pop_accounts_to_rebuild():
             is_there = wiring.account.name in self._engine.accounts.by_name
-            streams = self._stream_imports_of(wiring.account) if is_there else []
+            streams = self._collect_valid_stream_imports(wiring.account) if is_there else []
             if streams != wiring.streams:
                 old_watches += [] if wiring.watch is None else [wiring.watch]
                 wiring.streams, wiring.watch = streams, self._link_stream_imports(wiring.account, streams)
-            services = self._collect_service_imports(wiring.account) if is_there else []
+            services = self._record_valid_service_imports(wiring.account) if is_there else []
             if services != wiring.services:
                 opened[wiring] = None
                 self._adjust_importer_counts(services, 1, opened)
@@ -158,7 +158,7 @@ class Sharing(AccountWatcher):
         for watch in old_watches:
             watch.remove_stream_imports()
 
-    def _take_affected_accounts(self) -> list[_Wiring]:
+    def _pop_accounts_to_rebuild(self) -> list[_Wiring]:
         """Return the accounts whose routes must be rebuilt, and clear the record of changed accounts.
 
         If a change to one account may affect other accounts, all accounts are returned.
@@ -166,12 +166,12 @@ class Sharing(AccountWatcher):
         changed, self._changed = self._changed, {}
         for name, wiring in changed.items():
             self._made.pop(name, None)
-            self._exporters.update(_exporters_of(wiring.config))
+            self._exporters.update(_exporting_accounts(wiring.config))
         if not any(self._can_affect_importers(wiring.config) for wiring in changed.values()):
             return list(changed.values())
         there = self._engine.accounts.by_name
         self._made = {}
-        self._exporters = {name for account in there.values() for name in _exporters_of(account.config)}
+        self._exporters = {name for account in there.values() for name in _exporting_accounts(account.config)}
         return [self._wiring[name] for name in there] + [
             wiring for name, wiring in changed.items() if name not in there
         ]
@@ -186,7 +186,7 @@ class Sharing(AccountWatcher):
             return True
         return any(creates_import_cycle(config.name, item, self._made) for item in config.service_imports)
 
-    def _stream_imports_of(self, importer: Account) -> list[_Stream]:
+    def _collect_valid_stream_imports(self, importer: Account) -> list[_Stream]:
         found: list[_Stream] = []
         for item in importer.config.stream_imports:
             exporter = self._engine.accounts.get(item.account)
@@ -208,7 +208,7 @@ class Sharing(AccountWatcher):
             links.append((exporter, link))
         return _ImporterWatch(self._engine, importer, links) if links else None
 
-    def _collect_service_imports(self, importer: Account) -> list[_Service]:
+    def _record_valid_service_imports(self, importer: Account) -> list[_Service]:
         """Return the account's valid service imports, and record them for cycle detection."""
         found: list[_Service] = []
         for item in importer.config.service_imports:
@@ -271,7 +271,7 @@ class Sharing(AccountWatcher):
         self._wiring[account.name].shadows.append(shadow)
 
 
-def _exporters_of(config: AccountConfig) -> list[str]:
+def _exporting_accounts(config: AccountConfig) -> list[str]:
     """Return the names of the accounts from which this account imports."""
     return [item.account for item in config.stream_imports] + [item.account for item in config.service_imports]
 

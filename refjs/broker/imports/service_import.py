@@ -50,11 +50,11 @@ class ServiceImportRoute(ServiceRoute):
             return False
         self._entered = True
         try:
-            return self._exporter.has_interest(self._subject_in_exporter(target))
+            return self._exporter.has_interest(self._map_subject_to_exporter(target))
         finally:
             self._entered = False
 
-    def _subject_in_exporter(self, target: Subject) -> Subject:
+    def _map_subject_to_exporter(self, target: Subject) -> Subject:
         there = target if self._transform is None else self._transform.rewrite_subject(target, self._engine.rng)
         mappings = self._exporter.mappings
         return there if mappings is None else mappings.map_subject(there, self._engine.rng)
@@ -76,7 +76,7 @@ class ServiceImportRoute(ServiceRoute):
         self._entered = True
         self._engine.router.requester = info
         try:
-            request = message.with_routing_subject(self._subject_in_exporter(message.target))
+            request = message.with_routing_subject(self._map_subject_to_exporter(message.target))
             trace = self._engine.router.trace
             if trace is None:
                 return self._forward_request(request)

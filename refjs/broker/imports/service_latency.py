@@ -103,14 +103,14 @@ def start_latency_probe(
     if config is None:
         return None
     if config.sampling == 0:
-        traced = _tracing_headers_json(block)
+        traced = _encode_trace_headers_if_sampled(block)
         return LatencyProbe(engine, exporter, config.subject, requester, traced) if traced else None
     if config.sampling < _PERCENT and engine.rng.below(_PERCENT) >= config.sampling:
         return None
     return LatencyProbe(engine, exporter, config.subject, requester, "")
 
 
-def _tracing_headers_json(block: bytes) -> str:
+def _encode_trace_headers_if_sampled(block: bytes) -> str:
     """Return a request's tracing headers as JSON, or an empty string if the headers do not request tracing."""
     given: dict[str, list[str]] = {}
     for name, value in headers.parse(block):

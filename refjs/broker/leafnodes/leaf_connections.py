@@ -172,7 +172,7 @@ class LeafConnections:
     def _handle_operation(self, connection: Connection, operation: LeafOperation) -> None:
         match operation:
             case LeafMessage():
-                self._handle_message(connection, operation)
+                self._authorize_and_deliver_message(connection, operation)
             case InterestBegan():
                 self._handle_subscribe(connection, operation)
             case InterestEnded():
@@ -184,7 +184,7 @@ class LeafConnections:
             case InfoGiven():
                 self._activate_on_hub_info(connection, operation)
             case ErrorGiven():
-                self._log_remote_error(connection, operation.text)
+                self._log_and_apply_remote_error(connection, operation.text)
             case Ping():
                 connection.out.append(encode.PONG)
             case Pong():
@@ -237,13 +237,17 @@ class LeafConnections:
         if known is None and 0 <= limit <= len(connection.account.leafnodes) + connection.account.remote.leafnodes:
             self._close_with_error(connection, "maximum account active connections exceeded")
             return
-        self._close_duplicates(connection, admitted)
+        self._close_duplicate_connections(connection, admitted)
         if connection.closing:
             return
-        link = known if known is not None else self._new_link(connection, self._remote_server_from_connect(admitted))
+        link = (
+            known
+            if known is not None
+            else self._create_and_register_link(connection, self._remote_server_from_connect(admitted))
+        )
         connection.out.append(encode.info(self._logins.accept_and_encode_info(link, admitted)))
         if known is None:
-            self._send_interest_and_ping(link)
+            self._activate_link(link)
             self._engine.hooks.connected(connection)
 
     def recheck_logins(self) -> None:
@@ -263,7 +267,7 @@ class LeafConnections:
         neighbour.isolated = said.isolate or self._engine.options.leaf.isolate
         return neighbour
 
-    def _close_duplicates(self, connection: Connection, said: LeafConnect) -> None:
+    def _close_duplicate_connections(self, connection: Connection, said: LeafConnect) -> None:
         """Close any older leaf node connection that has the same remote server and accounts as a new connection.
 
         When a leaf node connects again, its previous connection is assumed to be stale.
@@ -308,7 +312,7 @@ class LeafConnections:
             return
         event = self._remotes.get(connection.id)
         if event is not None and info.account and connection.id not in self.links:
-            self._send_interest_and_ping(self._create_hub_link(connection, event, info))
+            self._activate_link(self._create_hub_link(connection, event, info))
 
     def _create_hub_link(self, connection: Connection, event: HubReached, info: LeafInfo) -> LeafLink:
         neighbour = Neighbour(info.server_name, info.server_id)
@@ -318,7 +322,7 @@ class LeafConnections:
         neighbour.account = info.account
         neighbour.is_hub = not event.remote.is_hub
         neighbour.isolated = event.remote.isolate
-        link = self._new_link(connection, neighbour)
+        link = self._create_and_register_link(connection, neighbour)
         sides = {OWN: connection.account.name, REMOTE: info.account}
         link.incoming.apply_allow_deny_lists(info.imports)
         link.incoming.deny_subjects([expand_hash_placeholders(each, sides) for each in event.remote.deny_imports])
@@ -326,7 +330,7 @@ class LeafConnections:
         link.outgoing.deny_subjects([expand_hash_placeholders(each, sides) for each in event.remote.deny_exports])
         return link
 
-    def _new_link(self, connection: Connection, neighbour: Neighbour) -> LeafLink:
+    def _create_and_register_link(self, connection: Connection, neighbour: Neighbour) -> LeafLink:
         link = LeafLink(self._router, connection, neighbour, self._builtin_service_prefixes(connection.account))
         connection.connected = True
         connection.barred = False
@@ -347,7 +351,7 @@ class LeafConnections:
         options = self._engine.options
         return not options.domain and (account.name, "") in options.default_js_domains
 
-    def _send_interest_and_ping(self, link: LeafLink) -> None:
+    def _activate_link(self, link: LeafLink) -> None:
         """Send this server's subscriptions to the remote server, and send a PING to measure the round-trip time.
 
         The subscriptions that are sent include the one used to detect leaf node loops.
@@ -380,7 +384,7 @@ class LeafConnections:
                 f"JetStream using domains: local {go_quote(here)}, remote {go_quote(there.domain)}",
             )
 
-    def _log_remote_error(self, connection: Connection, text: str) -> None:
+    def _log_and_apply_remote_error(self, connection: Connection, text: str) -> None:
         """Log an error from the remote server. Some errors also delay the next reconnect attempt."""
         self._log(Level.ERROR, connection, f"Leafnode Error '{text}'")
         if text.startswith(ERROR_TEXT):
@@ -413,7 +417,7 @@ class LeafConnections:
         else:
             link.add_remote_interest(operation)
 
-    def _handle_message(self, connection: Connection, operation: LeafMessage) -> None:
+    def _authorize_and_deliver_message(self, connection: Connection, operation: LeafMessage) -> None:
         """Deliver a remote message, or disconnect a leaf node that publishes on a forbidden subject (LEAF-PRM-001)."""
         link = self.links.get(connection.id)
         subject = operation.subject
@@ -425,7 +429,7 @@ class LeafConnections:
             mappings = connection.account.mappings
             target = subject if mappings is None else mappings.map_subject(subject, self._engine.rng)
             if operation.header_size and may_be_traced(operation.body[: operation.header_size]):
-                self._deliver_traced(link, operation, target)
+                self._deliver_with_optional_trace(link, operation, target)
             else:
                 link.deliver(operation, target)
         elif not link.neighbour.is_hub:
@@ -435,7 +439,7 @@ class LeafConnections:
             )
             connection.close_with_error(f"Permissions Violation for Publish to {go_quote(text)}")
 
-    def _deliver_traced(self, link: LeafLink, message: LeafMessage, target: Subject) -> None:
+    def _deliver_with_optional_trace(self, link: LeafLink, message: LeafMessage, target: Subject) -> None:
         """Deliver a remote message, and trace it if its headers or its account request a trace (PRO-TRC-003)."""
         connection, block = link.connection, message.body[: message.header_size]
         destination = tracing.find_trace_destination(self._engine, connection.account, block, continues=True)

@@ -78,9 +78,9 @@ class LeafLink(AccountLink):
         """Send the account's current subscriptions to the remote server, and start watching for changes."""
         # Also advertise interest in the source subject of each subject mapping.
         for mapping in self._account.config.mappings:
-            self._update_subscriber_count(Subscription(mapping.source.encode()), 1)
+            self._update_advertised_interest(Subscription(mapping.source.encode()), 1)
         for subscription in [*self._account.subscriptions(), *self._account.shadows]:
-            self._update_subscriber_count(subscription, subscription.weight)
+            self._update_advertised_interest(subscription, subscription.weight)
         for (subject, queue), weight in self._advertised.items():
             self._queue_outbound(leaf.encode_subscribe(subject, queue, weight))
         self._account.observers.append(self.advertise_subscription_change)
@@ -101,7 +101,7 @@ class LeafLink(AccountLink):
         Outside queue groups, the remote server is notified only of the first subscribe and the last unsubscribe on a
         subject. For a queue group, the remote server is notified of every change in the number of members.
         """
-        if not self._update_subscriber_count(subscription, delta):
+        if not self._update_advertised_interest(subscription, delta):
             return
         subject, queue = subscription.subject, subscription.queue
         weight = self._advertised.get((subject, queue), 0)
@@ -110,7 +110,7 @@ class LeafLink(AccountLink):
         elif queue or weight == delta:
             self._queue_outbound(leaf.encode_subscribe(subject, queue, weight))
 
-    def _update_subscriber_count(self, subscription: Subscription, delta: int) -> bool:
+    def _update_advertised_interest(self, subscription: Subscription, delta: int) -> bool:
         """Update the subscriber count for a subject, and return whether the subscription is advertised remotely."""
         if not self._is_advertised(subscription):
             return False

@@ -133,16 +133,18 @@ class LeafLogins:
     def _validate_connect(self, said: LeafConnect) -> LoginRefused | None:
         """Return a rejection if the peer is not an acceptable leaf node (LEAF-CON-006, LEAF-CON-008, LEAF-CON-010)."""
         if said.gateway:
-            return _build_logged_rejection(f'Rejecting connection from gateway "{said.gateway}" on the leafnode port')
+            return _build_refusal_with_log_reason(
+                f'Rejecting connection from gateway "{said.gateway}" on the leafnode port'
+            )
         if said.lang:
-            return _build_logged_rejection("attempted to connect to leaf node port")
+            return _build_refusal_with_log_reason("attempted to connect to leaf node port")
         if " " in said.cluster:
-            return _build_logged_rejection(CLUSTER_WITH_SPACES)
+            return _build_refusal_with_log_reason(CLUSTER_WITH_SPACES)
         if said.cluster and said.cluster == self._engine.options.cluster_name:
-            return _build_logged_rejection(SAME_CLUSTER)
+            return _build_refusal_with_log_reason(SAME_CLUSTER)
         wanted = self._engine.options.leaf.min_version
         if wanted and _parse_version(said.version) < _parse_version(wanted):
-            return _build_logged_rejection(f'connection rejected since minimum version required is "{wanted}"')
+            return _build_refusal_with_log_reason(f'connection rejected since minimum version required is "{wanted}"')
         return None
 
     def _assign_account(self, connection: Connection, admitted: Admitted) -> LoginRefused | None:
@@ -196,7 +198,7 @@ class LeafLogins:
         return said
 
 
-def _build_logged_rejection(text: str) -> LoginRefused:
+def _build_refusal_with_log_reason(text: str) -> LoginRefused:
     """Return a rejection whose text is both sent to the peer and logged."""
     return LoginRefused(text, text)
 

@@ -104,19 +104,19 @@ def _exports_json(config: AccountConfig) -> str:
 
 
 def _service_export_json(export: ServiceExport) -> str:
-    members = _export_fields(export.subject, "service")
+    members = _build_common_export_fields(export.subject, "service")
     members.add_strings_if_set("approved_accounts", list(export.accounts or ()))
     members.text("response_type", _RESPONSES[export.response])
     return members.to_json()
 
 
 def _stream_export_json(export: StreamExport) -> str:
-    members = _export_fields(export.subject, "stream")
+    members = _build_common_export_fields(export.subject, "stream")
     members.add_strings_if_set("approved_accounts", list(export.accounts or ()))
     return members.to_json()
 
 
-def _export_fields(subject: str, kind: str) -> Members:
+def _build_common_export_fields(subject: str, kind: str) -> Members:
     members = Members()
     members.text("subject", subject)
     members.text("type", kind)

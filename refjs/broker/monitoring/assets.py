@@ -62,7 +62,9 @@ class LocalStream:
 
     def reported_cluster_info(self) -> GroupInfo:
         """Return the stream's cluster info. A standalone server names itself as the leader."""
-        return GroupInfo("", leader=self._me) if self._group is None else self._follower_cluster_info(self._group)
+        return (
+            GroupInfo("", leader=self._me) if self._group is None else self._adjust_replicas_for_follower(self._group)
+        )
 
     def consumer_info(self, consumer: Consumer) -> ConsumerInfo:
         """Return a consumer's info. A follower reports no pending messages and no waiting requests."""
@@ -70,10 +72,10 @@ class LocalStream:
         if served is not None:
             return served.info()
         info = follower_consumer_info(consumer, self._config, self._group, self._source.engine.now)
-        info.cluster = None if info.cluster is None else self._follower_cluster_info(info.cluster)
+        info.cluster = None if info.cluster is None else self._adjust_replicas_for_follower(info.cluster)
         return info
 
-    def _follower_cluster_info(self, group: GroupInfo) -> GroupInfo:
+    def _adjust_replicas_for_follower(self, group: GroupInfo) -> GroupInfo:
         """Return ``group`` with the replicas that a follower reports, which include the leader but not the follower."""
         if group.leader in ("", self._me) or not group.replicas:
             return group

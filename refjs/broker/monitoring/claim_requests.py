@@ -54,10 +54,10 @@ class ClaimRequests:
         self._register_handler(b"$SYS.REQ.ACCOUNT.*.CLAIMS.UPDATE", self._handle_jwt_update)
         if self._store.writable:
             self._register_handler(b"$SYS.REQ.CLAIMS.UPDATE", self._handle_jwt_update)
-            self._register_handler(b"$SYS.REQ.CLAIMS.LIST", self._handle_list)
+            self._register_handler(b"$SYS.REQ.CLAIMS.LIST", self._reply_with_account_list)
             self._register_handler(b"$SYS.REQ.CLAIMS.DELETE", self._handle_account_delete)
         if self._store.complete:
-            self._register_handler(LOOKUP, self._handle_lookup)
+            self._register_handler(LOOKUP, self._reply_with_account_jwt)
             self._register_handler(PACK, self._reply_with_all_jwts, queue=b"responder")
 
     def _register_handler(self, subject: Subject, handler: Handler, queue: bytes = b"") -> None:
@@ -77,7 +77,7 @@ class ClaimRequests:
 
     # -- queries ------------------------------------------------------------------------------------------------
 
-    def _handle_lookup(self, account: str, reply: Subject, _body: bytes) -> None:
+    def _reply_with_account_jwt(self, account: str, reply: Subject, _body: bytes) -> None:
         if not is_public_key(account, Role.ACCOUNT):
             self._engine.log(Level.ERROR, f'DirResolver - Error looking up account "{account}": invalid public key')
             return
@@ -86,7 +86,7 @@ class ClaimRequests:
             self._engine.log(Level.DEBUG, f'DirResolver - Could not find account "{account}"')
         self._post_reply(reply, token)
 
-    def _handle_list(self, _account: str, reply: Subject, _body: bytes) -> None:
+    def _reply_with_account_list(self, _account: str, reply: Subject, _body: bytes) -> None:
         accounts = self._store.accounts()
         self._engine.log(Level.DEBUG, f"list request responded with {len(accounts)} account ids")
         members = Members()

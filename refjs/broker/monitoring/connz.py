@@ -79,7 +79,7 @@ def connz(source: PageSource, options: ConnzOptions) -> str:
     if options.filter_subject and not options.account:
         raise BadOptionError("filter by subject only valid with account filtering")
     if options.account and source.engine.accounts.get(options.account) is None:
-        return _page_json(source, [], ConnzOptions(), (0, offset, limit), known=False)
+        return _connz_page_json(source, [], ConnzOptions(), (0, offset, limit), known=False)
     found = [c for c in _connections_in_state(source, options.state) if _matches_account(c, options)]
     if options.filter_subject:
         found = [c for c in found if _has_matching_subscription(c, options.filter_subject.encode())]
@@ -89,10 +89,10 @@ def connz(source: PageSource, options: ConnzOptions) -> str:
         found = [c for c in found if _user_name(c) == options.user]
     key, descending = _ORDERS[sort]
     found.sort(key=lambda c: key(c, source), reverse=descending)
-    return _page_json(source, found[offset : offset + limit], options, (len(found), offset, limit))
+    return _connz_page_json(source, found[offset : offset + limit], options, (len(found), offset, limit))
 
 
-def _page_json(
+def _connz_page_json(
     source: PageSource,
     shown: list[_Shown],
     options: ConnzOptions,

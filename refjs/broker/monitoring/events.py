@@ -68,12 +68,12 @@ class SystemEvents:
         )
 
     def _build_connect_event(self, connection: Connection) -> Members:
-        members = self._common_event_fields("client_connect")
+        members = self._build_common_event_fields("client_connect")
         members.add_raw_json("client", client_json(connection, rtt=False))
         return members
 
     def _build_disconnect_event(self, connection: Connection) -> Members:
-        members = self._common_event_fields("client_disconnect")
+        members = self._build_common_event_fields("client_disconnect")
         members.add_raw_json("client", client_json(connection))
         members.add_raw_json("sent", f'{{"msgs":{connection.in_msgs},"bytes":{connection.in_bytes}}}')
         members.add_raw_json("received", f'{{"msgs":{connection.out_msgs},"bytes":{connection.out_bytes}}}')
@@ -86,7 +86,9 @@ class SystemEvents:
         """Return an account's connection statistics, for a system event or a CONNS response (EVT-SYS-004)."""
         from refjs.broker.monitoring.accounts import add_account_stats  # noqa: PLC0415 - loaded on demand
 
-        return add_account_stats(self._source, account, self._common_event_fields("account_connections")).to_json()
+        return add_account_stats(
+            self._source, account, self._build_common_event_fields("account_connections")
+        ).to_json()
 
     def _publish_connection_stats(self, account: Account) -> None:
         """Publish the connection statistics of an account, unless it is the global account."""
@@ -140,7 +142,7 @@ class SystemEvents:
 
     # -- publishing ---------------------------------------------------------------------------------------------
 
-    def _common_event_fields(self, kind: str) -> Members:
+    def _build_common_event_fields(self, kind: str) -> Members:
         """Return the fields that are common to all system events."""
         members = begin_event_json(_KIND + kind, self._engine.rng, self._engine.now)
         members.add_raw_json("server", self._info.next())

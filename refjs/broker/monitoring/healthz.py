@@ -218,7 +218,7 @@ def _check_named_assets_exist(source: PageSource, jetstream: JetStream, options:
 def _check_standalone_streams(jetstream: JetStream, options: HealthzOptions) -> list[Health]:
     """Check the selected streams of a standalone server. A stream that needs a newer release is not unhealthy."""
     return [
-        _stream_error(host.assignment, "could not be recovered")
+        _build_stream_health_error(host.assignment, "could not be recovered")
         for streams in jetstream.streams.values()
         for host in streams.hosts.values()
         if host.log.fault and options.includes_stream(host.assignment)
@@ -240,7 +240,7 @@ def _check_replicas(source: PageSource, jetstream: JetStream, options: HealthzOp
     groups = {group.name: group for group in source.raft_groups()}
     hosted = [host.assignment for streams in jetstream.streams.values() for host in streams.hosts.values()]
     faults = [
-        _stream_error(each, "is not current: group node unhealthy")
+        _build_stream_health_error(each, "is not current: group node unhealthy")
         for each in hosted
         if options.includes_stream(each)
         and not _is_raft_group_healthy(groups.get(each.group), source.engine.now - each.timestamp)
@@ -250,7 +250,7 @@ def _check_replicas(source: PageSource, jetstream: JetStream, options: HealthzOp
         if options.includes_stream(each) and _is_assigned_here(source, each):
             unserved.setdefault(each.account, []).append(each)
     for account, assignments in unserved.items():
-        faults += _jetstream_disabled_errors(source, account, assignments, is_named=options.account != "")
+        faults += _build_jetstream_disabled_errors(source, account, assignments, is_named=options.account != "")
     return faults
 
 
@@ -260,7 +260,7 @@ def _is_raft_group_healthy(group: GroupView | None, age: Nanos) -> bool:
     return group.is_current or (group.is_new and age < _CREATION)
 
 
-def _jetstream_disabled_errors(
+def _build_jetstream_disabled_errors(
     source: PageSource, account: str, streams: list[AssignStream], *, is_named: bool
 ) -> list[Health]:
     """Return the errors for streams that are assigned to this server, although their account has no JetStream here.
@@ -275,13 +275,13 @@ def _jetstream_disabled_errors(
         error = f'JetStream can not lookup account "{account}": account missing'
         return [Health(_UNAVAILABLE, error, "ACCOUNT", account)]
     reason = "is not current: stream assignment error: JetStream not enabled for account (10039)"
-    return [_stream_error(each, reason) for each in streams]
+    return [_build_stream_health_error(each, reason) for each in streams]
 
 
 def _is_assigned_here(source: PageSource, stream: AssignStream) -> bool:
     return source.engine.options.server_name in stream.replica_servers()
 
 
-def _stream_error(stream: AssignStream, reason: str) -> Health:
+def _build_stream_health_error(stream: AssignStream, reason: str) -> Health:
     error = f"JetStream stream '{stream.account} > {stream.name}' {reason}"
     return Health(_UNAVAILABLE, error, "STREAM", stream.account, stream.name)

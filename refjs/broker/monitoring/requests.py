@@ -80,7 +80,7 @@ class SystemRequests(AccountWatcher):
 
     def on_account_added(self, account: Account) -> None:
         """Subscribe to the system requests through which an account queries its own data (EVT-REQ-003, EVT-REQ-005)."""
-        self._register_handler(account, ["$SYS.REQ.USER.INFO"], self._handle_user_info)
+        self._register_handler(account, ["$SYS.REQ.USER.INFO"], self._reply_with_user_info)
         if account is not self._system:
             own = _OwnRequests(self, account)
             self._register_handler(
@@ -239,7 +239,7 @@ class SystemRequests(AccountWatcher):
             self._source.clients.send_lame_duck_notice(found[0])
         self._post_reply(account, reply, f'{{"server":{self._info.next()}}}')
 
-    def _handle_user_info(self, account: Account, _tokens: list[str], reply: Subject, _body: bytes) -> None:
+    def _reply_with_user_info(self, account: Account, _tokens: list[str], reply: Subject, _body: bytes) -> None:
         """Send a client the details of its own user (EVT-REQ-005)."""
         speaker = self._engine.router.speaker
         if speaker is not None:

@@ -59,7 +59,9 @@ class _Sum:
         self._reply = reply
         self._missing = servers
         self._count = 0
-        self._inbox = Subscription(b"$SYS._INBOX." + engine.secrets.token(_INBOX_SIZE), sink=self._add_response)
+        self._inbox = Subscription(
+            b"$SYS._INBOX." + engine.secrets.token(_INBOX_SIZE), sink=self._add_count_and_reply_if_last
+        )
         self._timer = Timer(self._send_total)
 
     def request_remote_counts(self, body: bytes) -> None:
@@ -68,7 +70,7 @@ class _Sum:
         self._engine.timers.set(self._timer, self._engine.now + _TIMEOUT)
         self._engine.router.post(system, _OF_ONE_SERVER, self._inbox.subject, 0, body)
 
-    def _add_response(self, response: Message) -> bool:
+    def _add_count_and_reply_if_last(self, response: Message) -> bool:
         digits = response.payload()[:20]
         self._count += int(digits) if digits.isdigit() else 0
         self._missing -= 1

@@ -40,7 +40,7 @@ class ConsumerLists(NoteReceiver):
         for streams in () if jetstream is None else jetstream.streams.values():
             for host in streams.hosts.values():
                 if self._must_report_to_peers(host, peers):
-                    self._report_changes(host, sent.get(host.assignment.group), peers)
+                    self._report_consumer_changes(host, sent.get(host.assignment.group), peers)
 
     def flush_consumer_reports(self, noted: list[tuple[str, str, str]]) -> None:
         """Report the consumers in ``noted``, each given by account, stream and name, and empty the list."""
@@ -49,7 +49,7 @@ class ConsumerLists(NoteReceiver):
             streams = None if jetstream is None else jetstream.streams.get(account)
             host = None if streams is None else streams.hosts.get(stream)
             if host is not None and self._must_report_to_peers(host, peers):
-                self._report_changes(host, self._sent.get(host.assignment.group), peers, [name])
+                self._report_consumer_changes(host, self._sent.get(host.assignment.group), peers, [name])
         noted.clear()
 
     def _must_report_to_peers(self, host: StreamHost, peers: list[ServerId]) -> bool:
@@ -57,7 +57,7 @@ class ConsumerLists(NoteReceiver):
         is_wanted = host.assignment.group in self._lists or any(peer not in host.assignment.peers for peer in peers)
         return host.leading and is_wanted
 
-    def _report_changes(
+    def _report_consumer_changes(
         self,
         host: StreamHost,
         sent: dict[str, ConsumerConfig] | None,

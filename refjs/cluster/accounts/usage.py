@@ -76,7 +76,7 @@ class ClusterUsage(NoteReceiver):
 
     def on_account_added(self, account: Account) -> None:
         """Apply the reports that arrived before the account was loaded."""
-        self._sum_remote_usage(account.name)
+        self._update_remote_usage_totals(account.name)
 
     def on_account_changed(self, account: Account) -> None:
         """Report and enforce the account's limits, which may have changed."""
@@ -167,7 +167,7 @@ class ClusterUsage(NoteReceiver):
             known = reports.get(peer)
             if known is not None:
                 reports[peer] = _Report(_NONE, _NONE, known.api_total, known.api_errors, known.stream_bytes)
-                self._sum_remote_usage(name)
+                self._update_remote_usage_totals(name)
 
     def receive(self, sender: ServerId, topic: int, body: Reader) -> None:
         if topic != USAGE:
@@ -181,12 +181,12 @@ class ClusterUsage(NoteReceiver):
             news = {name: _EMPTY for name, reports in self._reports.items() if sender in reports} | news
         for name, report in news.items():
             self._reports.setdefault(name, {})[sender] = report
-            self._sum_remote_usage(name)
+            self._update_remote_usage_totals(name)
             self._enforce_connection_limits(name)
         if wants_reply:
             self._send_usage([sender], self._sent, is_complete=True, wants_reply=False)
 
-    def _sum_remote_usage(self, name: str) -> None:
+    def _update_remote_usage_totals(self, name: str) -> None:
         account, reports = self._engine.accounts.get(name), self._reports.get(name)
         if account is None or reports is None:
             return

@@ -40,7 +40,7 @@ class MembershipManager:
     def reconcile_membership(self, jetstream: JetStream, now: Nanos) -> None:
         """Add new servers, move streams off removed servers, and add replicas to under-replicated streams."""
         meta = self._logs.groups[META]
-        self._record_removed_servers(meta, now)
+        self._detect_and_drop_removed_servers(meta, now)
         self._prune_under_replicated(jetstream)
         if not meta.raft.leads():
             return
@@ -65,11 +65,11 @@ class MembershipManager:
         away = [str(server) for server in self._members if not self._roster.is_online(server, now)]
         for known in jetstream.assignments() if short or asleep else []:
             if known.move is None and (known.group in short or known.account in asleep):
-                chosen = self._peers_with_new_server(known, [*away, *short.get(known.group, [])])
+                chosen = self._choose_peers_with_added_replica(known, [*away, *short.get(known.group, [])])
                 if chosen:
                     jetstream.propose(make_move_entry(known, known.config, chosen, now))
 
-    def _peers_with_new_server(self, known: AssignStream, unfit: list[str]) -> list[str]:
+    def _choose_peers_with_added_replica(self, known: AssignStream, unfit: list[str]) -> list[str]:
         """Return the stream's servers plus one new server, or an empty list if none is needed or available."""
         without = [server for server in unfit if server not in known.peers]
         if all(server in known.peers or server in without for server in self._members):
@@ -96,7 +96,7 @@ class MembershipManager:
         if members.last_change <= meta.raft.commit:
             self._members.update(dict.fromkeys(members.now.everybody()))
 
-    def _record_removed_servers(self, meta: Group, now: Nanos) -> None:
+    def _detect_and_drop_removed_servers(self, meta: Group, now: Nanos) -> None:
         members = dict.fromkeys(meta.raft.members.everybody())
         for gone in [server for server in self._members if server not in members]:
             self._removed[gone] = now

@@ -69,12 +69,12 @@ def continue_repair(logs: ClusterLogs, group: Group, host: StreamHost) -> None:
         work.is_due, work.has_more, work.ask_at = True, True, 0
     elif asked:
         work.is_due = True
-        _request_bodies(logs, group, asked)
+        _request_bodies_if_due(logs, group, asked)
     else:
         _evacuate_damaged_segment(group, host, segment)
 
 
-def _request_bodies(logs: ClusterLogs, group: Group, seqs: list[Seq]) -> None:
+def _request_bodies_if_due(logs: ClusterLogs, group: Group, seqs: list[Seq]) -> None:
     if logs.now >= group.work.ask_at:
         group.work.ask_at, writer = logs.now + _PATIENCE, Writer()
         writer.u64s(seqs)
@@ -152,7 +152,7 @@ def ask_if_peers_broken(logs: ClusterLogs, group: Group) -> bool:
     if group.work.broken_peers[0] == group.raft.term:
         return False
     group.work.broken_peers, group.work.ask_at = (group.raft.term, set()), 0
-    _request_bodies(logs, group, [])
+    _request_bodies_if_due(logs, group, [])
     return True
 
 

@@ -55,7 +55,7 @@ def apply_readable_entries(
         bodies.clear()
         replica = Replica(decode_stream_config(host.assignment.config), host.assignment.timestamp, profile, bodies)
     drop_lost_references(replica)
-    updates = _read_updates(entries, last)
+    updates = _read_assignment_updates(entries, last)
     # Several replicas must rebuild the same state, but their copies of the metadata can differ.
     latest = host.assignment if len(host.assignment.replica_servers()) == 1 else None
     is_adrift, dropped = False, 0
@@ -90,7 +90,7 @@ def apply_readable_entries(
     return Salvaged(bodies.save_index_snapshot(replica), _describe_lost_messages(sorted(replica.stream.lost)))
 
 
-def _read_updates(entries: dict[int, Entry], last: int) -> list[Adopt]:
+def _read_assignment_updates(entries: dict[int, Entry], last: int) -> list[Adopt]:
     codec, updates = GroupCodec(), list[Adopt]()
     for index in sorted(entries):
         if index <= last and entries[index].kind is EntryKind.NORMAL:

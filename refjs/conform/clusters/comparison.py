@@ -148,7 +148,7 @@ class Comparison:
             return []
         roles, self._current = self._leader_labels_after_stepdown(action, server), [action]
         actual = _perform_action(self._target, action, server)
-        self._turns.append(_Turn(action, server, self._read_placements(action, _MOVE), {}))
+        self._turns.append(_Turn(action, server, self._poll_stream_placements(action, _MOVE), {}))
         self._current = []
         expected = self._reference.replay_turn(self._turns[-1])
         found = self._compare_replies(action, expected, actual)
@@ -200,7 +200,7 @@ class Comparison:
         preferred = server if get_nested_field(action.json, "placement", "preferred") == SERVER else ""
         return {} if stream is None else {stream: {preferred: "the preferred server", leader: "the previous leader"}}
 
-    def _read_placements(self, action: Action, patience: Nanos) -> dict[str, Sequence[str]]:
+    def _poll_stream_placements(self, action: Action, patience: Nanos) -> dict[str, Sequence[str]]:
         """Return the servers that the cluster under test has chosen for each stream."""
         target, overview = self._target, self.overview
         names = [*overview.streams, *[action.subject.rpartition(".")[2]] * (action.name == "STREAM.CREATE")]
@@ -222,7 +222,7 @@ class Comparison:
 
     def _compare_cluster_state(self, turn: _Turn, roles: Mapping[str, Mapping[str, str]]) -> list[Difference]:
         end, viewer = self._target.servers.now() + self._patience, Viewer(self._target, turn.action, roles)
-        expected = self._reference_cluster_views(turn, roles)
+        expected = self._collect_reference_cluster_views(turn, roles)
         while True:
             timeout = SECOND if all(each is UNAVAILABLE for each in expected.values()) else _LIST
             actual = viewer.collect_views([*expected], timeout)
@@ -232,15 +232,17 @@ class Comparison:
             if not found or self._target.servers.now() >= end:
                 break
             expected = {each.probe: each.expected for each in found if each.probe is not None}
-            if self._turns and (placements := self._read_placements(turn.action, 0)) != turn.placements:
+            if self._turns and (placements := self._poll_stream_placements(turn.action, 0)) != turn.placements:
                 turn = self._replay_on_fresh_reference(turn._replace(placements=placements))
-                expected = self._reference_cluster_views(turn, roles)
+                expected = self._collect_reference_cluster_views(turn, roles)
             self._target.receive_until(_POLL)
         turn.leaders.update(viewer.leaders)
         self._reference.adopt_target_leaders(turn)
         return found
 
-    def _reference_cluster_views(self, turn: _Turn, roles: Mapping[str, Mapping[str, str]]) -> dict[Probe, Json]:
+    def _collect_reference_cluster_views(
+        self, turn: _Turn, roles: Mapping[str, Mapping[str, str]]
+    ) -> dict[Probe, Json]:
         return Viewer(self._reference.operator, turn.action, roles).collect_views(
             [*probes_for_cluster(self.overview)], _LIST
         )

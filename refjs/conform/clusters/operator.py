@@ -49,7 +49,7 @@ class Operator:
         self.advisories: set[str] = set()
         """The subjects of the owner's advisories since the last action began."""
         for name in servers.tags:
-            self._watch_info_and_advisories(name)
+            self._mark_up_and_watch_advisories(name)
 
     # -- actions --------------------------------------------------------------------------------------------------
 
@@ -78,7 +78,7 @@ class Operator:
             self.stop_server(server, kill=action.do is Verb.KILL)
         if action.do not in (Verb.STOP, Verb.KILL):
             self.servers.start(server, is_empty=action.do is Verb.START_EMPTY)
-            self._watch_info_and_advisories(server)
+            self._mark_up_and_watch_advisories(server)
 
     def stop_server(self, server: str, *, kill: bool = False) -> None:
         """Close the connections to a server, and stop it."""
@@ -127,7 +127,7 @@ class Operator:
 
     def _await_responses(self, inboxes: Sequence[bytes], timeout: Nanos) -> list[Json]:
         self.receive_until(timeout, lambda: all(each in self._responses for each in inboxes))
-        return [_response_json(self._responses.pop(each, None)) for each in inboxes]
+        return [_parse_response(self._responses.pop(each, None)) for each in inboxes]
 
     def _apply_api_prefix(self, subject: str, via: Via) -> str:
         domain = self.servers.layout.domain
@@ -189,14 +189,14 @@ class Operator:
         self.receive_until(3 * SECOND, lambda: inbox in self._responses or len(self._deliveries) >= batch)
         replies = [decode_utf8_lossless(each.reply) for each in self._deliveries]
         if not replies:
-            return _response_json(self._responses.pop(inbox, None))
+            return _parse_response(self._responses.pop(inbox, None))
         confirmed = self.request_all(conn, [(each, b"+ACK") for each in replies], _TIMEOUT)
         tokens = [each.split(".") for each in replies]
         return {"delivered": [each[-4:-3] for each in tokens], "confirmed": [each is not None for each in confirmed]}
 
     # -- connections ----------------------------------------------------------------------------------------------
 
-    def _watch_info_and_advisories(self, server: str) -> None:
+    def _mark_up_and_watch_advisories(self, server: str) -> None:
         """Connect to a server that has started, in order to receive its INFO messages and advisories."""
         self.up = sorted([*self.up, server])
         self.servers.send(self.ensure_connection(server), wire.sub(b"$JS.EVENT.ADVISORY.>", _ADVISORIES))
@@ -286,7 +286,7 @@ def _encode_headers(headers: dict[str, str]) -> bytes:
     return encode_header_block({name: [value] for name, value in headers.items()}) if headers else b""
 
 
-def _response_json(response: MsgReceived | None) -> Json:
+def _parse_response(response: MsgReceived | None) -> Json:
     if response is None:
         return None
     status = parse_status(response.headers)

@@ -106,7 +106,7 @@ class Servers(ABC):
         return address
 
 
-def _with_system_account(setup: Setup) -> Setup:
+def _add_system_account(setup: Setup) -> Setup:
     return Setup(accounts=(*setup.accounts, Account(name=setups.SYSTEM, limits=None)))
 
 
@@ -139,7 +139,7 @@ class Cores(Servers):
 
     def _new_node(self, name: str) -> Node:
         layout, cluster = self.layout, self.cluster
-        security = replace(security_config_of(_with_system_account(layout.setup)), system_account=setups.SYSTEM)
+        security = replace(security_config_of(_add_system_account(layout.setup)), system_account=setups.SYSTEM)
         options = BrokerOptions(
             name, name, cluster_name=CLUSTER, domain=layout.domain, profile=self._profile, security=security
         )
@@ -253,7 +253,7 @@ class Processes(Servers):
         """Return the output of the first server that has crashed or hangs, or None if there is none."""
         return next(filter(None, (each.crash_log() for each in self._servers.values())), None)
 
-    def _listener_address(self, name: str, listener: str) -> str:
+    def _get_or_reserve_listen_address(self, name: str, listener: str) -> str:
         if (name, listener) not in self._ports:
             self._ports[name, listener] = reserve_port()
         return f"{HOST}:{self._ports[name, listener].getsockname()[1]}"
@@ -261,26 +261,33 @@ class Processes(Servers):
     def _launch_server(self, name: str) -> None:
         if name not in self._servers:
             self._servers[name] = OwnedServer(self._command, name=name)
-        self._servers[name].launch(self._leaf_settings() if name == LEAF else self._server_settings(name))
+        self._servers[name].launch(self._leaf_settings() if name == LEAF else self._build_server_settings(name))
 
-    def _server_settings(self, name: str) -> dict[str, Json]:
+    def _build_server_settings(self, name: str) -> dict[str, Json]:
         layout = self.layout
-        setup = layout.setup if layout.setup.needs_operator_mode else _with_system_account(layout.setup)
-        routes = [f"nats://{self._listener_address(each, 'routes')}" for each in layout.servers]
+        setup = layout.setup if layout.setup.needs_operator_mode else _add_system_account(layout.setup)
+        routes = [f"nats://{self._get_or_reserve_listen_address(each, 'routes')}" for each in layout.servers]
         jetstream = {"domain": layout.domain, "unique_tag": layout.unique_tag}
         return {
             "system_account": setups.SYSTEM,
             **setups.settings_for_setup(setup),
             "jetstream": {key: value for key, value in jetstream.items() if value},
-            "cluster": {"name": CLUSTER, "listen": self._listener_address(name, "routes"), "routes": routes},
-            "http": self._listener_address(name, "http"),
+            "cluster": {
+                "name": CLUSTER,
+                "listen": self._get_or_reserve_listen_address(name, "routes"),
+                "routes": routes,
+            },
+            "http": self._get_or_reserve_listen_address(name, "http"),
             "lame_duck_grace_period": "1s",
             **({"server_tags": [*self.tags[name]]} if self.tags[name] else {}),
-            **({"leafnodes": {"listen": self._listener_address(name, LEAF)}} if layout.has_leaf else {}),
+            **({"leafnodes": {"listen": self._get_or_reserve_listen_address(name, LEAF)}} if layout.has_leaf else {}),
         }
 
     def _leaf_settings(self) -> dict[str, Json]:
-        urls = [f"nats://{OWNER}:{PASSWORD}@{self._listener_address(each, LEAF)}" for each in self.layout.servers]
+        urls = [
+            f"nats://{OWNER}:{PASSWORD}@{self._get_or_reserve_listen_address(each, LEAF)}"
+            for each in self.layout.servers
+        ]
         accounts = setups.settings_for_setup(Setup(accounts=(Account(name=OWNER, limits=None),)))
         return {**accounts, "jetstream": False, "leafnodes": {"remotes": [{"urls": urls, "account": OWNER}]}}
 
@@ -309,12 +316,12 @@ class Processes(Servers):
             self._servers[name].send_signal(signal.SIGCONT)
 
     def reload(self, name: str) -> None:
-        self._servers[name].reload(self._server_settings(name))
+        self._servers[name].reload(self._build_server_settings(name))
 
     def page(self, name: str, path: str) -> tuple[int, Json]:
         try:
             with closing(
-                http.client.HTTPConnection(self._listener_address(name, "http"), timeout=_PAGE_SECONDS)
+                http.client.HTTPConnection(self._get_or_reserve_listen_address(name, "http"), timeout=_PAGE_SECONDS)
             ) as connection:
                 connection.request("GET", path)
                 response = connection.getresponse()

@@ -126,9 +126,9 @@ class Viewer:
                 view.pop("consumers", None)  # nats-server lists an offline consumer without its name.
             elif isinstance(view, dict) and probe.name == "INFO" and len(operator.up) < len(operator.servers.tags):
                 views[probe] = _strip_storage_usage(view)
-        return {probe: views[probe] if probe in views else self._collect_server_probe(probe) for probe in probes}
+        return {probe: views[probe] if probe in views else self._run_server_probe(probe) for probe in probes}
 
-    def _collect_server_probe(self, probe: Probe) -> Json:
+    def _run_server_probe(self, probe: Probe) -> Json:
         if probe.subject == ADVISORIES:
             return {"subjects": self._received_advisory_subjects()}
         if probe.subject == INFO_MESSAGE:

@@ -96,7 +96,7 @@ def _has_negative_limit(step: Step) -> bool:
     limits = _CONSUMER_LIMITS if step.subject.startswith("$JS.API.CONSUMER.") else frozenset[str]()
     return any(
         isinstance(value, int) and value < 0 and (name in limits or (name in _UNLIMITED_AT_MINUS_ONE and value != -1))
-        for name, value in _nested_fields(step.json)
+        for name, value in _iter_fields_recursively(step.json)
     )
 
 
@@ -118,13 +118,13 @@ def _api_levels_required_by_step(step: Request) -> Iterator[int]:
         yield _REPEATED
     yield from (level for subject, level in _SUBJECTS.items() if step.subject.startswith(subject))
     reads = step.subject.startswith("$JS.API.DIRECT.GET.")
-    for name, value in _nested_fields(step.json):
+    for name, value in _iter_fields_recursively(step.json):
         yield 1 if name == "batch" and reads else _LEVELS.get(name, 0)
         if isinstance(value, str):
             yield _CUTTING if name == "dest" and _CUTS.search(value) else _VALUES.get((name, value), 0)
 
 
-def _nested_fields(body: Json) -> Iterator[tuple[str, Json]]:
+def _iter_fields_recursively(body: Json) -> Iterator[tuple[str, Json]]:
     pending = [body]
     while pending:
         value = pending.pop()

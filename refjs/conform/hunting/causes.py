@@ -105,7 +105,7 @@ def trace_avoiding_known_bug(finding: Finding, cause: Cause) -> Trace | None:
     if not isinstance(shown, Request) or is_creation_time_mismatch(finding.mismatch):
         return None
     if api_endpoint_of_subject(shown.subject).startswith(_CREATES):
-        steps = [_strip_known_bug_fields(step, cause) for step in trace.steps]
+        steps = [_strip_bug_triggers_from_step(step, cause) for step in trace.steps]
         if steps == list(trace.steps):
             return None
     else:
@@ -113,7 +113,7 @@ def trace_avoiding_known_bug(finding: Finding, cause: Cause) -> Trace | None:
     return msgspec.structs.replace(trace, steps=steps)
 
 
-def _strip_known_bug_fields(step: Step, cause: Cause) -> Step:
+def _strip_bug_triggers_from_step(step: Step, cause: Cause) -> Step:
     """Remove from a create or update request the fields that the reproduction of a known bug uses."""
     if not isinstance(step, Request) or not api_endpoint_of_subject(step.subject).startswith(_CREATES):
         return step

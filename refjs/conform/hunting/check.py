@@ -52,7 +52,7 @@ def check(
             findings[key] = finding
         report(key, finding)
 
-    _run_tasks_by_requirement(target, ((trace, task(key)) for key, trace in traces.items()))
+    _run_tasks_by_restart_or_timing_need(target, ((trace, task(key)) for key, trace in traces.items()))
     return findings
 
 
@@ -63,11 +63,13 @@ def shrink_findings(target: Target, findings: Sequence[Finding]) -> list[Finding
     def task(index: int) -> Task[None]:
         results[index] = (yield from shrink_finding_trace(findings[index])) or findings[index]
 
-    _run_tasks_by_requirement(target, ((finding.trace, task(index)) for index, finding in enumerate(findings)))
+    _run_tasks_by_restart_or_timing_need(
+        target, ((finding.trace, task(index)) for index, finding in enumerate(findings))
+    )
     return results
 
 
-def _run_tasks_by_requirement(target: Target, tasks: Iterable[tuple[Trace, Task[None]]]) -> None:
+def _run_tasks_by_restart_or_timing_need(target: Target, tasks: Iterable[tuple[Trace, Task[None]]]) -> None:
     groups: dict[Need, list[Task[None]]] = {}
     for trace, task in tasks:
         groups.setdefault(restart_or_timing_requirement(trace), []).append(task)

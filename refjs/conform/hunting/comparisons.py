@@ -154,7 +154,7 @@ def require_server_responsive(url: str) -> None:
         link.close_all()
 
 
-def _unique_stream_name_prefix() -> str:
+def _generate_stream_name_prefix() -> str:
     """Return a unique prefix for the names of a trace's streams on the tested server.
 
     The new prefix has the same length and sort order as the prefix that is used when the trace is played on refjs.
@@ -294,7 +294,7 @@ class InSteps(_Concurrent):
             is_late = is_reply_too_late(trace, recording, found[0].lane)
             return Finding(trace, found[0], expected, actual, is_late, found[1:], recording.nats_release)
 
-        return Pace(trace, _unique_stream_name_prefix(), ours, _PATIENCE[speed]), evaluate
+        return Pace(trace, _generate_stream_name_prefix(), ours, _PATIENCE[speed]), evaluate
 
 
 @final
@@ -302,7 +302,7 @@ class _OnSchedule(Performer):
     """Sends each step of a trace at its scheduled time."""
 
     def __init__(self, trace: Trace) -> None:
-        self.player = Player(trace, _unique_stream_name_prefix(), checks=True)
+        self.player = Player(trace, _generate_stream_name_prefix(), checks=True)
 
     def next_bytes_to_send(self, now: Nanos) -> bytes:
         return self.player.start_next_step(now) if now >= self.player.next_step_time() else b""
@@ -352,7 +352,7 @@ def play_without_comparing(
     target: Target, traces: Sequence[Trace], prefixes: Sequence[str] = (), timeouts: int = TIMEOUTS
 ) -> list[Recording]:
     """Play ``traces`` together without comparing the replies. Raise ``TargetError`` if the server fails meanwhile."""
-    link, prefixes = SocketLink(target.url), prefixes or [_unique_stream_name_prefix() for _ in traces]
+    link, prefixes = SocketLink(target.url), prefixes or [_generate_stream_name_prefix() for _ in traces]
     try:
         recordings = play(
             link,
@@ -390,7 +390,7 @@ class Interrupted(Comparison):
         return speed != FAST or len(self._next) < _WAITING
 
     def begin(self, trace: Trace, speed: int) -> str:
-        prefix = _unique_stream_name_prefix()
+        prefix = _generate_stream_name_prefix()
         self._next[prefix] = trace, speed
         return prefix
 
@@ -466,14 +466,14 @@ class _WithUntimed(Comparison):
             ended = {self._MARK + name: finding for name, finding in self._untimed.turn().items()}
             return ended if restarts else {**ended, **self._slow.turn()}
         if restarts:  # The streams must be deleted before the server restarts.
-            self._close_untimed()
+            self._close_untimed_comparison()
         return self._slow.turn()
 
-    def _close_untimed(self) -> None:
+    def _close_untimed_comparison(self) -> None:
         if self._untimed is not None:
             self._untimed.close()
             self._untimed = None
 
     def close(self) -> None:
-        self._close_untimed()
+        self._close_untimed_comparison()
         self._slow.close()

@@ -66,7 +66,9 @@ def _retry_reproduction(finding: Deviation, results: Results, url: str | None) -
     """Try a finding that has not been reproduced yet, first with its own test and then with its other tests."""
     others = {id(each.test or each.trace): each for each in finding.failures[:0:-1] if each.excused is None}
     others.pop(id(finding.test or finding.trace), None)
-    candidates = [finding, *(_with_main_failure(finding, each) for each in reversed(others.values())), finding][:_TRIES]
+    candidates = [finding, *(_replace_main_failure(finding, each) for each in reversed(others.values())), finding][
+        :_TRIES
+    ]
     for candidate in candidates if not finding.reproduced else ():
         tried = _try_reproduction(candidate, results, url, results.start)
         if tried.reproduced:
@@ -75,7 +77,7 @@ def _retry_reproduction(finding: Deviation, results: Results, url: str | None) -
     return finding
 
 
-def _with_main_failure(finding: Deviation, failure: Deviation) -> Deviation:
+def _replace_main_failure(finding: Deviation, failure: Deviation) -> Deviation:
     """Return ``finding`` with ``failure`` as its main failure."""
     others = (each for each in finding.failures if each is not failure)
     return replace(

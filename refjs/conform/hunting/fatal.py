@@ -55,7 +55,7 @@ def find_fatal_trace(server: OwnedServer, suspects: Sequence[Trace], is_over: Ca
     def crashes(play: _Play, traces: Sequence[Trace]) -> bool:
         return not is_over() and _play_and_detect_crash(server, play, traces)
 
-    hurried, play = [_speed_up_trace(each) for each in suspects], partial(play_without_comparing, timeouts=0)
+    hurried, play = [_drop_restarts_and_pauses(each) for each in suspects], partial(play_without_comparing, timeouts=0)
     for _ in range(_HURRIED_TRIES):
         server.reset()
         if hurried and crashes(play, hurried) and (found := _bisect_to_fatal_trace(hurried, partial(crashes, play))):
@@ -116,7 +116,7 @@ class CulpritShrinker:
         self.report_shrunk_traces()
 
 
-def _speed_up_trace(trace: Trace) -> Trace:
+def _drop_restarts_and_pauses(trace: Trace) -> Trace:
     kept = [step for step in trace.steps if is_server_config_step(step) or not isinstance(step, Restart)]
     steps = [replace(step, at=_PACE * position) for position, step in enumerate(kept)]
     return Trace(steps=steps, end=_PACE * len(steps) + _SETTLE)

@@ -134,7 +134,7 @@ class Hunt:
 
     def run(self, seconds: float) -> None:
         """Search for bugs for the given number of seconds. Raise ``TargetError`` if the server is unreachable."""
-        entries = self._detect_server_levels()
+        entries = self._detect_levels_and_select_vectors()
         if self.random_only:
             entries = []
         else:
@@ -176,7 +176,7 @@ class Hunt:
                 connection.close()
                 process.join()
 
-    def _detect_server_levels(self) -> list[Entry]:
+    def _detect_levels_and_select_vectors(self) -> list[Entry]:
         """Detect the server's levels, and return the vectors that remain to be run."""
         survey = detect_server_levels(self.url or None, self.command or None, self.release or None, self.levels)
         entries, decided = survey.split_pending_and_decided(corpus.load_vectors())

@@ -198,7 +198,9 @@ class Searcher:
             target = target.with_owned_server(server)._replace(factors=RESTARTING)
         if not task.random_only:
             chosen = select_generated_cases(task.need, target.profile, task.seed, task.part)
-            self._generated += self._supported_cases(server, task.selection.select_generated_cases(chosen))
+            self._generated += self._filter_and_report_unsupported_cases(
+                server, task.selection.select_generated_cases(chosen)
+            )
         drawn = RandomCases(task.need, task.seed, target.profile, task.part, task.selection.fixed_trace_options())
         target = target._replace(expect=drawn.expect, at_first=_TIMED_AT_FIRST, passed=self._causes.passed)
         scheduler = Scheduler(target.comparison(task.need))
@@ -240,7 +242,7 @@ class Searcher:
             triage.report_unshrunk_findings()
             self._shrinker.close()
 
-    def _supported_cases(self, server: OwnedServer | None, cases: Iterator[Case]) -> Iterator[Case]:
+    def _filter_and_report_unsupported_cases(self, server: OwnedServer | None, cases: Iterator[Case]) -> Iterator[Case]:
         """Yield the cases whose set-ups the server supports, and report the others as not tried."""
         obstacle = cache(partial(setups.unsupported_setup_reason, server)) if server else lambda _: "They need --start."
         left_out = Counter[tuple[str, str]]()

@@ -93,7 +93,7 @@ def _shrink_at_speed(finding: Finding, speed: int, *, is_urgent: bool = False) -
     if len(idle) > 1:  # One attempt usually removes a third of a random trace.
         (found,) = yield Batch([_apply_edits(finding.trace, idle)], speed)
         small = found if has_symptom(found, symptom) else small
-    for choose in (_step_removal_edits, _simplifying_edits):
+    for choose in (_generate_step_removal_edits, _generate_simplifying_edits):
         size = None
         while size != _trace_size_sort_key(small.trace):
             size = _trace_size_sort_key(small.trace)
@@ -187,7 +187,7 @@ def _trace_size_sort_key(trace: Trace) -> tuple[int, int, int]:
     return len(trace.steps), sum(len(msgspec.json.encode(step)) for step in trace.steps), trace.end
 
 
-def _step_removal_edits(trace: Trace) -> Iterator[_Edit]:
+def _generate_step_removal_edits(trace: Trace) -> Iterator[_Edit]:
     """Yield the removal of each step. Set-ups are removed only all together, because each depends on the last."""
     yield from (
         _Edit(index, _STEP)
@@ -198,7 +198,7 @@ def _step_removal_edits(trace: Trace) -> Iterator[_Edit]:
         yield _Edit(-1, _SETUPS)
 
 
-def _simplifying_edits(trace: Trace) -> Iterator[_Edit]:
+def _generate_simplifying_edits(trace: Trace) -> Iterator[_Edit]:
     for index, step in enumerate(trace.steps):
         before = trace.steps[index - 1].at if index else 0
         if step.at - before > _PACE:
@@ -222,7 +222,7 @@ def _removable_json_paths(value: Json) -> Iterator[tuple[str, ...]]:
 
 
 def _apply_edits(trace: Trace, edits: Sequence[_Edit]) -> Trace:
-    dropped = _keep_needed_waits(trace, {edit.at for edit in edits if edit.kind == _STEP})
+    dropped = _exclude_needed_waits_from_drops(trace, {edit.at for edit in edits if edit.kind == _STEP})
     gaps = {edit.at for edit in edits if edit.kind == _GAP}
     steps: list[Step] = []
     earlier = last = 0
@@ -242,7 +242,7 @@ def _apply_edits(trace: Trace, edits: Sequence[_Edit]) -> Trace:
     return Trace(steps=steps, end=trace.end - earlier)
 
 
-def _keep_needed_waits(trace: Trace, dropped: set[int]) -> set[int]:
+def _exclude_needed_waits_from_drops(trace: Trace, dropped: set[int]) -> set[int]:
     """Do not drop a step that waits for the server to settle. Without it, a race would look like a difference."""
     left = [step for index, step in enumerate(trace.steps) if index not in dropped]
     if not _BACKGROUND.search(msgspec.json.encode(left)):
@@ -264,16 +264,16 @@ def _apply_edits_to_step(step: Step, edits: Sequence[_Edit]) -> Step:
     body = step.json
     for edit in edits:
         if edit.kind == _KEY:
-            body = _without_json_path(body, edit.path)
+            body = _remove_json_path(body, edit.path)
     headers = {name: value for name, value in step.headers.items() if name not in gone}
     kinds = {edit.kind for edit in edits}
     repeat, copies = 1 if _SIZE in kinds else step.repeat, 1 if _COPIES in kinds else step.copies
     return msgspec.structs.replace(step, headers=headers, json=body, repeat=repeat, copies=copies)
 
 
-def _without_json_path(value: Json, path: tuple[str, ...]) -> Json:
+def _remove_json_path(value: Json, path: tuple[str, ...]) -> Json:
     if not isinstance(value, dict) or path[0] not in value:
         return value
     if len(path) == 1:
         return {key: inner for key, inner in value.items() if key != path[0]}
-    return {**value, path[0]: _without_json_path(value[path[0]], path[1:])}
+    return {**value, path[0]: _remove_json_path(value[path[0]], path[1:])}

@@ -119,10 +119,10 @@ def short_step_name(step: Step) -> str:
 
 def features_of_steps(steps: Sequence[Step]) -> frozenset[str]:
     """Return the features that ``steps`` use, such as endpoints, JSON fields, headers, acks and restarts."""
-    return frozenset(part for step in steps for part in _step_features(step))
+    return frozenset(part for step in steps for part in _extract_step_features(step))
 
 
-def _step_features(step: Step) -> Iterator[str]:
+def _extract_step_features(step: Step) -> Iterator[str]:
     name = short_step_name(step)
     yield name
     if step.client:

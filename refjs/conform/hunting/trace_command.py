@@ -101,7 +101,7 @@ def run(args: argparse.Namespace, console: Console) -> int:
 
     Raises ``TraceError`` for invalid input, and ``TargetError`` if the server is unreachable.
     """
-    source, count = _trace_factory_and_count(args)
+    source, count = _build_trace_source_from_args(args)
     began, target = time.monotonic(), Target(args.against, at_first=100)
     campaign = Campaign(source, args.seed, None if args.file else args.state, recognises=args.file is None)
     if args.file is not None:
@@ -128,7 +128,7 @@ def run(args: argparse.Namespace, console: Console) -> int:
     return DIFFERENT if campaign.state.different else SAME
 
 
-def _trace_factory_and_count(args: argparse.Namespace) -> tuple[Source, int]:
+def _build_trace_source_from_args(args: argparse.Namespace) -> tuple[Source, int]:
     """Return the function that produces each trace, and the number of traces."""
     if args.file is not None:
         saved = trace.read(args.file)

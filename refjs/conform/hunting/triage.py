@@ -111,9 +111,9 @@ class Triage:
             self.dropped[Dropped.BUSY] += finding is not None
             return
         for each in split_into_differences(finding):
-            self._examine_finding(case, each, turns - 1 if each is finding else 0)
+            self._match_cause_or_queue_finding(case, each, turns - 1 if each is finding else 0)
 
-    def _examine_finding(self, case: Case, finding: Finding, turns: int) -> None:
+    def _match_cause_or_queue_finding(self, case: Case, finding: Finding, turns: int) -> None:
         difference = _Difference(
             case, finding, features_of_steps(truncate_after_difference(finding).trace.steps), turns
         )

@@ -117,8 +117,8 @@ class OwnedServer:
 
     def answers(self) -> bool:
         """Return whether the server sends INFO to new clients. If the server sends no INFO, kill its processes."""
-        if self._process is not None and not _is_ready(self.target):
-            self._signal_and_await_exit(signal.SIGKILL)
+        if self._process is not None and not _is_server_ready(self.target):
+            self._signal_wait_and_kill_group(signal.SIGKILL)
         return self._process is not None
 
     def crash_log(self) -> str | None:
@@ -127,7 +127,7 @@ class OwnedServer:
         The first line says how the process ended. The output starts at the last panic message, if there is one.
         """
         process = self._process
-        if process is None or (process.poll() is None and _is_ready(self.target)):
+        if process is None or (process.poll() is None and _is_server_ready(self.target)):
             return None
         ended = not all(process.poll() is None for _ in poll_for(_CLOSE_SECONDS))
         with self._log.open("rb") as log:
@@ -186,18 +186,18 @@ class OwnedServer:
         process = self._process
         assert process is not None, "the server was not launched"
         for _ in poll_for(_START_SECONDS):
-            if _is_ready(self.target):
+            if _is_server_ready(self.target):
                 return
             if process.poll() is not None:
                 break
         code = process.poll()
-        self._signal_and_await_exit(signal.SIGKILL)
+        self._signal_wait_and_kill_group(signal.SIGKILL)
         what = "sent no INFO on" if code is None else f"exited with code {code} before it listened on"
         raise TargetError(f"`{self._command}` {what} {self._host_and_port}{self._format_log_tail()}")
 
     def stop(self, *, kill: bool = False) -> None:
         """Stop the server with SIGTERM, or with SIGKILL if ``kill`` is set, and wait until it exits."""
-        if not self._signal_and_await_exit(signal.SIGKILL if kill else signal.SIGTERM):
+        if not self._signal_wait_and_kill_group(signal.SIGKILL if kill else signal.SIGTERM):
             seconds = f"{_STOP_SECONDS:.0f} s"
             raise TargetError(
                 f"`{self._command}` did not exit within {seconds} of SIGTERM and was killed{self._format_log_tail()}"
@@ -236,7 +236,7 @@ class OwnedServer:
 
     def forget(self) -> None:
         """Kill the server, delete its store and discard its custom settings."""
-        self._signal_and_await_exit(signal.SIGKILL)
+        self._signal_wait_and_kill_group(signal.SIGKILL)
         shutil.rmtree(self._store_dir, ignore_errors=True)
         self._settings, self.is_earlier = {}, False
         self._is_placed = self._has_url
@@ -249,7 +249,7 @@ class OwnedServer:
 
     def close(self) -> None:
         """Stop the server, kill it if it does not exit quickly, and delete its temporary directory."""
-        self._signal_and_await_exit(signal.SIGTERM, _CLOSE_SECONDS)
+        self._signal_wait_and_kill_group(signal.SIGTERM, _CLOSE_SECONDS)
         self._remove()
 
     @property
@@ -293,7 +293,7 @@ class OwnedServer:
         except TargetError as error:
             raise type(error)(self._secrets.redact(str(error))) from None
 
-    def _signal_and_await_exit(self, number: signal.Signals, seconds: float | None = None) -> bool:
+    def _signal_wait_and_kill_group(self, number: signal.Signals, seconds: float | None = None) -> bool:
         """Send a signal to the server's process group and return whether the server exited in time."""
         process, self._process = self._process, None
         if process is None:
@@ -331,7 +331,7 @@ def _is_listening(address: tuple[str, int]) -> bool:
     return True
 
 
-def _is_ready(target: str) -> bool:
+def _is_server_ready(target: str) -> bool:
     access = access_of(target)
     if access.tls_first:
         # No INFO precedes the handshake, and a failed handshake is better reported by the first real connection.

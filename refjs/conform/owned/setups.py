@@ -82,16 +82,16 @@ def settings_for_setup(setup: Setup) -> dict[str, Json]:
     storage = {name: getattr(setup, name) for name in ("key", "prev_key", "cipher", "sync_interval")}
     jetstream = _drop_empty_fields({**storage, "limits": _drop_empty_fields(limits)})
     if not setup.needs_operator_mode:
-        accounts = {account.name: _account_settings(setup, account) for account in setup.accounts}
+        accounts = {account.name: _build_account_settings(setup, account) for account in setup.accounts}
         return _drop_empty_fields({"jetstream": jetstream, "accounts": accounts})
-    accounts = {_public_key(Role.ACCOUNT, each.name): _account_jwt(each) for each in setup.accounts}
-    system = _public_key(Role.ACCOUNT, SYSTEM)
+    accounts = {_derive_public_key(Role.ACCOUNT, each.name): _build_account_jwt(each) for each in setup.accounts}
+    system = _derive_public_key(Role.ACCOUNT, SYSTEM)
     return {
         **_drop_empty_fields({"jetstream": jetstream}),
         "operator": _sign_jwt(Role.OPERATOR, _OPERATOR, {"type": "operator"}),
         "system_account": system,
         "resolver": "MEMORY",
-        "resolver_preload": {system: _account_jwt(Account(name=SYSTEM, limits=None)), **accounts},
+        "resolver_preload": {system: _build_account_jwt(Account(name=SYSTEM, limits=None)), **accounts},
     }
 
 
@@ -104,14 +104,14 @@ def connect_credentials(setup: Setup, account: str) -> Mapping[str, str]:
 
 def account_name_or_public_key(setup: Setup, account: str) -> str:
     """Return the name by which a started server knows an account, which in operator mode is a public key."""
-    return _public_key(Role.ACCOUNT, account) if setup.needs_operator_mode else account
+    return _derive_public_key(Role.ACCOUNT, account) if setup.needs_operator_mode else account
 
 
 def _drop_empty_fields(fields: Mapping[str, Json]) -> dict[str, Json]:
     return {name: value for name, value in fields.items() if value}
 
 
-def _account_settings(setup: Setup, account: Account) -> Json:
+def _build_account_settings(setup: Setup, account: Account) -> Json:
     streams, services = (setup.importers_by_export(account.name, kind).items() for kind in ("stream", "service"))
     exports: list[Json] = [{"stream": subject, "accounts": users} for subject, users in streams]
     exports += [{"service": subject, "accounts": users, "response_type": "stream"} for subject, users in services]
@@ -121,12 +121,15 @@ def _account_settings(setup: Setup, account: Account) -> Json:
     ]
     limits = {_CONFIG_NAMES.get(name, name): value for name, value in msgspec.to_builtins(account.limits or {}).items()}
     jetstream = account.limits is not None and (limits or "enabled")
-    users = [{"user": account.name, "password": PASSWORD}, *(_user_settings(account, user) for user in account.users)]
+    users = [
+        {"user": account.name, "password": PASSWORD},
+        *(_build_user_settings(account, user) for user in account.users),
+    ]
     given = {"users": users, "jetstream": jetstream, "exports": exports, "imports": imports}
     return _drop_empty_fields({**given, "limits": account.client_limits()})
 
 
-def _user_settings(account: Account, user: User) -> Json:
+def _build_user_settings(account: Account, user: User) -> Json:
     permissions = {
         "publish": _drop_empty_fields({"allow": [*user.allow_publish], "deny": [*user.deny_publish]}),
         "subscribe": _drop_empty_fields({"allow": [*user.allow_subscribe], "deny": [*user.deny_subscribe]}),
@@ -136,7 +139,7 @@ def _user_settings(account: Account, user: User) -> Json:
     )
 
 
-def _account_jwt(account: Account) -> str:
+def _build_account_jwt(account: Account) -> str:
     limits: dict[str, Json] = {"conn": -1, **_UNLIMITED}
     if isinstance(account.limits, Limits):
         claims = {_CLAIM_NAMES.get(name, name): value for name, value in msgspec.structs.asdict(account.limits).items()}
@@ -149,9 +152,9 @@ def _sign_jwt(role: Role, name: str, claims: Mapping[str, Json]) -> str:
     issuer = (Role.ACCOUNT, name) if role is Role.USER else (Role.OPERATOR, _OPERATOR)
     body = {
         "iat": 1,
-        "iss": _public_key(*issuer),
+        "iss": _derive_public_key(*issuer),
         "name": name,
-        "sub": _public_key(role, name),
+        "sub": _derive_public_key(role, name),
         "nats": {**claims, "version": 2},
     }
     identity = b32encode(sha256(json.dumps(body).encode()).digest()).decode().rstrip("=")
@@ -164,7 +167,7 @@ def _encode_base64url(data: bytes) -> str:
     return urlsafe_b64encode(data).decode().rstrip("=")
 
 
-def _public_key(role: Role, name: str) -> str:
+def _derive_public_key(role: Role, name: str) -> str:
     return encode_public_key(role, bytes(_derive_signing_key(role, name).verify_key))
 
 

@@ -141,7 +141,7 @@ def _render_step(step: Object) -> Iterator[str]:
         case "unsub" if "max" not in step:
             yield f"await subscriptions[{step['sub']!r}].unsubscribe()"
         case "expect" if isinstance(step["sub"], str):
-            yield from _render_expect(step["sub"], step["messages"])
+            yield from _render_expect_step(step["sub"], step["messages"])
         case "silent" if "sub" in step:
             yield from _render_expect_no_messages(step)
         case "repeat":
@@ -162,7 +162,7 @@ def _render_request(step: Object) -> Iterator[str]:
     yield from _render_message_assertion(str(step["subject"]), expected, "answer")
 
 
-def _render_expect(name: str, messages: Json) -> Iterator[str]:
+def _render_expect_step(name: str, messages: Json) -> Iterator[str]:
     assert isinstance(messages, list)
     for expected in messages:
         yield f"message = await receive(subscriptions[{name!r}])"

@@ -162,7 +162,7 @@ class _Writer:
         self._noted: dict[int, None] = {}
         heard = [_Due(each.at // MILLISECOND, lane, each) for lane, all_ in recording.lanes.items() for each in all_]
         self._due = sorted(heard, key=lambda due: due.heard.at)
-        self._targets = self._reply_subjects_by_step()
+        self._targets = self._map_and_name_reply_subjects()
         self._pace = 0 if self._is_time_dependent() else _PACE
 
     def build_vector_steps(self) -> Sequence[Json]:
@@ -229,16 +229,16 @@ class _Writer:
         self._open[lane] = members
 
     def _convert_request(self, step: Request, due: list[_Due]) -> list[_Due]:
-        if step.subject.startswith(_LOOKS) and self._written and not _is_wait(self._written[-1]):
+        if step.subject.startswith(_LOOKS) and self._written and not _is_wait_step(self._written[-1]):
             # Wait briefly, because a newly stored message becomes visible to consumers only after a short delay.
             self._add_step("wait", time=f"{_PACE}ms")
         members: Object = {"subject": self._convert_text_placeholders(step.subject)}
         if step.headers:
             members["headers"] = {name: self._convert_text_placeholders(value) for name, value in step.headers.items()}
         members |= self._payload_fields_of_step(step)
-        return self._add_publish(step, members, due)
+        return self._add_publish_or_request_step(step, members, due)
 
-    def _add_publish(self, step: Request | Ack, members: Object, due: list[_Due]) -> list[_Due]:
+    def _add_publish_or_request_step(self, step: Request | Ack, members: Object, due: list[_Due]) -> list[_Due]:
         if not step.lane:
             self._add_step("pub", **members)
             return due
@@ -251,7 +251,7 @@ class _Writer:
             and any(each.heard is answers[0] for each in due)
             and _expects_one_response(step)
         ):
-            expected = self._message_pattern(step.lane, answers[0])
+            expected = self._build_message_pattern(step.lane, answers[0])
             again: Object = {"eventually": "20s"} if step.lane.startswith(REST) else {}
             self._add_step("request", **members, **({"expect": expected} if expected else {}), **again)
             return [each for each in due if each.heard is not answers[0]]
@@ -326,7 +326,7 @@ class _Writer:
             return due
         subject = f"{{{{{self._replies[target]}}}}}"
         if isinstance(step, Ack):
-            return self._add_publish(
+            return self._add_publish_or_request_step(
                 step, {"subject": subject, "text": self._convert_text_placeholders(step.text)}, due
             )
         headers = {
@@ -335,7 +335,7 @@ class _Writer:
         self._add_step("pub", subject=subject, **({"headers": headers} if headers else {}))
         return due
 
-    def _reply_subjects_by_step(self) -> Mapping[int, bytes]:
+    def _map_and_name_reply_subjects(self) -> Mapping[int, bytes]:
         """Map the index of each ack or flow-control step to the reply subject that the step publishes to.
 
         Each reply subject is also assigned the name of the vector variable that will hold it.
@@ -345,7 +345,7 @@ class _Writer:
             if not isinstance(step, Ack | Confirm):
                 continue
             replies = (
-                self._ack_subjects(number, step)
+                self._ack_subjects_before_step(number, step)
                 if isinstance(step, Ack)
                 else self._flow_control_subjects(number, step.lane)
             )
@@ -354,24 +354,24 @@ class _Writer:
                 self._replies.setdefault(targets[number], f"reply{len(self._replies) + 1}")
         return targets
 
-    def _messages_before(self, number: int) -> Iterator[_Due]:
+    def _messages_before_step(self, number: int) -> Iterator[_Due]:
         return (due for due in self._due if due.at < self._recording.times[number])
 
-    def _ack_subjects(self, number: int, step: Ack) -> Sequence[bytes]:
+    def _ack_subjects_before_step(self, number: int, step: Ack) -> Sequence[bytes]:
         """Return the ack subjects of a consumer's deliveries so far, sorted by consumer sequence."""
         consumer = _substitute_name_prefix(step.consumer, PREFIX)
         for lane, name in self._recording.names.items():
             consumer = consumer.replace(f"{{{lane}}}", name)
         beginning = encode_utf8_lossless(f"$JS.ACK.{consumer}.")
-        replies = dict.fromkeys(due.heard.message.reply for due in self._messages_before(number))
+        replies = dict.fromkeys(due.heard.message.reply for due in self._messages_before_step(number))
         return sorted((each for each in replies if each.startswith(beginning)), key=_consumer_seq_from_ack_subject)
 
     def _flow_control_subjects(self, number: int, lane: str) -> Sequence[bytes]:
-        replies = [due.heard.message.reply for due in self._messages_before(number) if due.lane == lane]
+        replies = [due.heard.message.reply for due in self._messages_before_step(number) if due.lane == lane]
         return [reply for reply in replies if reply.startswith(b"$JS.FC.")]
 
     def _substitute_sequence_numbers(self, number: int, lane: str, value: str) -> str:
-        replies = [due.heard.message.reply for due in self._messages_before(number) if due.lane == lane]
+        replies = [due.heard.message.reply for due in self._messages_before_step(number) if due.lane == lane]
         newest = [decode_utf8_lossless(reply).split(".") for reply in replies if reply.startswith(b"$JS.ACK.")][-1:]
         stream, consumer = (newest[0][_CONSUMER_SEQ - 1], newest[0][_CONSUMER_SEQ]) if newest else ("0", "0")
         return value.replace("{consumer}", consumer).replace("{stream}", stream)
@@ -385,16 +385,18 @@ class _Writer:
             together = [each for each in due if each.at <= due[0].at + _TOGETHER]
             self._add_silence_and_wait_steps(due[0].at - now, silent=due[0].at - now - _MARGIN)
             for lane in dict.fromkeys(each.lane for each in together):
-                self._add_expect(lane, [each.heard for each in together if each.lane == lane])
+                self._add_expect_step(lane, [each.heard for each in together if each.lane == lane])
             now = together[-1].at
             due = due[len(together) :]
         coming = self._due[0].at if self._due else until + _MARGIN
         left = max(until - now, 0 if heard or not self._pace else _UNHEARD)
         self._add_silence_and_wait_steps(left, silent=min(left, coming - now - _MARGIN))
 
-    def _add_expect(self, lane: str, heard: Sequence[Heard]) -> None:
+    def _add_expect_step(self, lane: str, heard: Sequence[Heard]) -> None:
         order: Object = {"order": "any"} if lane.startswith(UNORDERED) and len(heard) > 1 else {}
-        self._add_step("expect", sub=lane, messages=[self._message_pattern(lane, each) for each in heard], **order)
+        self._add_step(
+            "expect", sub=lane, messages=[self._build_message_pattern(lane, each) for each in heard], **order
+        )
 
     def _add_silence_and_wait_steps(self, time: int, *, silent: int) -> None:
         """Add a wait of ``time`` ms that expects no messages during the first ``silent`` ms."""
@@ -406,7 +408,7 @@ class _Writer:
         if time > 0:
             self._add_step("wait", time=f"{time}ms")
 
-    def _message_pattern(self, lane: str, heard: Heard) -> Object:
+    def _build_message_pattern(self, lane: str, heard: Heard) -> Object:
         pattern = self._patterns.build_message_pattern(heard.message)
         if heard.message.reply in self._replies:
             reply = pattern["reply"]
@@ -460,7 +462,7 @@ def _is_unsupported_in_vector(step: Step) -> bool:
     return bool(step.client) or is_special or (isinstance(step, Unsubscribe) and step.max > 0)
 
 
-def _is_wait(written: Json) -> bool:
+def _is_wait_step(written: Json) -> bool:
     return isinstance(written, dict) and written["op"] == "wait"
 
 

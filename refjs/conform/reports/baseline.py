@@ -69,10 +69,12 @@ def group_and_apply_baseline(
     passes = Passes(report)
     if baseline:
         # An entry may have been written for a finding that joined bugs with different fixes. It still excuses them all.
-        joined = (_excuse_whole_finding(each, baseline) for each in group_into_findings(marked, passes, by_fix=False))
+        joined = (
+            _excuse_finding_if_in_baseline(each, baseline) for each in group_into_findings(marked, passes, by_fix=False)
+        )
         reasons = {_failure_identity_key(each): each.excused for finding in joined for each in finding.failures}
         marked = [replace(each, excused=reasons[_failure_identity_key(each)]) for each in marked]
-    return [_excuse_whole_finding(finding, baseline) for finding in group_into_findings(marked, passes)]
+    return [_excuse_finding_if_in_baseline(finding, baseline) for finding in group_into_findings(marked, passes)]
 
 
 def _failure_identity_key(failure: Deviation) -> Hashable:
@@ -102,7 +104,7 @@ def _excuse_listed_vectors(baseline: Mapping[str, str], failures: Sequence[Devia
     return reasons
 
 
-def _excuse_whole_finding(finding: Deviation, baseline: Mapping[str, str]) -> Deviation:
+def _excuse_finding_if_in_baseline(finding: Deviation, baseline: Mapping[str, str]) -> Deviation:
     """Excuse a finding if the baseline has a bare ID for it, or if only further traces of a known cause are new.
 
     Two hunts rarely find the same traces. A trace is new nevertheless if it shows something more severe.

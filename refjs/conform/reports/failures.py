@@ -39,7 +39,7 @@ def _add_id_and_severity(failure: Deviation) -> Deviation:
     return replace(failure, id=id_of_failure(failure), severity=severity_of(failure))
 
 
-def _deduplicate_failures(failures: Iterable[Deviation]) -> list[Deviation]:
+def _assign_ids_and_deduplicate(failures: Iterable[Deviation]) -> list[Deviation]:
     """Complete the failures of one test, and keep only the first failure with each ID in each kind of request."""
     found: dict[tuple[str, str], Deviation] = {}
     for failure in map(_add_id_and_severity, failures):
@@ -68,7 +68,7 @@ def failures_from_vector_outcome(
     outcome: Outcome, case: Case | None = None, *, is_served: Callable[[str], bool]
 ) -> list[Deviation]:
     """Return the failures of one vector. ``is_served`` returns whether the server ever responded to a feature."""
-    return _deduplicate_failures(_failures_of_vector(outcome, case, is_served))
+    return _assign_ids_and_deduplicate(_failures_of_vector(outcome, case, is_served))
 
 
 def _features_with_response(outcome: Outcome) -> Iterator[str]:
@@ -107,19 +107,19 @@ def _failures_of_vector(outcome: Outcome, case: Case | None, is_served: Callable
             yield replace(common, title=feature_display_name(feature), missing=True)
             return
         for difference in failure.differences:
-            location, expected, actual = (_run_prefix_to_placeholder(each, token) for each in difference[:3])
-            yield _failure_with_difference(
+            location, expected, actual = (_replace_run_prefix_with_placeholder(each, token) for each in difference[:3])
+            yield _build_failure_from_difference(
                 common, FieldDifference(str(location), expected, actual, difference.imitation)
             )
         if not failure.differences:
             expected, actual = (
-                _run_prefix_to_placeholder(each, token) for each in _expected_and_actual_of_step(failure)
+                _replace_run_prefix_with_placeholder(each, token) for each in _expected_and_actual_of_step(failure)
             )
             answer = [actual] if actual else []
             yield replace(common, place=f"({failure.step})", expected=expected, came=actual, answer=answer)
 
 
-def _failure_with_difference(common: Deviation, difference: FieldDifference, index: int = 0) -> Deviation:
+def _build_failure_from_difference(common: Deviation, difference: FieldDifference, index: int = 0) -> Deviation:
     location, expected, actual, imitation = difference
     place, answer = f"[{index}].{location}", common.answer or [actual]
     return replace(common, place=place, expected=expected, came=actual, imitation=imitation, answer=answer)
@@ -150,15 +150,15 @@ def _expected_and_actual_of_step(failure: Failure) -> tuple[Json, Json]:
     return failure.expected, failure.actual
 
 
-def _run_prefix_to_placeholder(value: Json, token: str) -> Json:
+def _replace_run_prefix_with_placeholder(value: Json, token: str) -> Json:
     """Replace the run's unique name prefix in ``value`` with the ``%`` placeholder that traces use."""
     if isinstance(value, str):
         return value.replace(token, MARK) if token else value
     if isinstance(value, list):
-        return [_run_prefix_to_placeholder(each, token) for each in value]
+        return [_replace_run_prefix_with_placeholder(each, token) for each in value]
     if isinstance(value, dict):
         return {
-            str(_run_prefix_to_placeholder(name, token)): _run_prefix_to_placeholder(each, token)
+            str(_replace_run_prefix_with_placeholder(name, token)): _replace_run_prefix_with_placeholder(each, token)
             for name, each in value.items()
         }
     return value
@@ -187,13 +187,13 @@ def failures_from_trace_finding(
         answer=finding.theirs.get(mismatch.lane, []),
         needs=needs,
     )
-    found = list(_failures_in_message(common))
+    found = list(_split_failure_by_message_field(common))
     if not found:
         is_layout = classify_deviation(common).kind is Kind.ORDER and is_api_response(
-            _comparable_parts(_expected_and_actual_message(common)[0]).get("json")
+            _extract_comparable_message_parts(_expected_and_actual_message(common)[0]).get("json")
         )
         found = [replace(common, imitation=Imitation.JSON_LAYOUT if is_layout else None)]
-    return [_guess_violated_rule_ids(each) for each in _deduplicate_failures(found)]
+    return [_guess_violated_rule_ids(each) for each in _assign_ids_and_deduplicate(found)]
 
 
 def _expected_and_actual_message(failure: Deviation) -> tuple[Json, Json, int]:
@@ -204,11 +204,11 @@ def _expected_and_actual_message(failure: Deviation) -> tuple[Json, Json, int]:
     return expected, actual, index
 
 
-def _failures_in_message(common: Deviation) -> Iterator[Deviation]:
+def _split_failure_by_message_field(common: Deviation) -> Iterator[Deviation]:
     expected, actual, index = _expected_and_actual_message(common)
     if not isinstance(expected, dict) or not isinstance(actual, dict) or classify_deviation(common).kind is Kind.TIMING:
         return
-    wanted, parts = _comparable_parts(expected), _comparable_parts(actual)
+    wanted, parts = _extract_comparable_message_parts(expected), _extract_comparable_message_parts(actual)
     if ("json" in wanted) != ("json" in parts):
         parts.setdefault("json", parts.get("text"))
     found = diff_message_parts({name: exact_pattern(value) for name, value in wanted.items()}, parts, {})
@@ -217,10 +217,10 @@ def _failures_in_message(common: Deviation) -> Iterator[Deviation]:
         # After a restart the comparison accepts some lost state, so only the value that it rejected is certain.
         path = common.place.partition("].")[2]
         harmful = [each for each in harmful if each.location.startswith(path) or path.startswith(each.location)]
-    yield from (_failure_with_difference(common, each, index) for each in harmful or found)
+    yield from (_build_failure_from_difference(common, each, index) for each in harmful or found)
 
 
-def _comparable_parts(message: Json) -> dict[str, Json]:
+def _extract_comparable_message_parts(message: Json) -> dict[str, Json]:
     """Convert a recorded message to the parts that ``diff_message_parts`` compares, with all times removed."""
     timeless = _mask_timestamps(message)
     recorded = timeless if isinstance(timeless, dict) else {}
@@ -274,7 +274,7 @@ def failure_from_cluster_diff(difference: Difference) -> Deviation:
         answer=[difference.actual],
         needs=_NEEDS[Need.CLUSTER],
     )
-    return _add_id_and_severity(_failure_with_difference(common, difference.field))
+    return _add_id_and_severity(_build_failure_from_difference(common, difference.field))
 
 
 def failure_from_cluster_crash(trace: ClusterTrace, log: str) -> Deviation:

@@ -109,7 +109,7 @@ def _convert_cases_to_vectors(cases: Sequence[Case], release: str) -> Iterator[I
         yield (_case_to_vector_or_none(case, profile(release)) for case in cases)
         return
     starts = range(0, len(cases), _CHUNK)
-    with WorkerPool[_ConvertedChunk](None, _prepare_worker) as pool:
+    with WorkerPool[_ConvertedChunk](None, _detach_and_deprioritize_worker) as pool:
         for start in starts:
             pool.submit(partial(_convert_chunk_to_vectors, start, cases[start : start + _CHUNK], release))
         yield _collect_vectors_in_order(pool, starts)
@@ -123,7 +123,7 @@ def _collect_vectors_in_order(pool: WorkerPool[_ConvertedChunk], starts: range) 
         yield from finished.pop(start)
 
 
-def _prepare_worker() -> None:
+def _detach_and_deprioritize_worker() -> None:
     leave_process_group()
     if sys.platform != "win32":
         os.nice(_NICE)  # The conversion must not slow down the server or the running vectors.

@@ -127,10 +127,10 @@ def group_into_findings(
     _merge_failures_across_tests(harmful, passes or Passes(None))
     consequences = _attach_consequences_to_causes(harmful)
     groups = _group_nodes_by_key(nodes, lambda node: id(node.root))
-    return sorted_by_urgency(_with_unique_ids([_build_finding(group, consequences) for group in groups]))
+    return sorted_by_urgency(_make_finding_ids_unique([_build_finding(group, consequences) for group in groups]))
 
 
-def _with_unique_ids(findings: Sequence[Deviation]) -> Iterator[Deviation]:
+def _make_finding_ids_unique(findings: Sequence[Deviation]) -> Iterator[Deviation]:
     """Add the vector to the IDs that several findings share. A baseline accepts that form too."""
     uses = Counter(each.id for each in findings)
     for finding in findings:
@@ -197,7 +197,7 @@ def _merge_failures_across_tests(nodes: Sequence[_Node], passes: Passes) -> None
     _merge_groups_with_equal_key(
         (node for node in nodes if node.test not in misplaced), _initial_ack_floor_key, SAME_FLOOR
     )
-    _merge_groups_with_equal_key(specific, lambda node: _never_received_key(node, passes), NEVER_RIGHT)
+    _merge_groups_with_equal_key(specific, lambda node: _never_met_expectation_key(node, passes), NEVER_RIGHT)
     for alike in _group_nodes_by_key(nodes, lambda node: node.symptom if node.symptom.field else node.check):
         _link_to_simpler_failure(alike, passes)
     firsts = [first for first, *_ in _group_nodes_by_key(nodes, lambda node: node.test)]
@@ -239,7 +239,7 @@ def _initial_ack_floor_key(node: _Node) -> Hashable:
     return node.symptom if is_new else None
 
 
-def _never_received_key(node: _Node, passes: Passes) -> Hashable:
+def _never_met_expectation_key(node: _Node, passes: Passes) -> Hashable:
     """Return a key for failures that miss a field, error code or protocol line that no passed vector received."""
     symptom = node.symptom
     if symptom.kind != Kind.MISSING and not symptom.expected:

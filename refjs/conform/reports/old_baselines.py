@@ -66,7 +66,7 @@ def excused_by_old_entries(baseline: Mapping[str, str], failures: Sequence[Devia
         reasons |= dict.fromkeys(
             _find_excused_failures(found[1], entry, {index: failures[index] for index in indexes}), reason
         )
-    return _excuse_co_occurring(reasons, alike, failures)
+    return _excuse_co_occurring_symptoms(reasons, alike, failures)
 
 
 def excused_by_missing_levels(
@@ -156,7 +156,7 @@ def _top_ranked_rules(failure: Deviation) -> Sequence[str]:
     return rank_rules(weighted_search_keywords(steps, lane, old.place, old.expected, old.came))[:_CANDIDATES]
 
 
-def _excuse_co_occurring(
+def _excuse_co_occurring_symptoms(
     reasons: Mapping[int, str], alike: Mapping[_Symptom, Sequence[int]], failures: Sequence[Deviation]
 ) -> dict[int, str]:
     """Also excuse each symptom that occurs in exactly the same responses as an excused one, as release 0.2.0 did."""

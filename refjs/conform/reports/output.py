@@ -130,7 +130,7 @@ def _as_json(judged: Judgement, scripts: Mapping[str, Scripts]) -> str:
     return json.dumps({**described, **notes}, indent=2) + "\n"
 
 
-def _as_junit(judged: Judgement, _scripts: Mapping[str, Scripts]) -> str:
+def _render_junit_xml(judged: Judgement, _scripts: Mapping[str, Scripts]) -> str:
     """Return JUnit XML, with an extra suite for the findings that no vector shows and for internal errors."""
     cases = [("failure", each.id, describe_failure(each)) for each in judged.new if not each.vectors]
     cases += [("skipped", each.id, str(each.excused)) for each in judged.excused if not each.vectors]
@@ -146,4 +146,4 @@ def _as_junit(judged: Judgement, _scripts: Mapping[str, Scripts]) -> str:
     return report.report_to_junit(judged.target, judged.verdicts, suite)
 
 
-_FORMATS: Final = {"JUnit": _as_junit, "HTML": render_html_report, "JSON": _as_json}
+_FORMATS: Final = {"JUnit": _render_junit_xml, "HTML": render_html_report, "JSON": _as_json}

@@ -61,7 +61,7 @@ def _level_label(finding: Deviation) -> str:
     return level_of_deviation(finding).value.replace("-", " ")
 
 
-def _section_name_of_finding(finding: Deviation) -> str:
+def _choose_report_section(finding: Deviation) -> str:
     return "security" if finding.severity is Severity.SECURITY else _level_label(finding)
 
 
@@ -81,7 +81,7 @@ def render_html_report(judged: Judgement, scripts: Mapping[str, Scripts]) -> str
         "Known bugs of nats-server": judged.known,
     }
     sections = [
-        (capitalise_first_letter(level), list(found)) for level, found in groupby(judged.new, _section_name_of_finding)
+        (capitalise_first_letter(level), list(found)) for level, found in groupby(judged.new, _choose_report_section)
     ]
     sections += [(heading, list(found)) for heading, found in others.items() if found]
     findings = [each for _, found in sections for each in found]
@@ -100,7 +100,7 @@ def render_html_report(judged: Judgement, scripts: Mapping[str, Scripts]) -> str
         body += (_render_finding(each, scripts.get(each.id), is_open=each is findings[0]) for each in found)
         body.append("</section>")
     body += _render_skipped_tests(judged)
-    return wrap_in_html_document(judged.target, body, "".join(_filter_css_rules(findings)))
+    return wrap_in_html_document(judged.target, body, "".join(_render_filter_css(findings)))
 
 
 def wrap_in_html_document(name: str, body: Sequence[str], more_style: str = "") -> str:
@@ -140,7 +140,7 @@ def _render_filter_controls(findings: Sequence[Deviation]) -> Iterator[str]:
         yield "</fieldset>"
 
 
-def _filter_css_rules(findings: Sequence[Deviation]) -> Iterator[str]:
+def _render_filter_css(findings: Sequence[Deviation]) -> Iterator[str]:
     """Yield the CSS rules that hide the findings, and the empty sections, that a selected filter excludes."""
     for chosen in dict.fromkeys(_css_class(name, value(each)) for name, value in _FILTERS.items() for each in findings):
         others = f".finding:not(.{chosen}), section:not(:has(.{chosen}))"

@@ -38,12 +38,12 @@ class Passes:
         index: dict[str, set[frozenset[Setting]]] = {}
         for vector in self._vectors:
             kinds = frozenset(each.kind for each in settings_used_by_steps(as_trace_steps(vector)))
-            for token in {"", *_tokens_checked_by_vector(vector)}:
+            for token in {"", *_list_tokens_checked_by_vector(vector)}:
                 index.setdefault(token, set()).add(kinds)
         return index
 
 
-def _tokens_checked_by_vector(vector: Vector) -> Iterator[str]:
+def _list_tokens_checked_by_vector(vector: Vector) -> Iterator[str]:
     for step in vector.flat_steps:
         if isinstance(step, Recv):
             yield format_for_report(step.line if step.text is None else step.text)
@@ -51,15 +51,15 @@ def _tokens_checked_by_vector(vector: Vector) -> Iterator[str]:
         messages = step.messages if isinstance(step, Expect) else [step.expect] if isinstance(step, Request) else []
         for message in messages:
             for name in ("subject", "reply", "status", "headers", "text", "json"):
-                yield from _tokens_checked_by_pattern({name: getattr(message, name)})
+                yield from _list_tokens_checked_by_pattern({name: getattr(message, name)})
 
 
-def _tokens_checked_by_pattern(pattern: Json) -> Iterator[str]:
+def _list_tokens_checked_by_pattern(pattern: Json) -> Iterator[str]:
     if isinstance(pattern, list):
         for each in pattern:
-            yield from _tokens_checked_by_pattern(each)
+            yield from _list_tokens_checked_by_pattern(each)
     elif isinstance(pattern, dict):
         for name, value in pattern.items():
             if isinstance(value, dict | list | str | int) and not (isinstance(value, dict) and "$absent" in value):
                 yield str(value) if name in {"err_code", "status"} else name
-                yield from _tokens_checked_by_pattern(value)
+                yield from _list_tokens_checked_by_pattern(value)

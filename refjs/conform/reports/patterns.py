@@ -80,8 +80,8 @@ class Patterns:
         """Replace each placeholder for a server-assigned name with the vector variable that holds the name."""
         for lane, name in self._lanes.items():
             if name in self._saved:
-                text = text.replace(f"{{{lane}}}", self._variable_reference(name))
-        return text.replace("{pin}", self._variable_reference(self._pin)) if self._pin else text
+                text = text.replace(f"{{{lane}}}", self._format_variable_reference(name))
+        return text.replace("{pin}", self._format_variable_reference(self._pin)) if self._pin else text
 
     def build_message_pattern(self, message: MsgReceived) -> Object:
         """Return the pattern for a complete message."""
@@ -90,10 +90,10 @@ class Patterns:
         if not subject.startswith("_INBOX."):
             pattern["subject"] = self.build_string_pattern(subject)
         if message.reply:
-            pattern["reply"] = self._reply_subject_pattern(decode_utf8_lossless(message.reply))
+            pattern["reply"] = self._build_reply_subject_pattern(decode_utf8_lossless(message.reply))
         if message.headers:
-            pattern |= self._headers_pattern(message.headers)
-        return {**pattern, **self._payload_pattern(message, subject)}
+            pattern |= self._build_headers_pattern(message.headers)
+        return {**pattern, **self._build_payload_pattern(message, subject)}
 
     def build_string_pattern(self, text: str) -> Json:
         """Return the pattern for a string, which is a literal unless the string has variable parts."""
@@ -101,27 +101,27 @@ class Patterns:
         if found is not None and found[3]:
             return {"$type": "time"}
         if found is not None and found[2]:
-            return self._assigned_name_pattern(found[2])
+            return self._capture_or_match_assigned_name(found[2])
         if _VARIABLE.search(text) or any(
             not each[1] and each[2] not in self._saved for each in self._find_variable_parts(text)
         ):
             return {"$regex": self._build_regex(text)}
-        return self._open.sub(lambda each: self._variable_reference(each[0]), text)
+        return self._open.sub(lambda each: self._format_variable_reference(each[0]), text)
 
     def _find_variable_parts(self, text: str) -> list[re.Match[str]]:
         return list(self._open.finditer(text))
 
-    def _assigned_name_pattern(self, name: str) -> Json:
+    def _capture_or_match_assigned_name(self, name: str) -> Json:
         """Return the pattern for a name that the server assigns.
 
         The first pattern for a name saves the name in a variable, and later patterns compare against that variable.
         """
         if name in self._saved:
-            return self._variable_reference(name)
+            return self._format_variable_reference(name)
         self._saved[name] = None
         return {"$as": self._variables[name]}
 
-    def _variable_reference(self, text: str) -> str:
+    def _format_variable_reference(self, text: str) -> str:
         return "{{u}}" if text == self._prefix else f"{{{{{self._variables[text]}}}}}"
 
     def _build_regex(self, text: str) -> str:
@@ -134,12 +134,12 @@ class Patterns:
 
     def _regex_for_part(self, found: re.Match[str]) -> str:
         if found[1] or found[2] in self._saved:
-            return self._variable_reference(found[0])
+            return self._format_variable_reference(found[0])
         return _ANY_TIME if found[3] else r"\S+"
 
     # -- parts of a message ---------------------------------------------------------------------------------------
 
-    def _reply_subject_pattern(self, reply: str) -> Json:
+    def _build_reply_subject_pattern(self, reply: str) -> Json:
         if reply.startswith("_INBOX."):
             return {"$type": "nonempty"}
         if not reply.startswith("$JS.ACK."):
@@ -150,11 +150,11 @@ class Patterns:
         tokens[_ACK_TIME] = {"$type": "int"}
         return {"$tokens": tokens}
 
-    def _headers_pattern(self, block: bytes) -> Object:
+    def _build_headers_pattern(self, block: bytes) -> Object:
         pattern: Object = {}
         status = parse_status(block)
         if status is not None:
-            pattern = {"status": status[0], "description": self._value_pattern(status[1])}
+            pattern = {"status": status[0], "description": self._build_value_pattern(status[1])}
         values = parse_headers(block)
         if not values:
             return pattern
@@ -163,10 +163,10 @@ class Patterns:
                 **pattern,
                 "headers": {name: [self.build_string_pattern(one) for one in each] for name, each in values.items()},
             }
-        described = {name: self._header_value_pattern(name, each[0]) for name, each in values.items()}
+        described = {name: self._build_header_value_pattern(name, each[0]) for name, each in values.items()}
         return {**pattern, "headers": {"$exact": described}}
 
-    def _header_value_pattern(self, name: str, value: str) -> Json:
+    def _build_header_value_pattern(self, name: str, value: str) -> Json:
         if name == "Nats-Pin-Id" and value in self._variables:
             self._pin = value
         if name == "Nats-Stream-Source":  # The header value ends with an ID that is different for each source.
@@ -177,23 +177,23 @@ class Patterns:
             )
         return self.build_string_pattern(value)
 
-    def _payload_pattern(self, message: MsgReceived, subject: str) -> Object:
+    def _build_payload_pattern(self, message: MsgReceived, subject: str) -> Object:
         text = decode_utf8_lossless(message.payload)
         described = subject.startswith(("_INBOX.", *_API_EVENT)) and text.startswith("{")
         value = _parse_json_object(text) if described else None
         if value is not None:
-            return {"json": self._response_pattern(value)}
+            return {"json": self._build_response_pattern(value)}
         if not _is_utf8(message.payload):
             return {"base64": base64.b64encode(message.payload).decode()}
         return {"text": self.build_string_pattern(text)}
 
-    def _response_pattern(self, value: Object) -> Json:
+    def _build_response_pattern(self, value: Object) -> Json:
         """Return an exact pattern for a JSON response, with wildcards for the fields that ``compare`` ignores."""
         kept: Object = json.loads(json.dumps(value))
         for noise in NOISE:
             noise(kept)
         noisy = {name: {"$any": True} for name in value if name not in kept}
-        described = {name: self._value_pattern(each, name) for name, each in kept.items()}
+        described = {name: self._build_value_pattern(each, name) for name, each in kept.items()}
         return {"$exact": {**described, **noisy, **self._relax_delivered_stream_seq(value)}}
 
     def _relax_delivered_stream_seq(self, value: Object) -> Object:
@@ -210,12 +210,12 @@ class Patterns:
             return {}
         return {"delivered": {"$object": {"consumer_seq": 0, "stream_seq": {"$type": "int"}}}}
 
-    def _value_pattern(self, value: Json, name: str = "") -> Json:
+    def _build_value_pattern(self, value: Json, name: str = "") -> Json:
         if isinstance(value, list):
-            described = [self._value_pattern(each, "source" if name == "sources" else "") for each in value]
+            described = [self._build_value_pattern(each, "source" if name == "sources" else "") for each in value]
             return {"$unordered": described} if name == "sources" and len(described) > 1 else described
         if isinstance(value, dict):
-            return self._object_pattern(value, name)
+            return self._build_object_pattern(value, name)
         if name in _OPEN:
             return _OPEN[name]
         if not isinstance(value, str):
@@ -225,15 +225,17 @@ class Patterns:
         for beginning in _LEFT_OPEN:
             if value.startswith(beginning):
                 return {"$regex": f"{beginning}.*"}
-        return self._base64_pattern(value) if name in {"hdrs", "data"} else self.build_string_pattern(value)
+        return self._build_base64_pattern(value) if name in {"hdrs", "data"} else self.build_string_pattern(value)
 
-    def _object_pattern(self, value: Object, name: str) -> Json:
-        described = {key.replace(self._prefix, "{{u}}"): self._value_pattern(each, key) for key, each in value.items()}
+    def _build_object_pattern(self, value: Object, name: str) -> Json:
+        described = {
+            key.replace(self._prefix, "{{u}}"): self._build_value_pattern(each, key) for key, each in value.items()
+        }
         # Allow extra fields, which nats-server may add for an empty file-based stream or a source that is retrying.
         loose = (name == "state" and value.get("messages") == 0) or name in {"source", "mirror"}
         return {"$object": described} if loose else {"$exact": described}
 
-    def _base64_pattern(self, value: str) -> Json:
+    def _build_base64_pattern(self, value: str) -> Json:
         data = base64.b64decode(value)
         if not _is_utf8(data):
             return value

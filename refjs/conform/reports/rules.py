@@ -41,7 +41,7 @@ def rule_text(rule: str) -> str:
 
 def mentions_symptom(rule: str, failure: Deviation) -> bool:
     """Return whether a rule mentions the field, error code or protocol line that is wrong in ``failure``."""
-    return not _words_by_rule().get(rule, frozenset()).isdisjoint(_symptom_words(failure))
+    return not _words_by_rule().get(rule, frozenset()).isdisjoint(_extract_symptom_keywords(failure))
 
 
 def with_cited_rules(failure: Deviation) -> Deviation:
@@ -55,7 +55,7 @@ def with_cited_rules(failure: Deviation) -> Deviation:
         return failure
     is_strict = (
         failure.test is None
-        and bool(_symptom_words(failure))
+        and bool(_extract_symptom_keywords(failure))
         and not _mentions_failed_request(failure.rules[0], failure)
     )
     if not is_strict and is_rule_related(failure.rules[0], failure):
@@ -76,12 +76,12 @@ def _mentions_failed_request(rule: str, failure: Deviation) -> bool:
 
 def is_rule_related(rule: str, failure: Deviation) -> bool:
     """Return whether a rule mentions the symptom or any setting of ``failure``."""
-    return not _words_by_rule().get(rule, frozenset()).isdisjoint(_failure_keywords(failure))
+    return not _words_by_rule().get(rule, frozenset()).isdisjoint(_weight_failure_keywords(failure))
 
 
 def find_rules_by_keywords(failure: Deviation) -> Sequence[str]:
     """Return the rules that share the rarest words with the symptom and the settings of ``failure``."""
-    keywords, rarity = _failure_keywords(failure), _compute_idf()
+    keywords, rarity = _weight_failure_keywords(failure), _compute_idf()
     scores = {
         rule: sum(weight * rarity[word] for word, weight in keywords.items() if word in words)
         / math.log(len(words) + 9)
@@ -91,15 +91,17 @@ def find_rules_by_keywords(failure: Deviation) -> Sequence[str]:
     return sorted((rule for rule, score in scores.items() if score), key=lambda rule: -scores[rule])[:_GUESSES]
 
 
-def _failure_keywords(failure: Deviation) -> Mapping[str, float]:
+def _weight_failure_keywords(failure: Deviation) -> Mapping[str, float]:
     kinds = (each.kind for each in settings_used_by_steps(failure.earlier))
     text = " ".join(
         f"{each.name} {each.value}" if each.name else each.owner.partition(".")[2] or each.owner for each in kinds
     )
-    return dict.fromkeys(_WORD.findall(text.lower()), 1.0) | dict.fromkeys(_symptom_words(failure), _SYMPTOM_WEIGHT)
+    return dict.fromkeys(_WORD.findall(text.lower()), 1.0) | dict.fromkeys(
+        _extract_symptom_keywords(failure), _SYMPTOM_WEIGHT
+    )
 
 
-def _symptom_words(failure: Deviation) -> set[str]:
+def _extract_symptom_keywords(failure: Deviation) -> set[str]:
     symptom = symptom_of(failure)
     code = symptom.expected or (symptom.actual if symptom.actual.isdecimal() else "")
     return {word.lower() for word in (symptom.field.rpartition(".")[2], code) if word}

@@ -111,11 +111,11 @@ def other_forms(finding: Deviation, profile: Profile) -> Scripts:
             return Scripts()
     else:
         return Scripts()
-    wire = _render_unless_no_vector(lambda: render_wire_transcript(script, profile))
+    wire = _render_script_or_empty(lambda: render_wire_transcript(script, profile))
     return Scripts(
         vector=format_vector(script),
         wire=wire,
-        program=_render_unless_no_vector(lambda: render_nats_py_program(script, finding)),
+        program=_render_script_or_empty(lambda: render_nats_py_program(script, finding)),
     )
 
 
@@ -154,7 +154,7 @@ def _vector_to_json(value: object) -> Json:
     return described
 
 
-def _render_unless_no_vector(write: Callable[[], str]) -> str:
+def _render_script_or_empty(write: Callable[[], str]) -> str:
     try:
         return write()
     except NoVectorError:

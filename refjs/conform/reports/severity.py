@@ -85,10 +85,10 @@ def _is_access_control_failure(failure: Deviation, contrast: Contrast) -> bool:
     # In a queue group, a forbidden message shows as a delivery to the wrong member.
     if contrast.members == ("sub",):
         return True
-    return contrast.members == ("text",) and actual in _undeliverable_payloads(vector)
+    return contrast.members == ("text",) and actual in _find_payloads_not_to_deliver(vector)
 
 
-def _undeliverable_payloads(vector: Vector) -> set[str]:
+def _find_payloads_not_to_deliver(vector: Vector) -> set[str]:
     """Return the payloads that a vector publishes, but expects no subscriber to receive."""
     expected = [each.text for step in vector.flat_steps if isinstance(step, Expect) for each in step.messages]
     return {

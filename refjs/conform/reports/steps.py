@@ -157,9 +157,9 @@ def describe_steps_to_failure(failure: Deviation) -> list[str]:
         phrases = describe_trace_actions(failure.operations)
     elif failure.test is not None:
         last = step_index_from_location(failure.lane)
-        phrases = list(_describe_vector(failure.test.steps[: None if last is None else last + 1]))
+        phrases = list(_describe_vector_steps(failure.test.steps[: None if last is None else last + 1]))
     else:
-        phrases = [] if failure.trace is None else list(_describe_trace(failure.trace))
+        phrases = [] if failure.trace is None else list(_describe_trace_steps(failure.trace))
     repeated = ((phrase, len(list(same))) for phrase, same in groupby(phrases))
     return [
         plain(f"{capitalise_first_letter(phrase)}{f' ({times:,} times)' if times > 1 else ''}.")
@@ -167,7 +167,7 @@ def describe_steps_to_failure(failure: Deviation) -> list[str]:
     ]
 
 
-def _describe_trace(trace: Trace) -> Iterator[str]:
+def _describe_trace_steps(trace: Trace) -> Iterator[str]:
     last = 0
     for step in trace.steps:
         if last and step.at - last >= _PAUSE:
@@ -231,18 +231,18 @@ def _describe_request(step: Request) -> str:
     return f"{action}{storage}{_describe_headers_and_fields(step, 2 * _FEW)}"
 
 
-def _describe_vector(steps: Sequence[vector.Step]) -> Iterator[str]:
+def _describe_vector_steps(steps: Sequence[vector.Step]) -> Iterator[str]:
     for step in steps:
         if isinstance(step, vector.Repeat):
             yield _describe_repeat(step)
         elif isinstance(step, vector.Pub | vector.Request | vector.Sub):
             yield _describe_step(as_trace_step(step)) + _describe_reply_subject(step) + _connection_suffix(step.on)
-        elif phrase := _describe_connection(step) or _describe_expectation(step) or _of_server(step):
+        elif phrase := _describe_vector_connection_step(step) or _describe_expectation(step) or _of_server(step):
             yield phrase
 
 
 def _describe_repeat(step: vector.Repeat) -> str:
-    body, counter = "; ".join(_describe_vector(step.steps)), f"{{{{{step.counter}}}}}"
+    body, counter = "; ".join(_describe_vector_steps(step.steps)), f"{{{{{step.counter}}}}}"
     if step.times == 1:
         return body.replace(counter, "1")
     if counter not in body:
@@ -259,7 +259,7 @@ def _connection_suffix(connection: str) -> str:
     return "" if connection == "c" else f" (connection {connection})"
 
 
-def _describe_connection(step: vector.Step) -> str:
+def _describe_vector_connection_step(step: vector.Step) -> str:
     match step:
         case vector.Open():
             return f"open a TCP connection and read INFO{_connection_suffix(step.on)}"

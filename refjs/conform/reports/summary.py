@@ -102,7 +102,7 @@ def _describe_cluster_failure(failure: Deviation, trace: ClusterTrace) -> str:
         return f"{when}, a server {'hung' if failure.log.startswith(HUNG) else 'crashed'}."
     view = f"{failure.lane} of {failure.title}" if failure.title else failure.lane or "the response"
     contrast = classify_deviation(failure)
-    expected, actual = (_single_field_value(each) for each in (contrast.expected, contrast.actual))
+    expected, actual = (_unwrap_single_field(each) for each in (contrast.expected, contrast.actual))
     if contrast.members:
         return (
             f"{when}, `{contrast.members[0]}` was {describe_value(actual)} in {view}. "
@@ -148,7 +148,7 @@ def _is_plain_publish(step: Step) -> bool:
 
 def _describe_message_mismatch(failure: Deviation, step: Step | None, contrast: Contrast) -> str:
     """Describe a difference that concerns a whole message or the connection."""
-    who, expected, actual = _describe_step(step), contrast.expected, contrast.actual
+    who, expected, actual = _describe_step_or_subscriber(step), contrast.expected, contrast.actual
     match contrast.kind:
         case Kind.CLOSED if step is not None or failure.lane == "-ERR":
             return _describe_disconnect(failure, step)
@@ -181,7 +181,7 @@ def _describe_message_mismatch(failure: Deviation, step: Step | None, contrast: 
                 f"It should have been {describe_value(expected)}."
             )
         case _:
-            return _describe_protocol_step(failure)
+            return _describe_protocol_mismatch(failure)
 
 
 def _describe_disconnect(failure: Deviation, step: Step | None) -> str:
@@ -207,7 +207,7 @@ def _describe_missing_messages(failure: Deviation, expected: Json, actual: Json)
     return f"received only {count[1]} of {len(expected)} messages. It missed {missed}."
 
 
-def _describe_protocol_step(failure: Deviation) -> str:
+def _describe_protocol_mismatch(failure: Deviation) -> str:
     """Describe a step that checks the bytes on a connection, or the state of the connection."""
     actual = failure.came[0] if isinstance(failure.came, list) and failure.came else failure.came
     if failure.expected == []:
@@ -232,24 +232,24 @@ def _describe_field_mismatch(failure: Deviation, step: Step | None, contrast: Co
     if contrast.kind is Kind.TIMING:
         return _describe_timing_mismatch(failure, step, field)
     if field in _STORED:
-        return _describe_stored_field(failure, field, contrast)
+        return _describe_stored_field_mismatch(failure, field, contrast)
     where = _describe_message_origin(step)
     if field.startswith("info."):
         where, field = "INFO", field.removeprefix("info.")
     name = _PARTS.get(field) or (f"the header `{field[8:]}`" if field.startswith("headers.") else f"`{field}`")
     if contrast.kind is Kind.MISSING:
-        return f"{where} lacked {name}. It should have been {describe_value(_single_field_value(expected))}."
+        return f"{where} lacked {name}. It should have been {describe_value(_unwrap_single_field(expected))}."
     if contrast.kind is Kind.FURTHER:
         return (
-            f"{where} included {name} with the value {describe_value(_single_field_value(actual))}. "
+            f"{where} included {name} with the value {describe_value(_unwrap_single_field(actual))}. "
             "It should have been absent."
         )
     return f"{name} was {describe_value(actual)} in {where}. It should have been {describe_value(expected)}."
 
 
-def _describe_stored_field(failure: Deviation, field: str, contrast: Contrast) -> str:
+def _describe_stored_field_mismatch(failure: Deviation, field: str, contrast: Contrast) -> str:
     has, lacks = _STORED[field]
-    expected, actual = _single_field_value(contrast.expected), _single_field_value(contrast.actual)
+    expected, actual = _unwrap_single_field(contrast.expected), _unwrap_single_field(contrast.actual)
     if failure.test is not None and contrast.kind is Kind.FURTHER:
         actual = try_decode_base64(actual)
     if isinstance(expected, str) and contrast.kind is Kind.MISSING:
@@ -274,13 +274,13 @@ def _describe_timing_mismatch(failure: Deviation, step: Step | None, field: str)
 
 def _describe_message_origin(step: Step | None) -> str:
     return (
-        f"the message for {_describe_step(step)}"
+        f"the message for {_describe_step_or_subscriber(step)}"
         if _is_message_receiving_step(step)
         else f"the response to {step_noun_phrase(step)}"
     )
 
 
-def _describe_step(step: Step | None) -> str:
+def _describe_step_or_subscriber(step: Step | None) -> str:
     """Return a noun phrase for a step, which for a subscriber includes the subject and the queue group."""
     if not isinstance(step, Subscribe):
         return step_noun_phrase(step)
@@ -323,6 +323,6 @@ def _format_json_string(text: Json) -> str:
     return text if isinstance(text, str) and not text.startswith("text matching ") else describe_value(text)
 
 
-def _single_field_value(value: Json) -> Json:
+def _unwrap_single_field(value: Json) -> Json:
     """Return the value of the single field in a missing or unexpected difference."""
     return next(iter(value.values())) if isinstance(value, dict) and len(value) == 1 else value

@@ -26,7 +26,7 @@ def as_trace_steps(vector: Vector) -> Sequence[Step]:
 
     The converted steps are sufficient for describing the vector in a report, but they cannot be played as a trace.
     """
-    steps = list(_convert_steps(vector.steps, "steps"))
+    steps = list(_convert_to_trace_steps(vector.steps, "steps"))
     asked = {step.reply: step for step in vector.steps if isinstance(step, Pub) and step.reply}
     inboxes = {
         step.sub: asked[step.subject] for step in vector.steps if isinstance(step, Sub) and step.subject in asked
@@ -48,11 +48,11 @@ def _assign_reply_subscription(step: Step, renamed: Mapping[str, str]) -> Step:
     return msgspec.structs.replace(step, lane=lane) if lane and isinstance(step, Request | Ack) else step
 
 
-def _convert_steps(steps: Sequence[VectorStep], location: str, start: int | None = None) -> Iterator[Step]:
+def _convert_to_trace_steps(steps: Sequence[VectorStep], location: str, start: int | None = None) -> Iterator[Step]:
     for number, step in enumerate(steps):
         lane, at = f"{location}[{number}]", number * _PACE if start is None else start
         if isinstance(step, Repeat):
-            yield from _convert_steps(step.steps, f"{lane} #1", at)
+            yield from _convert_to_trace_steps(step.steps, f"{lane} #1", at)
         elif isinstance(step, Pub | VectorRequest | Sub):
             yield as_trace_step(step, lane, at)
         elif isinstance(step, VectorRestart | Stop) and getattr(step, "config", None) is None:

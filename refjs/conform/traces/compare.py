@@ -132,11 +132,11 @@ def compare_observations(
     ``tolerance`` is the largest allowed difference between two times, in milliseconds. Unless ``strict`` is set,
     differences that no official client acts on are ignored.
     """
-    mismatch = _first_mismatch(ours, theirs, tolerance, strict=strict)
+    mismatch = _find_first_mismatch(ours, theirs, tolerance, strict=strict)
     if mismatch is not None and is_creation_time_mismatch(mismatch):
         # Nothing depends on a creation time, so a wrong one must not hide a more serious difference after it.
         return (
-            _first_mismatch(
+            _find_first_mismatch(
                 without_prefixed_fields(ours, _CREATED),
                 without_prefixed_fields(theirs, _CREATED),
                 tolerance,
@@ -164,7 +164,7 @@ def _drop_prefixed_fields(value: Json, prefix: str) -> Json:
     return {name: each for name, each in kept.items() if name != "metadata" or each}
 
 
-def _first_mismatch(ours: Observations, theirs: Observations, tolerance: int, *, strict: bool) -> Mismatch | None:
+def _find_first_mismatch(ours: Observations, theirs: Observations, tolerance: int, *, strict: bool) -> Mismatch | None:
     for lane in [*ours, *(lane for lane in theirs if lane not in ours)]:
         expected, actual = list(ours.get(lane, [])), list(theirs.get(lane, []))
         if lane.startswith(UNORDERED) and len(expected) != len(actual):
@@ -178,15 +178,15 @@ def _first_mismatch(ours: Observations, theirs: Observations, tolerance: int, *,
 
 def _move_unmatched_last(messages: Sequence[Json], others: Sequence[Json]) -> list[Json]:
     """Move the messages that ``others`` lacks to the end, so that none is compared with an unrelated message."""
-    left = Counter(map(_subject_of, others))
+    left = Counter(map(_get_message_subject, others))
     matched, unmatched = list[Json](), list[Json]()
     for message in messages:
-        left[_subject_of(message)] -= 1
-        (matched if left[_subject_of(message)] >= 0 else unmatched).append(message)
+        left[_get_message_subject(message)] -= 1
+        (matched if left[_get_message_subject(message)] >= 0 else unmatched).append(message)
     return matched + unmatched
 
 
-def _subject_of(described: Json) -> str:
+def _get_message_subject(described: Json) -> str:
     return str(described.get("subject")) if isinstance(described, dict) else ""
 
 
@@ -387,7 +387,7 @@ def _compare(ours: Json, theirs: Json, location: str, tolerance: int, *, strict:
             return None
         # Any other JSON payload was published by a client, and must arrive unchanged.
         strict = strict or (location.endswith("].json") and not imitation.is_api_response(ours))
-        if list(ours) != list(theirs) and (strict or not _has_same_fields(ours, theirs, location)):
+        if list(ours) != list(theirs) and (strict or not _has_same_significant_fields(ours, theirs, location)):
             return location, ours, theirs
         pairs = [(f"{location}.{key}", ours[key], theirs[key]) for key in ours if key in theirs]
     elif isinstance(ours, list) and isinstance(theirs, list):
@@ -409,7 +409,7 @@ def _compare(ours: Json, theirs: Json, location: str, tolerance: int, *, strict:
     return None
 
 
-def _has_same_fields(ours: Mapping[str, Json], theirs: Mapping[str, Json], location: str) -> bool:
+def _has_same_significant_fields(ours: Mapping[str, Json], theirs: Mapping[str, Json], location: str) -> bool:
     """Return whether two objects have the same fields, apart from their order and fields that no client acts on."""
     parent = location.partition("].")[2]
     return all(

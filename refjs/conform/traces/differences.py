@@ -59,10 +59,10 @@ def first_mismatch_per_lane(  # noqa: PLR0913 (independent options)
     )
     ordered = sorted(
         filter(None, found),
-        key=lambda each: (is_creation_time_mismatch(each), _mismatch_time_ms(trace, ours, theirs, each)),
+        key=lambda each: (is_creation_time_mismatch(each), _estimate_mismatch_time_ms(trace, ours, theirs, each)),
     )
     if ordered and skippable_mismatch_field(ordered[0]) in passed:
-        ours, theirs = _without_fields(ours, passed), _without_fields(theirs, passed)
+        ours, theirs = _drop_response_fields(ours, passed), _drop_response_fields(theirs, passed)
         return first_mismatch_per_lane(trace, profile, ours, theirs, tolerance, strict=strict) or ordered
     return ordered
 
@@ -73,7 +73,7 @@ def skippable_mismatch_field(mismatch: Mismatch) -> str:
     return found[1] if found else ""
 
 
-def _without_fields(lanes: Observations, names: Collection[str]) -> Observations:
+def _drop_response_fields(lanes: Observations, names: Collection[str]) -> Observations:
     def strip(message: Json) -> Json:
         if not isinstance(message, dict) or not isinstance(body := message.get("json"), dict):
             return message
@@ -112,7 +112,7 @@ def find_unmatched_messages(ours: Sequence[Json], theirs: Sequence[Json]) -> lis
     return unmatched
 
 
-def _mismatch_time_ms(trace: Trace, ours: Observations, theirs: Observations, mismatch: Mismatch) -> int:
+def _estimate_mismatch_time_ms(trace: Trace, ours: Observations, theirs: Observations, mismatch: Mismatch) -> int:
     """Return the time in ms at which a difference shows, or ``ANY_TIME`` if that is unknown."""
     if mismatch.lane == "-ERR":
         return -1  # After the loss of the connection, every other reply is missing.

@@ -254,7 +254,7 @@ class Player:
         if isinstance(step, Connect | Disconnect) or self.key not in self._connections:
             self._replace_connection(step)
         connection = self._connections[self.key]
-        data = self._encode_step(step) if connection.is_open else b""
+        data = self._apply_and_encode_step(step) if connection.is_open else b""
         if data and self._pings:
             connection.pings += 1
             data += client.PING
@@ -277,7 +277,7 @@ class Player:
         self.recording.lanes.pop(lane, None)
         return client.unsub(self._sids[lane]) if self._open_lanes.pop(lane, None) else b""
 
-    def _encode_step(self, step: Step) -> bytes:
+    def _apply_and_encode_step(self, step: Step) -> bytes:
         match step:
             case Request():
                 return self._encode_request(step)
@@ -402,11 +402,11 @@ class Player:
             return text.replace(MARK, self.recording.prefix)
         for lane, name in self.recording.names.items():
             text = text.replace(f"{{{lane}}}", name)
-        text = MOMENT.sub(self._resolve_timestamp, text.replace("{pin}", self._pin or "{pin}"))
-        text = _STAMP.sub(self._stored_message_time, text)
+        text = MOMENT.sub(self._expand_time_placeholder, text.replace("{pin}", self._pin or "{pin}"))
+        text = _STAMP.sub(self._expand_stored_time_placeholder, text)
         return text.replace(MARK, self.recording.prefix).replace(PERCENT, "%")
 
-    def _resolve_timestamp(self, match: re.Match[str]) -> str:
+    def _expand_time_placeholder(self, match: re.Match[str]) -> str:
         at = int(match[1])
         if self._sent is not None:
             sent = (time for step, time in zip(self._trace.steps, self._sent, strict=False) if step.at >= at)
@@ -415,7 +415,7 @@ class Player:
             self.recording.began + add_restart_delays(self.recording.delays, at) * MILLISECOND
         )
 
-    def _stored_message_time(self, match: re.Match[str]) -> str:
+    def _expand_stored_time_placeholder(self, match: re.Match[str]) -> str:
         message = self._first_reply_json(match[1]).get("message")
         return str(message.get("time")) if isinstance(message, dict) else _LONG_AGO
 
@@ -429,20 +429,20 @@ class Player:
         assert isinstance(step, Restart)
         return step
 
-    def _account_names(self) -> Mapping[str, str]:
+    def _map_step_accounts_to_server(self) -> Mapping[str, str]:
         """Map the name that steps use for each account to the server's name, which is empty without accounts."""
         names = [account.name for account in self.setup.accounts] or [""]
         return {"": names[0], **{name.removeprefix(self.recording.prefix): name for name in names[1:]}}
 
     def open_connection_keys(self) -> list[str]:
         """Return the key of each account's main connection, and of each other connection that is open."""
-        accounts = self._account_names()
+        accounts = self._map_step_accounts_to_server()
         others = (key for key, each in self._connections.items() if each.is_open and each.account in accounts)
         return [*dict.fromkeys([*accounts, *others])]
 
     def account_of_connection(self, key: str) -> str:
         """Return the server's name for the account of a connection, which is empty without accounts."""
-        return self._account_names()[key.partition("/")[0]]
+        return self._map_step_accounts_to_server()[key.partition("/")[0]]
 
     def note_restart(self, left: Nanos, now: Nanos) -> None:
         """Record the server's downtime and its new set-up. ``left`` is the time at which the server went down."""
@@ -488,12 +488,12 @@ class Player:
             match event:
                 case MsgReceived():
                     if not self.finished:
-                        answer += self._record_message(event, now - self._start, connection)
+                        answer += self._record_message_and_build_reply(event, now - self._start, connection)
                 case PingReceived():
                     answer += client.PONG
                 case PongReceived():
                     connection.pings = max(connection.pings - 1, 0)
-                    self._record_response_time(now)
+                    self._set_step_time_to_response_time(now)
                 case ErrReceived() if not connection.lane:
                     self.recording.errors.append(event.text)
                 case ErrReceived():
@@ -513,7 +513,7 @@ class Player:
             event = MsgReceived(b"_INBOX.", b"", b"", 0, encode_utf8_lossless(text))
             self.recording.lanes.setdefault(connection.lane, []).append(Heard(now - self._start, event))
 
-    def _record_message(self, message: MsgReceived, at: Nanos, connection: _Connection) -> bytes:
+    def _record_message_and_build_reply(self, message: MsgReceived, at: Nanos, connection: _Connection) -> bytes:
         """Record a message, and return the bytes to send in reply."""
         lane = self._lanes.get(message.sid, connection.lane)
         if not lane:
@@ -535,11 +535,11 @@ class Player:
             self._flows[lane] = message.reply
         if lane == self._awaited:
             self._awaited = ""
-            self._record_response_time(self._start + at)
+            self._set_step_time_to_response_time(self._start + at)
             self._record_consumer_name(lane, message.payload)
         return b""
 
-    def _record_response_time(self, now: Nanos) -> None:
+    def _set_step_time_to_response_time(self, now: Nanos) -> None:
         """If ``checks`` is enabled, record the last step as having happened when the server responded to it."""
         done = self._trace.steps[: self._next]
         if self._checks and done and not self.finished and not isinstance(done[-1], Restart):

@@ -25,7 +25,9 @@ def corrected(ours: Observations, theirs: Observations, tolerance: int, *, kille
     the largest allowed difference between two timestamps, in ms.
     """
     return {
-        lane: [_mask_restart_errors(*pair, tolerance, killed=killed) for pair in zip(ours[lane], heard, strict=True)]
+        lane: [
+            _mask_restart_differences(*pair, tolerance, killed=killed) for pair in zip(ours[lane], heard, strict=True)
+        ]
         if lane in ours and len(ours[lane]) == len(heard)
         else heard
         for lane, heard in theirs.items()
@@ -57,7 +59,7 @@ def after_conversion(trace: Trace, lanes: Observations) -> Observations:
     return without_prefixed_fields({lane: heard for lane, heard in lanes.items() if lane not in earlier}, "_nats.")
 
 
-def _mask_restart_errors(mine: Json, described: Json, tolerance: int, *, killed: bool) -> Json:
+def _mask_restart_differences(mine: Json, described: Json, tolerance: int, *, killed: bool) -> Json:
     created, said = _creation_time(mine), _creation_time(described)
     if created is not None and said is not None and said > created + tolerance:
         return mine

@@ -196,16 +196,19 @@ def jetstream_server_limits(setup: Setup) -> JetStreamBounds:
 
 def security_config_of(setup: Setup) -> config.SecurityConfig:
     """Return the accounts of refjs for a set-up. Encryption needs no equivalent, because clients cannot observe it."""
-    return config.SecurityConfig(accounts=tuple(_account_config(setup, account) for account in setup.accounts))
+    return config.SecurityConfig(accounts=tuple(_build_account_config(setup, account) for account in setup.accounts))
 
 
-def _account_config(setup: Setup, account: Account) -> config.AccountConfig:
+def _build_account_config(setup: Setup, account: Account) -> config.AccountConfig:
     limits = None if account.limits is None else config.JetStreamLimits(**asdict(account.limits))
     streams, services = (setup.importers_by_export(account.name, kind).items() for kind in ("stream", "service"))
     imports = [(each.kind, (each.account, each.subject, each.to)) for each in account.imports]
     return config.AccountConfig(
         account.name,
-        users=(config.UserConfig(account.name, PASSWORD), *(_user_config(account, user) for user in account.users)),
+        users=(
+            config.UserConfig(account.name, PASSWORD),
+            *(_build_user_config(account, user) for user in account.users),
+        ),
         limits=config.AccountLimits(**account.client_limits()),
         stream_exports=tuple(config.StreamExport(subject, tuple(users)) for subject, users in streams),
         service_exports=tuple(
@@ -218,7 +221,7 @@ def _account_config(setup: Setup, account: Account) -> config.AccountConfig:
     )
 
 
-def _user_config(account: Account, user: User) -> config.UserConfig:
+def _build_user_config(account: Account, user: User) -> config.UserConfig:
     publish = config.SubjectRule(user.allow_publish or None, user.deny_publish)
     subscribe = config.SubjectRule(user.allow_subscribe or None, user.deny_subscribe)
     return config.UserConfig(account.login_name_of(user), PASSWORD, permissions=config.Permissions(publish, subscribe))

@@ -42,7 +42,7 @@ class AccountApi:
         info.tiers = {name: AccountInfo(limits=limits) for name, limits in streams.quota.limits_info_by_tier().items()}
         counts_replicas = self._engine.profile.reports_reserved_replicas and not info.tiers
         for name, config in streams.configs.items():
-            usage = decode_usage_reply(known[name]) if name in known else self._last_usage(name)
+            usage = decode_usage_reply(known[name]) if name in known else self._get_last_reported_stream_usage(name)
             if not self._engine.cluster_view.is_standalone:
                 usage.size *= len(streams.assignments[name].peers)
             _count(info, config, usage, config.num_replicas if counts_replicas else 1)
@@ -56,7 +56,7 @@ class AccountApi:
                     own_tier.consumers += 1
         request.answer(answers.encode_account_info(info, self._engine.profile))
 
-    def _last_usage(self, name: str) -> AccountUsage:
+    def _get_last_reported_stream_usage(self, name: str) -> AccountUsage:
         """Return the usage that was last reported for a stream whose servers do not respond."""
         consumers = self._engine.cluster_view.last_consumers(self._streams.assignments[name])
         return AccountUsage(self._streams.account.remote.stream_bytes.get(name, 0), len(consumers or ()), [])

@@ -34,7 +34,9 @@ class ApiQueue(Worker):
 
         If the API queue is full, the request is counted as dropped.
         """
-        return self._admit_request(waiting + self.late, self._engine.options.bounds.request_queue_limit)
+        return self._admit_or_count_dropped_request(
+            waiting + self.late, self._engine.options.bounds.request_queue_limit
+        )
 
     def postpone_update(self, again: Callable[[], None], late: deque[Callable[[], None]], waiting: int) -> None:
         """Append a stream update to the queue ``late``, unless the API queue limit has been reached.
@@ -55,9 +57,9 @@ class ApiQueue(Worker):
         If the API queue is full, the request is counted as dropped.
         """
         bounds = self._engine.options.bounds
-        return self._admit_request(waiting, bounds.info_queue_limit or bounds.request_queue_limit)
+        return self._admit_or_count_dropped_request(waiting, bounds.info_queue_limit or bounds.request_queue_limit)
 
-    def _admit_request(self, waiting: int, limit: int) -> bool:
+    def _admit_or_count_dropped_request(self, waiting: int, limit: int) -> bool:
         if waiting < limit:
             return True
         self._dropped += 1

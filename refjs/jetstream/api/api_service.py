@@ -184,7 +184,7 @@ class ApiService:
         therefore detect that a pull request or a direct get request has no responder.
         """
         served = [endpoint.words for endpoint in [*self._for_meta, *self._for_stream]]
-        for subject in dict.fromkeys([_endpoint_subject(words) for words in served]):
+        for subject in dict.fromkeys([_build_subscription_subject(words) for words in served]):
             self._add_subscription(Subscription(subject, sink=_ignore_request))
 
     def _receive_domain_request(self, message: Message) -> bool:
@@ -232,7 +232,7 @@ class ApiService:
         self, endpoint: _Endpoint, tokens: list[str], message: Message, decider: Decider | None
     ) -> None:
         find = self._request_owner.server_for_meta_request
-        decider = decider or self._choose_deciding_server(endpoint, message, find)
+        decider = decider or self._assign_deciding_server(endpoint, message, find)
         is_allowed = decider.server in ("", self._engine.options.server_name)
         # Any server replies if the cluster has had no metadata leader for a long time (CLU-MET-005).
         if is_allowed and (self._meta.leads() or self._engine.cluster_view.without_leader()):
@@ -248,11 +248,11 @@ class ApiService:
     ) -> None:
         owner, words, stream = self._request_owner, ".".join(endpoint.words), tokens[len(endpoint.words)]
         find = partial(owner.server_for_stream_request, stream)
-        if decider is None and (error := self._check_leaderless_create(endpoint, tokens, message)):
+        if decider is None and (error := self._check_leaderless_consumer_create(endpoint, tokens, message)):
             self._engine.router.address(message, Decider(self._engine.options.server_name))
             self._serve_request(endpoint, tokens, message, error)
             return
-        decider = decider or self._choose_deciding_server(endpoint, message, find)
+        decider = decider or self._assign_deciding_server(endpoint, message, find)
         if decider.server not in ("", self._engine.options.server_name):
             return
         if decider.server and (refusal := owner.offline_error(words, stream)):
@@ -262,7 +262,9 @@ class ApiService:
         elif decider.server:
             self._forward_request(message, decider, find)
 
-    def _check_leaderless_create(self, endpoint: _Endpoint, tokens: list[str], message: Message) -> ApiError | None:
+    def _check_leaderless_consumer_create(
+        self, endpoint: _Endpoint, tokens: list[str], message: Message
+    ) -> ApiError | None:
         """Return the error in a consumer create request if its stream has lost its quorum, and otherwise None."""
         rest = tokens[len(endpoint.words) :]
         is_create = endpoint.kind == "consumer_create_response" and self._enabled and not self._is_standalone
@@ -273,7 +275,7 @@ class ApiService:
         request = ApiRequest(self._engine, self._streams, endpoint.kind, rest, message)
         return self._load_handlers().consumer.find_config_error(request, durable="DURABLE" in endpoint.words)
 
-    def _choose_deciding_server(self, endpoint: _Endpoint, message: Message, find: Callable[[], str]) -> Decider:
+    def _assign_deciding_server(self, endpoint: _Endpoint, message: Message, find: Callable[[], str]) -> Decider:
         # Error 10039 describes only this server. Any other refusal must keep the others from serving the request.
         is_disabled = not self._enabled and self._requires_jetstream_account(endpoint)
         if self._is_standalone or is_disabled or endpoint.words[-1] in _READING:
@@ -353,7 +355,7 @@ def _ignore_request(_message: Message) -> bool:
     return False
 
 
-def _endpoint_subject(words: list[str]) -> Subject:
+def _build_subscription_subject(words: list[str]) -> Subject:
     """Return the subject to subscribe to for an endpoint.
 
     All stream endpoints share one wildcard subject. Each consumer endpoint has its own subject, because one wildcard

@@ -114,9 +114,9 @@ class BackupSender(Worker):
             return
         left = self._per_turn
         while self._slots and left > 0:
-            self._fill_buffer()
+            self._read_backup_into_buffer()
             if self._read_all and len(self._buffer) < self._chunk:
-                self._send_final_chunk()
+                self._send_final_chunk_and_close()
                 return
             if len(self._buffer) < self._chunk:
                 break
@@ -128,7 +128,7 @@ class BackupSender(Worker):
         wait = _FLOW_WAIT if self._slots == 0 else 1
         self._engine.timers.set(self._timer, self._engine.now + wait)
 
-    def _fill_buffer(self) -> None:
+    def _read_backup_into_buffer(self) -> None:
         """Read backup data until the buffer holds a full chunk or the byte limit for one event loop turn is reached."""
         left = self._per_turn
         while not self._read_all and len(self._buffer) < self._chunk and left > 0:
@@ -139,7 +139,7 @@ class BackupSender(Worker):
             self._buffer += piece
             self._read_all = not piece
 
-    def _send_final_chunk(self) -> None:
+    def _send_final_chunk_and_close(self) -> None:
         """Send the final partial chunk, which needs no ack, followed by the end-of-backup message."""
         if self._buffer:
             self._send_message(b"", bytes(self._buffer))

@@ -61,11 +61,11 @@ class ConsumerApi:
         self._create_consumer(request, durable=True)
 
     def _create_consumer(self, request: ApiRequest, *, durable: bool) -> None:
-        asked = self._decode_create(request, durable=durable)
+        asked = self._decode_and_check_create_request(request, durable=durable)
         if isinstance(asked, ApiError):
             request.reply_with_error(asked)
             return
-        stream = self._find_stream_as_leader(request)
+        stream = self._find_led_stream_or_refuse(request)
         if stream is None:
             return
         if self._must_wait_for_commit(stream, asked.config):
@@ -82,19 +82,19 @@ class ConsumerApi:
             request.reply_with_error(config)
             return
         name = config.name or self._engine.rng.token(_EPHEMERAL_NAME).decode()
-        refusal = self._check_create_or_update(stream, name, config, asked)
+        refusal = self._finalize_and_check_config(stream, name, config, asked)
         if refusal is not None:
             request.reply_with_error(refusal)
         elif known is not None and asked.action is Action.CREATE:
-            self._propose_consumer(
+            self._propose_create_or_update(
                 request, stream, name, known
             )  # An identical create request changes nothing (CON-API-009).
         else:
-            self._propose_consumer(request, stream, name, config)
+            self._propose_create_or_update(request, stream, name, config)
 
     def find_config_error(self, request: ApiRequest, *, durable: bool) -> ApiError | None:
         """Validate a create request against the stream's configuration in the metadata. This needs no stream leader."""
-        asked = self._decode_create(request, durable=durable)
+        asked = self._decode_and_check_create_request(request, durable=durable)
         if isinstance(asked, ApiError):
             return asked
         # Only the stream leader can validate the consumer of a mirror or source, because it first changes the settings.
@@ -103,7 +103,9 @@ class ConsumerApi:
         config = self._fill_defaults_and_validate(asked, self._streams.configs[request.tokens[0]], None)
         return config if isinstance(config, ApiError) else None
 
-    def _decode_create(self, request: ApiRequest, *, durable: bool) -> ConsumerCreateRequest | ApiError:
+    def _decode_and_check_create_request(
+        self, request: ApiRequest, *, durable: bool
+    ) -> ConsumerCreateRequest | ApiError:
         asked = decode_consumer_create(request.body, self._engine.profile)
         if isinstance(asked, ApiError):
             return asked
@@ -160,7 +162,7 @@ class ConsumerApi:
             sourcing.copy_start_position(config, known.config)
         return stream_identity.check_identity_header(request.block, stream.assignment)
 
-    def _check_create_or_update(
+    def _finalize_and_check_config(
         self, stream: StreamHost, name: str, config: ConsumerConfig, asked: ConsumerCreateRequest
     ) -> ApiError | None:
         """Return an error if the consumer cannot be created or updated (CON-API-004, CON-API-009, CON-API-010)."""
@@ -229,7 +231,9 @@ class ConsumerApi:
         default = self._engine.profile.default_max_consumers
         return self._streams.quota.consumers_max(stream.replica.stream.config, default)
 
-    def _propose_consumer(self, request: ApiRequest, stream: StreamHost, name: str, config: ConsumerConfig) -> None:
+    def _propose_create_or_update(
+        self, request: ApiRequest, stream: StreamHost, name: str, config: ConsumerConfig
+    ) -> None:
         known = stream.replica.consumers.get(name)
         is_moved = known is not None and known.config.deliver_subject != config.deliver_subject
 
@@ -268,12 +272,12 @@ class ConsumerApi:
         if isinstance(offset, ApiError):
             request.reply_with_error(offset)
             return
-        names = self._consumer_names_or_refuse(request)
+        names = self._list_consumer_names_or_refuse(request)
         if names is not None:
             page, shown = page_of(names, offset, NAMES_PAGE)
             request.answer(answers.encode_consumer_names_response(page, shown))
 
-    def _consumer_names_or_refuse(self, request: ApiRequest) -> _Names | None:
+    def _list_consumer_names_or_refuse(self, request: ApiRequest) -> _Names | None:
         """Return the sorted names of a stream's consumers, or reply with "stream not found" and return None."""
         stream = self._streams.hosts.get(request.tokens[0])
         if stream is not None and stream.leading:
@@ -289,7 +293,7 @@ class ConsumerApi:
         if isinstance(offset, ApiError):
             request.reply_with_error(offset)
             return
-        names, stream = self._consumer_names_or_refuse(request), self._streams.hosts.get(request.tokens[0])
+        names, stream = self._list_consumer_names_or_refuse(request), self._streams.hosts.get(request.tokens[0])
         if names is None:
             return
         page, shown = page_of(names, offset, LIST_PAGE)
@@ -324,7 +328,7 @@ class ConsumerApi:
         if isinstance(until, ApiError):
             request.reply_with_error(until)
             return
-        stream = self._find_stream_as_leader(request)
+        stream = self._find_led_stream_or_refuse(request)
         if stream is None:
             return
         if stream.pending_changes.has_pending_change(request.tokens[1]):
@@ -350,7 +354,7 @@ class ConsumerApi:
 
     # -- lookup ---------------------------------------------------------------------------------------------------
 
-    def _find_stream_as_leader(self, request: ApiRequest) -> StreamHost | None:
+    def _find_led_stream_or_refuse(self, request: ApiRequest) -> StreamHost | None:
         """Return the request's stream, or refuse a request that was queued until this server lost the leadership."""
         name = request.tokens[0]
         stream = self._streams.hosts.get(name)

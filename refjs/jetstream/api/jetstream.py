@@ -90,7 +90,7 @@ class JetStream(AccountWatcher):
         if account.config.jetstream is not None:
             self._enable_account(account)
         else:
-            self._answer_as_not_enabled(account)
+            self._register_disabled_account_api(account)
 
     def on_account_changed(self, account: Account) -> None:
         enabled = account.config.jetstream is not None and not self.ended
@@ -99,13 +99,13 @@ class JetStream(AccountWatcher):
             known.quota.refresh_limit_check_flag()
         elif known is not None:
             self._disable_account(account)
-            self._answer_as_not_enabled(account)
+            self._register_disabled_account_api(account)
         elif enabled:
             self._services.pop(account.name).close()
             self._enable_account(account)
         elif account.name in self._services and self._services[account.name].has_api_import_changed():
             self._services.pop(account.name).close()
-            self._answer_as_not_enabled(account)
+            self._register_disabled_account_api(account)
 
     def on_account_removed(self, account: Account) -> None:
         account.observers.remove(self._on_push_interest_change)
@@ -140,7 +140,7 @@ class JetStream(AccountWatcher):
         """
         return list(dict.fromkeys([account for account, _ in self._dormant]))
 
-    def _answer_as_not_enabled(self, account: Account) -> None:
+    def _register_disabled_account_api(self, account: Account) -> None:
         """Reply to an account's API requests with a "JetStream not enabled" error (PRO-AUT-010)."""
         if not self.ended:
             self._services[account.name] = ApiService(

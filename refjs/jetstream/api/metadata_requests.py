@@ -60,7 +60,7 @@ class MetadataRequests:
         self._register_endpoint("$JS.API.SERVER.EVACUATE", "meta_server_evacuate_response", self._evacuate_server)
         self._subscribe_to_move_requests("MOVE", leader_info.MOVED, self._move_stream)
         self._subscribe_to_move_requests("CANCEL_MOVE", leader_info.MOVED_BACK, self._cancel_move)
-        quorum_override = Subscription(b"$JS.API.META.RESCUE", sink=self._handle_rescue)
+        quorum_override = Subscription(b"$JS.API.META.RESCUE", sink=self._answer_meta_rescue_request)
         engine.accounts.system.subscribe(quorum_override)
 
     def _register_endpoint(self, subject: str, kind: str, asked: _Asked) -> None:
@@ -112,7 +112,7 @@ class MetadataRequests:
     def _cancel_move(self, streams: AccountStreams, stream: str, _body: bytes, post: Post) -> None:
         self._moves.cancel(streams, stream, post)
 
-    def _handle_rescue(self, message: Message) -> bool:
+    def _answer_meta_rescue_request(self, message: Message) -> bool:
         """Handle a META.RESCUE request, to which every reachable server replies (CLU-MET-010)."""
         if message.reply:
             text = self._lower_quorum(message)
@@ -147,10 +147,10 @@ class MetadataRequests:
             answer(server)
         elif not member:
             answer(table.CLUSTER_SERVER_NOT_MEMBER)
-        elif refusal := self._cluster_view.dismiss(member, partial(self._on_server_removed, member, answer)):
+        elif refusal := self._cluster_view.dismiss(member, partial(self._confirm_and_announce_removal, member, answer)):
             answer(refusal)
 
-    def _on_server_removed(self, server: str, answer: _Answer) -> None:
+    def _confirm_and_announce_removal(self, server: str, answer: _Answer) -> None:
         answer(None)
         server_id = self._id_of(server)
         if server_id:

@@ -58,7 +58,7 @@ class RequestOwner:
 
     def server_for_meta_request(self) -> str:
         """Return the server that can decide a request about the metadata, or an empty string if none is known."""
-        return self._confirm_decider(self._engine.cluster_view.meta_leader(), is_ours=self._meta.leads())
+        return self._select_usable_deciding_server(self._engine.cluster_view.meta_leader(), is_ours=self._meta.leads())
 
     def server_for_stream_request(self, stream: str) -> str:
         """Return the server that can decide a request about ``stream``, or an empty string if none is known."""
@@ -66,7 +66,7 @@ class RequestOwner:
         if known is None:
             return self.server_for_meta_request()
         is_ours = (host is not None and host.leading) or self._is_stream_offline(known)
-        return self._confirm_decider("" if is_ours else self._find_leader(known), is_ours=is_ours)
+        return self._select_usable_deciding_server("" if is_ours else self._find_leader(known), is_ours=is_ours)
 
     def can_reject_without_leader(self, stream: str) -> bool:
         """Return whether this server may reject invalid requests itself, because ``stream`` has lost its quorum."""
@@ -75,7 +75,7 @@ class RequestOwner:
             return False
         return view.leaderless(known) or not view.has_running_majority(known)
 
-    def _confirm_decider(self, leader: str, *, is_ours: bool) -> str:
+    def _select_usable_deciding_server(self, leader: str, *, is_ours: bool) -> str:
         view, me = self._engine.cluster_view, self._engine.options.server_name
         if not view.honours_deciders():
             return ""
@@ -97,7 +97,7 @@ class RequestOwner:
     def offline_error(self, words: str, stream: str) -> ApiError | None:
         """Return the error with which its decider refuses a request about an offline stream, or None."""
         known = self._streams.assignments.get(stream)
-        return _offline_error(words) if known is not None and self._is_stream_offline(known) else None
+        return _choose_offline_error(words) if known is not None and self._is_stream_offline(known) else None
 
     def _owns_unusable_stream(self, stream: str) -> bool:
         """Return whether this server is the leader or only replica of a stream that it cannot serve (STR-INF-015)."""
@@ -115,20 +115,20 @@ class RequestOwner:
         if words in _LISTS and (host is None or not host.leading) and self._can_list_leaderless_consumers(stream):
             return None
         if host is None:
-            return self._not_hosted_error(words, stream)
+            return self._choose_unhosted_stream_error(words, stream)
         lacking = self._streams.offline_consumers.get((stream, last))
         if lacking is not None:
             return table.CONSUMER_OFFLINE_REASON.filled(lacking)
         if host.leading:
-            return self._not_found_error(words, host, last)
+            return self._check_early_not_found(words, host, last)
         reason = self._streams.offline.get(stream)
         if reason is None and is_empty_move_target(host):
-            return _offline_error(words) if words in _READS else table.CLUSTER_NOT_AVAIL
+            return _choose_offline_error(words) if words in _READS else table.CLUSTER_NOT_AVAIL
         if reason is None and not self._engine.cluster_view.damaged(host.assignment):
             return None if words == _SHOWN else table.CLUSTER_NOT_AVAIL
         return table.STREAM_OFFLINE_REASON.filled(reason or "its log is damaged")
 
-    def _not_found_error(self, words: str, host: StreamHost, last: str) -> ApiError | None:
+    def _check_early_not_found(self, words: str, host: StreamHost, last: str) -> ApiError | None:
         """Return the "not found" error, if any, that takes precedence over errors in the request body."""
         if host.restoring is not None:  # A stream does not exist for clients until its restore completes (STR-RST-004).
             return table.STREAM_NOT_FOUND
@@ -141,11 +141,11 @@ class RequestOwner:
             return False
         return offline_consumers.known_consumer_names(self._engine, self._streams, stream) is not None
 
-    def _not_hosted_error(self, words: str, stream: str) -> ApiError | None:
+    def _choose_unhosted_stream_error(self, words: str, stream: str) -> ApiError | None:
         if not self._meta.leads():
             return table.CLUSTER_NOT_AVAIL
         if stream in self._streams.assignments:
-            return _offline_error(words) if words in _READS else table.CLUSTER_NOT_AVAIL
+            return _choose_offline_error(words) if words in _READS else table.CLUSTER_NOT_AVAIL
         return (
             table.STREAM_NOT_FOUND
             if words in _LOOKED_UP_FIRST and not self._engine.cluster_view.is_standalone
@@ -153,7 +153,7 @@ class RequestOwner:
         )
 
 
-def _offline_error(words: str) -> ApiError:
+def _choose_offline_error(words: str) -> ApiError:
     return _GONE.get(words, table.STREAM_OFFLINE)
 
 

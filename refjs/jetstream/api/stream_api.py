@@ -64,13 +64,13 @@ class StreamApi:
             request.reply_with_error(config)
             return
         known = self._streams.assignments.get(config.name)
-        refused = self._check_create(config, known)
+        refused = self._check_can_create_stream(config, known)
         if refused is None:
             self._propose_assignment(request, config, known)
         else:
             request.reply_with_error(refused)
 
-    def _check_create(self, config: StreamConfig, known: AssignStream | None) -> ApiError | None:
+    def _check_can_create_stream(self, config: StreamConfig, known: AssignStream | None) -> ApiError | None:
         """Return why a stream cannot be created. A cluster checks the account's limits later (STR-CRT-004)."""
         quota, is_standalone = self._streams.quota, self._engine.cluster_view.is_standalone
         limited = quota.check_new_stream(config, with_proposed=True)
@@ -101,7 +101,7 @@ class StreamApi:
             request.reply_with_error(config)
         elif reason := self._streams.offline.get(config.name):
             request.reply_with_error(table.STREAM_OFFLINE_REASON.filled(reason))
-        elif refused := self._check_size_and_scale(config):
+        elif refused := self._check_update_limits_and_moves(config):
             request.reply_with_error(refused)
         elif violators is None and config.consumer_limits != ConsumerLimits():
             self._query_consumers_over_limits(request, config)
@@ -116,7 +116,7 @@ class StreamApi:
         else:
             self._propose_assignment(request, config, self._streams.assignments[config.name])
 
-    def _check_size_and_scale(self, config: StreamConfig) -> ApiError | None:
+    def _check_update_limits_and_moves(self, config: StreamConfig) -> ApiError | None:
         """Return the first error that nats-server gives if the limits or a change in progress rule out an update."""
         quota = self._streams.quota
         return (
@@ -271,13 +271,13 @@ class StreamApi:
             items = [
                 item
                 for name in names
-                if (item := self._offline_stream_list_item(name) if name in absent else known[name])
+                if (item := self._encode_list_item_if_offline(name) if name in absent else known[name])
             ]
             request.answer(answers.encode_stream_list_response(items, page, missing, offline))
 
         query_stream_leaders(self._engine, self._streams, ITEM, names, on_leader_reply)
 
-    def _offline_stream_list_item(self, name: str) -> bytes:
+    def _encode_list_item_if_offline(self, name: str) -> bytes:
         """Return the list item of a stream whose servers are all down (CLU-RD-004), and otherwise empty bytes."""
         view, known = self._engine.cluster_view, self._streams.assignments.get(name)
         if view.is_standalone or known is None or not view.all_offline(known):

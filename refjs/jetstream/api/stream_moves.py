@@ -135,7 +135,7 @@ class StreamMoves:
             return table.STREAM_RECONFIGURE_IN_PROGRESS if scales else table.STREAM_MOVE_IN_PROGRESS
         left = [peer for peer in known.peers if peer != gone]
         chosen = self._engine.logs.choose(
-            _config_for_extra_peer(config, asked.tags), [], without=known.peers, beside=left
+            _build_config_for_extra_peer(config, asked.tags), [], without=known.peers, beside=left
         )
         if isinstance(chosen, ApiError):
             return chosen
@@ -167,7 +167,7 @@ class StreamMoves:
             self._meta.propose(found, done)
 
 
-def _config_for_extra_peer(config: StreamConfig, tags: list[str]) -> StreamConfig:
+def _build_config_for_extra_peer(config: StreamConfig, tags: list[str]) -> StreamConfig:
     """Return a stream configuration for selecting one additional server that has ``tags``.
 
     The additional server must have both the requested tags and the stream's placement tags. The servers that already

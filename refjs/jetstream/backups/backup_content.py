@@ -51,8 +51,11 @@ class BackupWriter:
         self._ended = False
         kept = [each for each in replica.consumers.values() if consumers and not each.config.direct]
         state.consumer_count = len(kept)
-        head = [archive.MAGIC, _text_record(_STATE, now, stream_state_json(state))]
-        head += [_text_record(_CONSUMERS + each.name.encode(), now, _consumer_json(replica, each)) for each in kept]
+        head = [archive.MAGIC, _encode_text_record(_STATE, now, stream_state_json(state))]
+        head += [
+            _encode_text_record(_CONSUMERS + each.name.encode(), now, _encode_consumer_backup_json(replica, each))
+            for each in kept
+        ]
         self._pending = head
         self._marked = False
         self.piece = _PIECE
@@ -95,11 +98,11 @@ class BackupWriter:
         return mark + b"".join(blocks)
 
 
-def _text_record(name: bytes, now: Nanos, text: str) -> bytes:
+def _encode_text_record(name: bytes, now: Nanos, text: str) -> bytes:
     return archive.encode_record(name, now, 0, 0, text.encode())
 
 
-def _consumer_json(replica: Replica, consumer: Consumer) -> str:
+def _encode_consumer_backup_json(replica: Replica, consumer: Consumer) -> str:
     backup = ConsumerBackup(consumer.config, consumer.delivered, consumer.ack_floor)
     for seq, pending in consumer.pending.items():
         message = replica.stream.store.get(seq)
@@ -213,7 +216,7 @@ class BackupReader:
         ``store`` must already contain the messages from all earlier log entries of the restore.
         """
         stored = {message.seq for message in self._messages}
-        consumers = [_encode_consumer(name, backup, store, stored, now) for name, backup in self._consumers]
+        consumers = [_encode_restored_consumer(name, backup, store, stored, now) for name, backup in self._consumers]
         return RestorePart(self._messages, self._last_seq, consumers, now, more=False)
 
 
@@ -222,7 +225,9 @@ def _check_seq_limit(seq: Seq) -> None:
         raise CorruptData(COPIED_TOO_FAR)
 
 
-def _encode_consumer(name: str, backup: ConsumerBackup, store: MessageStore, more: set[Seq], now: Nanos) -> bytes:
+def _encode_restored_consumer(
+    name: str, backup: ConsumerBackup, store: MessageStore, more: set[Seq], now: Nanos
+) -> bytes:
     """Serialize a consumer from a backup, dropping pending acks for messages that are not in the restored stream."""
     consumer = Consumer(name, backup.config, now, Start(backup.delivered.stream_seq + 1, 0, []))
     consumer.delivered = backup.delivered

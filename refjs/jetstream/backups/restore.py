@@ -165,7 +165,7 @@ class Restore:
                 return
             self._engine.logs.disk.accepted += size
             self._open += 1
-            self._restore_target.take(part, self._on_stored)
+            self._restore_target.take(part, self._continue_after_part_stored)
             part = self._backup.take_entry_if_full(self._engine.now)
         if not self._quota.has_room(self._config, self._backup.bytes):
             in_memory = self._config.storage is StorageKind.MEMORY
@@ -176,7 +176,7 @@ class Restore:
         self._refused = error
         self._backup = BackupReader(self._config, self._engine.profile)
 
-    def _on_stored(self) -> None:
+    def _continue_after_part_stored(self) -> None:
         self._open -= 1
         self._ack_chunks_and_continue()
 
@@ -198,7 +198,7 @@ class Restore:
         self._backup.end()
         refused = self._refused or self._restore_target.check_can_create(self._backup.fault)
         if refused is not None:
-            self._restore_target.discard_partial_stream(lambda: self._send_response(reply, refused))
+            self._restore_target.discard_partial_stream(lambda: self._report_end_and_reply(reply, refused))
             return
         store, limit = self._restore_target.store(), self._config.max_msgs_per_subject
         last = self._backup.build_final_restore_entry(store, self._engine.now)
@@ -207,10 +207,10 @@ class Restore:
         if limit > 0 and _exceeds_subject_limit(store, last, limit):
             first = store.first_seq if len(store) else last.messages[0].seq
             entries.append(TrimPerSubject(first, LAST_COPIED + 1, limit, last.timestamp))
-        self._restore_target.finish(entries, lambda error: self._send_response(reply, error))
+        self._restore_target.finish(entries, lambda error: self._report_end_and_reply(reply, error))
 
-    def _send_response(self, reply: Subject, refused: ApiError | None) -> None:
-        self._report_end(done=refused is None)
+    def _report_end_and_reply(self, reply: Subject, refused: ApiError | None) -> None:
+        self._log_and_publish_restore_end(done=refused is None)
         if refused is not None:
             text = answers.encode_error_response(_KIND, refused)
         else:
@@ -221,9 +221,9 @@ class Restore:
         """Abort the restore, discard the partially restored stream and publish the advisory."""
         self.stop_receiving_chunks()
         self._restore_target.discard_partial_stream(lambda: None)
-        self._report_end(done=False)
+        self._log_and_publish_restore_end(done=False)
 
-    def _report_end(self, *, done: bool) -> None:
+    def _log_and_publish_restore_end(self, *, done: bool) -> None:
         took = format_duration(self._engine.now - self._started)
         size = format_size(self._received)
         if done:

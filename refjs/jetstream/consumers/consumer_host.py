@@ -166,7 +166,7 @@ class ConsumerHost(Worker):
         )
         self._ack_prefix = outgoing_prefix(ACK, engine.options, account.name, group.name, self.name)
         self._numbers_at = len(v1_prefix(ACK, group.name, self.name))
-        self._timer = Timer(self._on_timeout)
+        self._timer = Timer(self._delete_if_inactive_or_wake)
         self._subscriptions: list[Subscription] = []
         self._watched: Subject = b""
         """The deliver subject that is watched for subscription changes, or empty bytes for a pull consumer."""
@@ -223,7 +223,7 @@ class ConsumerHost(Worker):
         self._subscriptions = [Subscription(pull_subject(stream, name), sink=self._receive_pull_request)]
         if self.consumer.config.flow_control:
             for prefix in (v1_prefix(FLOW, stream, name), v2_prefix(FLOW, options, account, stream, name)):
-                self._subscriptions.append(Subscription(prefix + b"*", sink=self._receive_flow_reply))
+                self._subscriptions.append(Subscription(prefix + b"*", sink=self._receive_flow_control_reply))
         # Only the ack policies "explicit" and "all" need a subscription for acks (CON-DLV-004).
         if self.consumer.config.ack_policy in _ACKNOWLEDGED:
             old, new = v1_prefix(ACK, stream, name), v2_prefix(ACK, options, account, stream, name)
@@ -296,7 +296,7 @@ class ConsumerHost(Worker):
         self._publish_ack_advisory(subject, index, payload)
         if self._is_undelivered(index.seq):
             if payload.startswith(acks.NEXT):
-                self._handle_pull_request(reply, payload[len(acks.NEXT) :].strip())
+                self._queue_or_reject_pull_request(reply, payload[len(acks.NEXT) :].strip())
             elif not acks.is_ack_or_term(payload):
                 self._confirm(reply)
             return True
@@ -306,7 +306,7 @@ class ConsumerHost(Worker):
         else:
             self._propose(ack.entry, acks.confirmation(self.engine.router, self.account, b"" if ack.next else reply))
         if ack.next:
-            self._handle_pull_request(reply, payload[len(acks.NEXT) :].strip())
+            self._queue_or_reject_pull_request(reply, payload[len(acks.NEXT) :].strip())
         self.wake()
         return True
 
@@ -371,22 +371,22 @@ class ConsumerHost(Worker):
 
     def _receive_pull_request(self, message: Message) -> bool:
         if message.reply and message.header_size:
-            self._handle_pull_with_headers(message)
+            self._check_headers_and_queue_pull(message)
         elif message.reply:
-            self._handle_pull_request(message.reply, message.payload())
+            self._queue_or_reject_pull_request(message.reply, message.payload())
         return True
 
-    def _handle_pull_with_headers(self, message: Message) -> None:
+    def _check_headers_and_queue_pull(self, message: Message) -> None:
         service = self.service
         if isinstance(service, PullRequests) and requires_higher_level(message.headers(), self.engine.profile):
             self.engine.router.post(self.account, message.reply, b"", len(_API_LEVEL), _API_LEVEL)
             return
-        self._handle_pull_request(message.reply, message.payload())
+        self._queue_or_reject_pull_request(message.reply, message.payload())
         # The client has already waited for a part of the heartbeat interval, under the previous leader.
         if isinstance(service, PullRequests) and message.headers() == REPEATED and self._last_demand.idle_heartbeat:
             service.send_early_heartbeat(message.reply)
 
-    def _handle_pull_request(self, reply: Subject, body: bytes) -> None:
+    def _queue_or_reject_pull_request(self, reply: Subject, body: bytes) -> None:
         service = self.service
         if isinstance(service, PullRequests):
             if body != self._last_body:
@@ -399,7 +399,7 @@ class ConsumerHost(Worker):
         else:
             self.engine.router.post(self.account, reply, b"", len(_PUSH_BASED), _PUSH_BASED)
 
-    def _receive_flow_reply(self, message: Message) -> bool:
+    def _receive_flow_control_reply(self, message: Message) -> bool:
         service = self.service
         if isinstance(service, PushDelivery) and service.handle_flow_control_reply(message.subject):
             index = acks.parse_flow_control_ack(message.headers())
@@ -478,7 +478,7 @@ class ConsumerHost(Worker):
             seqs = [message.seq for message in decision.messages]
             self._propose(Deliver(seqs, self.group.timestamp(), self.consumer.revision))
         else:
-            self._send_final_statuses(decision)
+            self._send_post_delivery_statuses(decision)
             self._skip_filtered_messages(order.scanned, dismissed=decision.dismissed)
         if decision.put_back:
             self._propose(Requeue(decision.put_back, self.group.timestamp()))
@@ -551,7 +551,7 @@ class ConsumerHost(Worker):
                 self.service.give_back(decision, index)
         assert made == len(deliveries), "the committed deliveries must follow the planned order"
         self.service.on_batch_sent()
-        self._send_final_statuses(decision)
+        self._send_post_delivery_statuses(decision)
 
     def _send_message(self, message: StoredMessage, delivery: Delivery, target: Subject, pin: str | None) -> None:
         reply = b"%b%d.%d.%d.%d.%d" % (
@@ -573,7 +573,7 @@ class ConsumerHost(Worker):
         self.engine.router.queue_server_message(self.account, outgoing)
         self.service.sent(message, target)
 
-    def _send_final_statuses(self, decision: Decision) -> None:
+    def _send_post_delivery_statuses(self, decision: Decision) -> None:
         for target, block in decision.after:
             self.engine.router.post(self.account, target, b"", len(block), block)
 
@@ -588,9 +588,9 @@ class ConsumerHost(Worker):
 
     # -- timers -------------------------------------------------------------------------------------------------
 
-    def _on_timeout(self, now: Nanos) -> None:
+    def _delete_if_inactive_or_wake(self, now: Nanos) -> None:
         self._changes.anything = True
-        if self._exceeds_inactive_threshold(now):
+        if self._update_and_check_inactivity(now):
             if self.engine.router.observer is not None:
                 self.engine.router.observer.on_consumer_inactive(self.account.name, self.group.name, self.consumer)
             self.delete()
@@ -598,7 +598,7 @@ class ConsumerHost(Worker):
             self.service.on_new_turn()
             self.wake()
 
-    def _exceeds_inactive_threshold(self, now: Nanos) -> bool:
+    def _update_and_check_inactivity(self, now: Nanos) -> bool:
         if self.service.active():
             self._idle.since = now
         return self._idle.is_over(now)

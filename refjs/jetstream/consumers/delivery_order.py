@@ -106,10 +106,10 @@ class DeliveryOrder:
         if self.paused or self._awaits_repair:
             return None
         while self._candidate is None:
-            message = self._next_redelivery()
+            message = self._pop_next_redelivery()
             self._is_new = message is None
             if message is None:
-                message = self._next_undelivered_message()
+                message = self._advance_to_next_undelivered()
             if message is None:
                 break
             loss = message.find_loss()
@@ -170,7 +170,7 @@ class DeliveryOrder:
         acks = 0 if consumer.config.ack_policy is AckPolicy.NONE else unacked
         return consumer.num_pending - new + (not self._is_new), acks
 
-    def _next_redelivery(self) -> StoredMessage | None:
+    def _pop_next_redelivery(self) -> StoredMessage | None:
         for seq in self._due:
             if self.consumer.is_exhausted(seq):
                 self.exhausted.append(seq)
@@ -180,10 +180,10 @@ class DeliveryOrder:
                 return message
         return None
 
-    def _next_undelivered_message(self) -> StoredMessage | None:
+    def _advance_to_next_undelivered(self) -> StoredMessage | None:
         if self._is_delayed or not self._has_room():
             return None
-        message = self._next_last_per_subject_message()
+        message = self._pop_next_last_per_subject()
         if message is None:
             message = next_matching_message(self.store, self.consumer.filters, self._seq)
             self.scanned = self.store.last_seq if message is None else message.seq - 1
@@ -196,7 +196,7 @@ class DeliveryOrder:
         self._new += 1
         return message
 
-    def _next_last_per_subject_message(self) -> StoredMessage | None:
+    def _pop_next_last_per_subject(self) -> StoredMessage | None:
         """Return the next message of the initial set that a ``last_per_subject`` consumer delivers (CON-POS-006).
 
         Return None after the last message of every subject has been delivered.

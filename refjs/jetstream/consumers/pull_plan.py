@@ -138,7 +138,7 @@ def _serve(decision: Decision, order: DeliveryOrder, waiting: Waiting) -> bool:
     heard: PullRequest | None = None
     while True:
         message = order.peek() if len(queue) else None
-        request = None if message is None else _next_request_with_interest(decision, order, waiting, heard)
+        request = None if message is None else _drop_stale_pulls_and_peek_next(decision, order, waiting, heard)
         if message is None or request is None:
             return True
         if len(decision.messages) == _BATCH_MAX:
@@ -164,7 +164,7 @@ def _serve(decision: Decision, order: DeliveryOrder, waiting: Waiting) -> bool:
             queue.remove_request(request)
 
 
-def _next_request_with_interest(
+def _drop_stale_pulls_and_peek_next(
     decision: Decision, order: DeliveryOrder, waiting: Waiting, heard: PullRequest | None
 ) -> PullRequest | None:
     """Return the next pull request whose inbox has a subscriber (CON-PUL-013).

@@ -147,7 +147,7 @@ class PullRequests(DeliveryService):
             return False
         self.last_valid_request = self._engine.now
         if demand.no_wait:
-            refusal = self._no_wait_status(demand)
+            refusal = self._choose_no_wait_rejection(demand)
             if refusal:
                 self._send_status(reply, headers.build(refusal, []))
                 return False
@@ -163,7 +163,7 @@ class PullRequests(DeliveryService):
         self._changes.request_joined = True
         return demand.expires != 0 or not demand.no_wait
 
-    def _no_wait_status(self, demand: PullDemand) -> bytes:
+    def _choose_no_wait_rejection(self, demand: PullDemand) -> bytes:
         """Return the status that rejects a ``no_wait`` request, or empty bytes (CON-PUL-007).
 
         A ``no_wait`` request without ``expires`` is rejected if no message is available. If some messages are

@@ -87,7 +87,9 @@ class PushDelivery(DeliveryService):
         rate_limit = self._consumer.config.rate_limit_bps
         while (room is None or size < room) and self._next_at <= self._engine.now:
             message = order.peek()
-            if message is None or (rate_limit and not self._is_within_rate_limit(len(message.body), rate_limit)):
+            if message is None or (
+                rate_limit and not self._try_consume_rate_limit_tokens(len(message.body), rate_limit)
+            ):
                 break
             if len(decision.messages) == _BATCH_MAX or size > _BATCH_BYTES:
                 self._more = True
@@ -104,7 +106,7 @@ class PushDelivery(DeliveryService):
             self._sent_bytes += size
         return decision
 
-    def _is_within_rate_limit(self, size: int, rate_limit: int) -> bool:
+    def _try_consume_rate_limit_tokens(self, size: int, rate_limit: int) -> bool:
         """Return whether the rate limit allows sending ``size`` bytes now.
 
         If the bytes may be sent, they are deducted from the token bucket. If the rate limit blocks the message, the
@@ -140,7 +142,7 @@ class PushDelivery(DeliveryService):
         if self._burst_ends_at and self._burst_ends_at <= self._engine.now:
             self._burst_ends_at = 0
             if len(self._consumer.pending) and self._flow_control is not None and not self._flow_control.asked:
-                self._send_flow_request()
+                self._send_flow_control_request()
                 self._last_sent = self._engine.now
 
     def _send_heartbeat_if_idle(self, target: Subject) -> None:
@@ -155,7 +157,7 @@ class PushDelivery(DeliveryService):
         self._engine.router.post(self._account, target, b"", len(block), block)
         self._last_sent = self._engine.now
         if self._consumer.config.ack_policy is AckPolicy.FLOW_CONTROL and len(self._consumer.pending):
-            self._send_flow_request()
+            self._send_flow_control_request()
 
     def sent(self, message: StoredMessage, target: Subject) -> None:
         self._last_sent = self._engine.now
@@ -165,7 +167,7 @@ class PushDelivery(DeliveryService):
         if config.ack_policy is AckPolicy.FLOW_CONTROL and config.idle_heartbeat > _BURST_ENDS_AFTER:
             self._burst_ends_at = self._engine.now + _BURST_ENDS_AFTER
         if self._flow_control.add_sent_and_check_request_due(delivered_size(message)):
-            self._send_flow_request()
+            self._send_flow_control_request()
 
     def on_batch_sent(self) -> None:
         """Send a flow control request if ``max_ack_pending`` blocks delivery (CON-PSH-007).
@@ -176,9 +178,9 @@ class PushDelivery(DeliveryService):
         """
         config = self._consumer.config
         if config.ack_policy is AckPolicy.FLOW_CONTROL and len(self._consumer.pending) >= config.max_ack_pending:
-            self._send_flow_request()
+            self._send_flow_control_request()
 
-    def _send_flow_request(self) -> None:
+    def _send_flow_control_request(self) -> None:
         """Send a flow control request to the client, unless one is already outstanding."""
         if self._flow_control is not None and not self._flow_control.asked:
             block = headers.build(b"100 FlowControl Request", [])

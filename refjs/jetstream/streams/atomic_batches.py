@@ -92,7 +92,7 @@ class AtomicBatches:
             batch.messages.append(without_level_header(message))
         if commit is not None:
             self._drop_batch(batch_id)
-            self._commit(batch_id, _add_commit_header(batch.messages, by_end=commit == _END), reply)
+            self._commit(batch_id, _add_commit_header_if_eob(batch.messages, by_end=commit == _END), reply)
             return
         batch.deadline = self._engine.now + self._idle_max
         self._set_timer()
@@ -191,7 +191,7 @@ def _batch_message_count(sequence: int, commit: bytes | None) -> int:
     return sequence - 1 if sequence else U64_MAX
 
 
-def _add_commit_header(messages: list[Publish], *, by_end: bool) -> list[Publish]:
+def _add_commit_header_if_eob(messages: list[Publish], *, by_end: bool) -> list[Publish]:
     """Return the messages of a batch for storage, with the commit header set on the last message (STR-BAT-010)."""
     if not by_end:
         return messages

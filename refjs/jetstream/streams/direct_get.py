@@ -137,7 +137,7 @@ class DirectGet:
         limit = request.up_to_seq or store.last_seq
         if request.up_to_time is not None:
             limit = first_seq_since_time(store, request.up_to_time) - 1
-        found = self._last_per_subject([_encode_subject(pattern) for pattern in request.multi_last], limit)
+        found = self._find_last_message_per_subject([_encode_subject(pattern) for pattern in request.multi_last], limit)
         if not found:
             self._send_status(reply, b"404 No Results", [])
         elif len(found) > _SUBJECTS_MAX:
@@ -148,7 +148,7 @@ class DirectGet:
             request.no_hdr = False  # A ``multi_last`` request ignores ``no_hdr``.
             self._send_batch(reply, request, iter(found[skipped:]), len(found) - skipped, up_to)
 
-    def _last_per_subject(self, patterns: list[Subject], limit: Seq) -> list[StoredMessage]:
+    def _find_last_message_per_subject(self, patterns: list[Subject], limit: Seq) -> list[StoredMessage]:
         found: dict[Seq, StoredMessage] = {}
         for pattern in dict.fromkeys(patterns):
             for _, chain in self._stream.store.subjects.items_matching(pattern):

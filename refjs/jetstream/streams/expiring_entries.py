@@ -14,16 +14,16 @@ from refjs.types.units import Nanos
 
 def make_expire_entry(engine: Engine, config: StreamConfig, timestamp: Nanos) -> Expire:
     """Return the entry that removes the messages that have expired at ``timestamp``."""
-    return Expire(timestamp, marker_rules=_choose_marker_rules(engine, config))
+    return Expire(timestamp, marker_rules=_choose_delete_marker_rules(engine, config))
 
 
 def make_adopt_entry(engine: Engine, assignment: AssignStream, timestamp: Nanos) -> Adopt:
     """Return the entry that applies the configuration in ``assignment``, which also removes expired messages."""
-    marker_rules = _choose_marker_rules(engine, decode_stream_config(assignment.config))
+    marker_rules = _choose_delete_marker_rules(engine, decode_stream_config(assignment.config))
     return Adopt(assignment.config, assignment.revision, timestamp, marker_rules=marker_rules)
 
 
-def _choose_marker_rules(engine: Engine, config: StreamConfig) -> MarkerRules:
+def _choose_delete_marker_rules(engine: Engine, config: StreamConfig) -> MarkerRules:
     # Check every server, because an older server may receive a replica of this stream during an upgrade.
     view = engine.cluster_view
     if config.subject_delete_marker_ttl <= 0 or not view.all_understand(Capability.STORE_FORMAT_9):

@@ -185,7 +185,7 @@ class FastBatches:
             if step.operation == _PING:
                 self._send_flow_ack(reply, batch)
         elif self._check_and_report_gap(batch, step, reply):
-            self._handle_operation(batch, step, message if refusal is None else Refused(refusal), reply)
+            self._dispatch_batch_operation(batch, step, message if refusal is None else Refused(refusal), reply)
 
     def _check_message(self, config: StreamConfig, message: Publish, step: _Step | None) -> ApiError | None:
         if config.sealed:
@@ -240,7 +240,7 @@ class FastBatches:
             return False
         return True
 
-    def _handle_operation(self, batch: _Batch, step: _Step, message: Publish | Refused, reply: Subject) -> None:
+    def _dispatch_batch_operation(self, batch: _Batch, step: _Step, message: Publish | Refused, reply: Subject) -> None:
         if step.operation == _PING:
             self._answer_ping(batch, step.seq, reply)
         elif step.operation == _END:
@@ -252,10 +252,10 @@ class FastBatches:
             if step.operation == _COMMIT:
                 batch.end = reply
             if isinstance(message, Refused):
-                self._on_store_outcome(batch, step, reply, message)
+                self._advance_batch_after_store(batch, step, reply, message)
             else:
                 stored = without_level_header(message)
-                self._propose(stored, lambda outcome: self._on_store_outcome(batch, step, reply, outcome))
+                self._propose(stored, lambda outcome: self._advance_batch_after_store(batch, step, reply, outcome))
 
     def _answer_ping(self, batch: _Batch, seq: Seq, reply: Subject) -> None:
         """Reply to a fast batch publisher's ping with the latest flow control ack (STR-FST-006).
@@ -269,7 +269,7 @@ class FastBatches:
             self._advance_ack_window(batch, batch.passed)
         self._send_flow_ack(reply, batch)
 
-    def _on_store_outcome(self, batch: _Batch, step: _Step, reply: Subject, outcome: GroupOutcome) -> None:
+    def _advance_batch_after_store(self, batch: _Batch, step: _Step, reply: Subject, outcome: GroupOutcome) -> None:
         """Process the result of storing a batch message, unless the batch has already been closed."""
         if self._open.get(batch.batch_id) is not batch:
             return
@@ -279,7 +279,7 @@ class FastBatches:
         elif isinstance(outcome, Skipped):
             batch.stored = outcome.seq
         elif isinstance(outcome, Refused):
-            self._send_store_error(batch, step, reply, outcome.error)
+            self._send_error_and_end_if_fatal(batch, step, reply, outcome.error)
             return
         is_last = step.operation == _COMMIT
         if (not is_last or isinstance(outcome, Duplicate)) and self._advance_ack_window(batch, step.seq):
@@ -290,7 +290,7 @@ class FastBatches:
         elif batch.end:
             self._end_when_applied(batch, batch.end)
 
-    def _send_store_error(self, batch: _Batch, step: _Step, reply: Subject, error: ApiError) -> None:
+    def _send_error_and_end_if_fatal(self, batch: _Batch, step: _Step, reply: Subject, error: ApiError) -> None:
         """Send the publisher the error for a batch message that could not be stored (STR-FST-007).
 
         A rejected message ends a fast batch if the gap mode is ``fail`` or if the message was the last one in the

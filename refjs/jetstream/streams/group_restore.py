@@ -57,7 +57,7 @@ class GroupRestore(RestoreTarget):
         self._account = account
         self._group = group
         self._upload = upload
-        self._timer = Timer(self._retry_abandon)
+        self._timer = Timer(self._retry_abandoning_restore)
         self._dropped: OnDone | None = None
         self._restore = Restore(
             engine,
@@ -123,9 +123,9 @@ class GroupRestore(RestoreTarget):
 
     def discard_partial_stream(self, dropped: OnDone) -> None:
         self._dropped = dropped
-        self._retry_abandon(self._engine.now)
+        self._retry_abandoning_restore(self._engine.now)
 
-    def _retry_abandon(self, now: Nanos) -> None:
+    def _retry_abandoning_restore(self, now: Nanos) -> None:
         self._engine.cluster_view.abandon(self._group.assignment)
         self._engine.timers.set(self._timer, now + _RETRY_INTERVAL)
 

@@ -108,9 +108,9 @@ class Sweep:
             return
         self._next = min(end_seq_for_count(store, start, min(left, self._part)), self._end)
         self._span = self._next - start
-        stream.propose(self._make(start, self._next), self._on_step_applied)
+        stream.propose(self._make(start, self._next), self._schedule_next_step_or_finish)
 
-    def _on_step_applied(self, outcome: GroupOutcome) -> None:
+    def _schedule_next_step_or_finish(self, outcome: GroupOutcome) -> None:
         if isinstance(outcome, Removed):
             self._count += outcome.count
             # Adjust the size of the next removal step only if this step covered enough sequences to be representative.
@@ -133,7 +133,7 @@ def purge_stream(stream: SweptStream, entry: Purge, answer: Answer) -> None:
     if stream.engine.incremental and is_filtered and not entry.seq and 0 < entry.keep <= FEW:
         entry = _convert_purge_keep_to_seq(store, entry)
     at_once = not stream.engine.incremental or stream.replica.stream.is_emptied_by_purge(entry)
-    if at_once or _is_small_purge(store, entry):
+    if at_once or _should_purge_in_one_entry(store, entry):
         stream.propose(entry, answer)
         return
 
@@ -169,7 +169,7 @@ def _convert_purge_keep_to_seq(store: MessageStore, entry: Purge) -> Purge:
     return Purge(entry.subject, seq, 0, entry.timestamp) if seq else entry
 
 
-def _is_small_purge(store: MessageStore, entry: Purge) -> bool:
+def _should_purge_in_one_entry(store: MessageStore, entry: Purge) -> bool:
     """Return whether a purge should use a single log entry instead of removing messages in steps.
 
     A small purge uses a single log entry. A purge that combines ``keep`` with a subject filter or a sequence also uses

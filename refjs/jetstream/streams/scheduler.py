@@ -104,7 +104,7 @@ class Scheduler:
             heappush(self._due, (0, message.seq))
             return
         block = message.headers()
-        pattern, offset = pattern_from_headers(block), self._time_zone_offset(block)
+        pattern, offset = pattern_from_headers(block), self._build_utc_offset_function(block)
         if pattern is None:
             return
         fired = self._stream.schedules.fired[message.seq]
@@ -112,7 +112,7 @@ class Scheduler:
         if due is not None:
             heappush(self._due, (due, message.seq))
 
-    def _time_zone_offset(self, block: bytes) -> Offset:
+    def _build_utc_offset_function(self, block: bytes) -> Offset:
         """Return the UTC offset function for a schedule's time zone, using UTC if the zone is no longer known."""
         zone, zones = time_zone_name(block), self._engine.zones
         return lambda time: (zones.offset(zone, time) or 0) if zone else 0
@@ -149,7 +149,7 @@ class Scheduler:
             if loss.seq == schedule.seq or self._stream is None:
                 return
         block = schedule.headers()
-        pattern, offset = pattern_from_headers(block), self._time_zone_offset(block)
+        pattern, offset = pattern_from_headers(block), self._build_utc_offset_function(block)
         assert pattern is not None, "a schedule that is due must have a valid pattern"
         timestamp = self._timestamp()
         following = pattern.next_firing_time(timestamp, offset)

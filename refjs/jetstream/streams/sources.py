@@ -112,7 +112,7 @@ class SourceReader(Worker):
         hashed = short_hash(f"{group.name} {account.name}{' ' if key else ''}{key}")
         self._name = f"JS_{self._kind}_{hashed}"
         self._level = max(_highest_api_level_index(engine.profile), 1 if key == MIRROR else 0)
-        self._timer = Timer(self._on_timeout)
+        self._timer = Timer(self._advance_phase_on_timeout)
         self._answering = Timer(self._reply_to_flow_control)
         self._phase = _Phase.NOTHING
         self._subscriptions: list[Subscription] = []
@@ -211,7 +211,7 @@ class SourceReader(Worker):
         self._enter_phase_with_timeout(_Phase.RETRY, min(_RETRY_FIRST << self._failures, _RETRY_MAX))
         self._failures = min(self._failures + 1, 16)
 
-    def _on_timeout(self, _: Nanos) -> None:
+    def _advance_phase_on_timeout(self, _: Nanos) -> None:
         match self._phase:
             case _Phase.RETRY if (
                 self._held is not None
@@ -248,9 +248,9 @@ class SourceReader(Worker):
             self._is_new_origin = False
         self._seq = 0 if position is None or self._is_new_origin else position.seq
         inbox = b"$JSC.R." + self._engine.rng.token(_TOKEN)
-        deliver = self._deliver_subject()
+        deliver = self._choose_deliver_subject()
         self._subscriptions = [
-            Subscription(inbox, sink=self._on_consumer_response),
+            Subscription(inbox, sink=self._on_consumer_create_response),
             Subscription(deliver, sink=self._receive),
         ]
         self._account.add_subscriptions(self._subscriptions)
@@ -283,7 +283,7 @@ class SourceReader(Worker):
         request.metadata = {f"_nats.{kind}.acc": self._account.name, f"_nats.{kind}.stream": self._group.name}
         return request
 
-    def _deliver_subject(self) -> Subject:
+    def _choose_deliver_subject(self) -> Subject:
         if self.source.consumer is not None:
             return self.source.consumer.deliver_subject.encode()
         external = self.source.external
@@ -302,16 +302,16 @@ class SourceReader(Worker):
             self._engine.watch_interest(subject, self)
         self._engine.router.post(self._account, subject, reply, len(block), block + body)
 
-    def _on_consumer_response(self, message: Message) -> bool:
+    def _on_consumer_create_response(self, message: Message) -> bool:
         if self._phase is not _Phase.ANSWER:
             return True
         answer = decode_copy_response(message.payload())
         if answer.error is not None:
-            self._handle_api_error(answer.error)
+            self._retry_after_api_error(answer.error)
             return True
         if self.source.consumer is not None and not answer.flow_control:
             mirrors = self.key == MIRROR
-            self._handle_api_error(
+            self._retry_after_api_error(
                 table.MIRROR_CONSUMER_REQUIRES_ACK_FC if mirrors else table.SOURCE_CONSUMER_REQUIRES_ACK_FC
             )
             return True
@@ -321,7 +321,7 @@ class SourceReader(Worker):
         self._start_copying(answer)
         return True
 
-    def _handle_api_error(self, error: ApiError) -> None:
+    def _retry_after_api_error(self, error: ApiError) -> None:
         """Handle an error response from the origin stream by starting over, lowering the API level, or retrying."""
         if error.has_same_error_code(table.CONSUMER_STREAM_IDENTITY_MISMATCH) and not self._is_new_origin:
             text = f'JetStream source stream "{self.source.name}" for stream {self._log_label()} was recreated'
@@ -385,7 +385,7 @@ class SourceReader(Worker):
         if self.key == MIRROR:
             if seq > LAST_COPIED:
                 self._close_subscriptions()
-                self._handle_api_error(table.STREAM_STORE_FAILED.filled(COPIED_TOO_FAR))
+                self._retry_after_api_error(table.STREAM_STORE_FAILED.filled(COPIED_TOO_FAR))
                 return
             header_size, body = without_origin_headers(header_size, body)
         else:

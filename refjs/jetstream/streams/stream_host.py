@@ -129,7 +129,7 @@ class StreamHost(SweptStream):
         self._listening_to = config
         self._mapping = make_subject_mapping(engine, account, config)
         self._acks = PubAcks(engine, account, config.name)
-        self._buffer = PublishBuffer(engine.router, self._propose_messages, self._publish_batch_boundaries)
+        self._buffer = PublishBuffer(engine.router, self._propose_messages, self._choose_log_entry_boundaries)
         self._answers: dict[int, Answer] = {}
         self.pending_changes = PendingChanges()
         self._batches = AtomicBatches(
@@ -197,7 +197,7 @@ class StreamHost(SweptStream):
             self.propose(DeleteConsumer(name, keeps_messages=keeps))
         self._subscribe_to_subjects()
         for consumer in self.replica.consumers.values():
-            self._serve_consumer(consumer)
+            self._start_serving_consumer(consumer)
         self._scheduler.start_serving(self.replica.stream)
         self._expiry.start()
         self._propose_config_if_stale()
@@ -267,7 +267,7 @@ class StreamHost(SweptStream):
         self._subscriptions += self._sources.mirror_direct_subscriptions(config, direct)
         self.account.add_subscriptions(self._subscriptions)
 
-    def _serve_consumer(self, consumer: Consumer) -> None:
+    def _start_serving_consumer(self, consumer: Consumer) -> None:
         host = self.consumers.get(consumer.name)
         if host is None:
             host = ConsumerHost(self.engine, self.account, self, consumer)
@@ -313,13 +313,13 @@ class StreamHost(SweptStream):
         if not is_plain:
             if router.deferred is not None:
                 router.propose_deferred()
-            self._receive_unbatched(message, is_due=is_due)
+            self._receive_publish_individually(message, is_due=is_due)
         else:
             subject = self.transformed_subject(message.subject)
             self._buffer.add(Publish(subject, 0, message.body, self.timestamp()), reply)
         return True
 
-    def _publish_batch_boundaries(self, messages: list[Publish]) -> list[int]:
+    def _choose_log_entry_boundaries(self, messages: list[Publish]) -> list[int]:
         size = sum([stored_size(StorageKind.FILE, each.subject, 0, each.body) for each in messages])
         if not self.log.can_accept_all_publishes(len(messages), size):
             return list(range(1, len(messages) + 1))
@@ -337,7 +337,7 @@ class StreamHost(SweptStream):
         self.drain()
         return True
 
-    def _receive_unbatched(self, published: Message, *, is_due: bool) -> None:
+    def _receive_publish_individually(self, published: Message, *, is_due: bool) -> None:
         """Store a message that needs individual handling, checking the storage limits first if ``is_due`` is true."""
         block = published.headers()
         needs_care = len(block) > 0 and (msg_id_if_only_header(block) is None or self.engine.router.trace is not None)
@@ -523,10 +523,10 @@ class StreamHost(SweptStream):
 
     def _on_entry_applied(self, index: int, entry: GroupEntry, outcome: GroupOutcome) -> None:
         if isinstance(entry, Publish):
-            self._on_publish_outcomes(index, [outcome])
+            self._ack_publishes_and_notify(index, [outcome])
         elif isinstance(entry, Publishes):
             assert isinstance(outcome, PublishOutcomes)
-            self._on_publish_outcomes(index, outcome.outcomes)
+            self._ack_publishes_and_notify(index, outcome.outcomes)
         elif isinstance(entry, ForConsumer):
             host = self.consumers.get(entry.name)
             if host is not None and isinstance(outcome, Applied):
@@ -589,7 +589,7 @@ class StreamHost(SweptStream):
         if consumer.name not in self.consumers:
             self.leader_advisory_publisher().publish_consumer_leader(consumer)
             self.advisories.consumer_action(consumer.name, "create")
-        self._serve_consumer(consumer)
+        self._start_serving_consumer(consumer)
 
     def _on_consumer_deleted(self, name: str) -> None:
         gone = self.consumers.pop(name, None)
@@ -597,7 +597,7 @@ class StreamHost(SweptStream):
             gone.stop_serving("Consumer Deleted")
             self.advisories.consumer_action(name, "delete")
 
-    def _on_publish_outcomes(self, index: int, outcomes: Sequence[GroupOutcome]) -> None:
+    def _ack_publishes_and_notify(self, index: int, outcomes: Sequence[GroupOutcome]) -> None:
         """Send the publish acks for a log entry, and pass each stored message to ``_on_message_stored``."""
         publishers = self._acks.pop_reply_subjects(index)
         is_counter = self.replica.stream.config.allow_msg_counter

@@ -97,7 +97,7 @@ def parse_command_line(arguments: list[str], prepare: Prepare = lambda _: None) 
         return Refuse("nats-server: --test_reload can only be used together with -t")
     if flags.is_any_enabled("t") and not flags.texts.get("config"):
         return Refuse("nats-server: must specify [-c, --config] option to check configuration file syntax")
-    return _test_config(flags) if flags.is_any_enabled("t") else _prepare_run(flags, prepare)
+    return _test_config(flags) if flags.is_any_enabled("t") else _build_run_action_or_refusal(flags, prepare)
 
 
 def _test_config(flags: Values) -> Approve | Refuse:
@@ -107,7 +107,7 @@ def _test_config(flags: Values) -> Approve | Refuse:
     return Refuse(f"nats-server: {said}", code) if code else Approve(f"nats-server: {said}")
 
 
-def _prepare_run(flags: Values, prepare: Prepare) -> Run | Refuse:
+def _build_run_action_or_refusal(flags: Values, prepare: Prepare) -> Run | Refuse:
     from refjs.server.conf.values import ConfigError  # noqa: PLC0415 - --help does not need it
 
     try:

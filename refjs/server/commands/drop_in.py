@@ -71,8 +71,8 @@ def run(arguments: argparse.Namespace) -> int:
             sys.stdout.write(f"{path} was removed\n")
         else:
             import_module("refjs.server.commands.running")  # Fail early if a dependency of the server is missing.
-            _write_script(path)
-            sys.stdout.write(f"{path} now runs refjs{_path_advice(path)}\n")
+            _write_nats_server_script(path)
+            sys.stdout.write(f"{path} now runs refjs{_format_path_env_advice(path)}\n")
     except OSError as error:
         sys.stderr.write(f"{path}: {(error.strerror or str(error)).lower()}\n")
         return _REFUSED
@@ -88,7 +88,7 @@ def is_refjs_drop_in_script(path: Path) -> bool:
         return False
 
 
-def _write_script(path: Path) -> None:
+def _write_nats_server_script(path: Path) -> None:
     """Write the ``nats-server`` script atomically, because an older version of the script may be running."""
     quoted = "'" + sys.executable.replace("'", "'\"'\"'") + "'"
     temporary = path.with_name(f".{PROGRAM}.{os.getpid()}")
@@ -97,7 +97,7 @@ def _write_script(path: Path) -> None:
     temporary.replace(path)
 
 
-def _path_advice(path: Path) -> str:
+def _format_path_env_advice(path: Path) -> str:
     """Return advice on changing PATH, or an empty string if a shell already finds ``nats-server`` at ``path``."""
     found = shutil.which(PROGRAM)
     if found is not None and Path(found).resolve() == path.resolve():

@@ -73,7 +73,7 @@ def expected_listen_addresses(flags: Values, parsed: dict[str, Value] | None) ->
 
     Return an empty list if an address is invalid.
     """
-    found = {} if parsed is None else _configured_addresses(parsed)
+    found = {} if parsed is None else _read_listener_addresses(parsed)
     if found is None:
         return []
     if flags.texts.get("cluster_listen"):
@@ -95,7 +95,7 @@ def expected_listen_addresses(flags: Values, parsed: dict[str, Value] | None) ->
     ]
 
 
-def _configured_addresses(parsed: dict[str, Value]) -> dict[str, HostPort] | None:
+def _read_listener_addresses(parsed: dict[str, Value]) -> dict[str, HostPort] | None:
     """Return the addresses in a configuration file, by listener. Return None if an address is invalid."""
     from refjs.server.conf.values import Value
     from refjs.server.settings.addresses import read_leafnode_address, read_listen_address, read_monitor_addresses

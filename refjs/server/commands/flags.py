@@ -222,7 +222,7 @@ def usage() -> str:
     """Return the help text, which is generated from the flag table."""
     lines = ["", "Usage: nats-server [options]   (as refjs: refjs serve [options])"]
     for title, flags in _SECTIONS:
-        lines += ["", f"{title} options:", *(_usage_line(flag) for flag in flags)]
+        lines += ["", f"{title} options:", *(_format_usage_line(flag) for flag in flags)]
     lines += ["", "Flags of nats-server that refjs accepts and ignores:"]
     names = [f"-{name}" for flag in _NOT_YET for name in flag.names]
     lines += ["    " + ", ".join(names[start : start + 10]) for start in range(0, len(names), 10)]
@@ -230,7 +230,7 @@ def usage() -> str:
     return "\n".join(lines) + "\n"
 
 
-def _usage_line(flag: Flag) -> str:
+def _format_usage_line(flag: Flag) -> str:
     spellings = ", ".join(f"-{name}" if len(name) <= 3 and name != "net" else f"--{name}" for name in flag.names)  # noqa: PLR2004 (-DVV)
     argument = f" <{flag.argument}>" if flag.argument else ""
     return f"    {spellings + argument:<34} {flag.purpose}"

@@ -69,12 +69,12 @@ def run_server_until_signal(options: ServerOptions, flags: Values, sockets: Sock
 
     async def main(log: Log) -> int:
         gc.disable()  # Loading a large store creates millions of objects, and none of them is garbage.
-        return await run_server(Server(options, log, sockets), flags, _enable_gc)
+        return await run_server(Server(options, log, sockets), flags, _freeze_heap_and_enable_gc)
 
     return set_up_process_and_run(options, main)
 
 
-def _enable_gc() -> None:
+def _freeze_heap_and_enable_gc() -> None:
     """Enable garbage collection for new objects. A deleted stream frees its older objects itself."""
     gc.freeze()
     gc.enable()
@@ -98,7 +98,7 @@ def set_up_process_and_run(options: ServerOptions, main: Callable[[Log], Corouti
             as_json=options.log_json,
         )
     except OSError as error:
-        sys.stderr.write(f"error opening file: {_go_open_error(options.log_file, error)}\n")
+        sys.stderr.write(f"error opening file: {_format_go_style_open_error(options.log_file, error)}\n")
         return CANNOT_START
     raise_open_file_limit()
     gc.freeze()  # Exclude the imported modules from garbage collection.
@@ -214,7 +214,7 @@ class _Signals:
             # handling of SIGTERM, so that a pending SIGUSR2 takes effect before SIGTERM does.
             self._loop.call_soon(self._shut_down_unless_lame_duck)
         elif number in _ENDING:
-            self._set_exit_code(_ENDING[number])
+            self._request_exit_with_code(_ENDING[number])
         self._server.log.write_info(f'Trapped "{_TRAPPED[number]}" signal')
         if number is signal.SIGUSR1:
             _reopen_log(self._server.log)
@@ -226,7 +226,7 @@ class _Signals:
 
     async def _enter_lame_duck_mode(self) -> None:
         await self._server.enter_lame_duck_mode()
-        self._set_exit_code(CLEAN)
+        self._request_exit_with_code(CLEAN)
 
     def _shut_down_unless_lame_duck(self) -> None:
         """Shut down, unless the server is in lame duck mode (PRO-LIV-003).
@@ -234,9 +234,9 @@ class _Signals:
         In lame duck mode, the server shuts down after its last client has disconnected.
         """
         if self._retiring is None:
-            self._set_exit_code(CLEAN)
+            self._request_exit_with_code(CLEAN)
 
-    def _set_exit_code(self, code: int) -> None:
+    def _request_exit_with_code(self, code: int) -> None:
         if not self.ended.done():
             self.ended.set_result(code)
 
@@ -260,7 +260,7 @@ async def _reload_config(server: Server, flags: Values, lock: asyncio.Lock) -> s
     async with lock:
         try:
             loop = asyncio.get_running_loop()
-            _apply_options(server, await loop.run_in_executor(None, _reread_options, flags, server.options))
+            _apply_reloaded_options(server, await loop.run_in_executor(None, _reread_options, flags, server.options))
         except (ConfigError, StartError) as error:
             server.log.write(Level.ERROR, f"{failed}: {error}")
             return str(error)
@@ -275,7 +275,7 @@ def _reread_options(flags: Values, before: ServerOptions) -> ServerOptions:
     return reuse_unchanged_auth_entries(before, options)
 
 
-def _apply_options(server: Server, options: ServerOptions) -> None:
+def _apply_reloaded_options(server: Server, options: ServerOptions) -> None:
     before = server.options
     server.reload(options)
     if options.pid_file != before.pid_file:
@@ -293,7 +293,7 @@ def _write_pid_file(options: ServerOptions) -> None:
         with os.fdopen(descriptor, "w", encoding="utf-8") as file:
             file.write(str(os.getpid()))
     except OSError as error:
-        raise StartError(f"Could not write pidfile: {_go_open_error(options.pid_file, error)}") from error
+        raise StartError(f"Could not write pidfile: {_format_go_style_open_error(options.pid_file, error)}") from error
 
 
 def _ports_file_path(options: ServerOptions) -> Path:
@@ -318,7 +318,9 @@ def _write_ports_file(server: Server) -> None:
         temporary.write_text(json.dumps(server.ports(), separators=(",", ":")), encoding="utf-8")
         temporary.rename(path)
     except OSError as error:
-        server.log.write(Level.ERROR, f"Error writing ports file ({path}): {_go_open_error(str(path), error)}")
+        server.log.write(
+            Level.ERROR, f"Error writing ports file ({path}): {_format_go_style_open_error(str(path), error)}"
+        )
 
 
 def _program_name() -> str:
@@ -326,5 +328,5 @@ def _program_name() -> str:
     return "refjs" if name in ("__main__.py", "-m", "-c", "") else name
 
 
-def _go_open_error(path: str, error: OSError) -> str:
+def _format_go_style_open_error(path: str, error: OSError) -> str:
     return f"open {path}: {os.strerror(error.errno or 0).lower()}"

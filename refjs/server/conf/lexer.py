@@ -98,7 +98,7 @@ class _Lexer:
         text.mark_token_start()
         first = text.peek_char()
         if first == END:
-            self._handle_eof()
+            self._emit_end_token_or_raise()
             return False
         if self._skip_comment():
             return True
@@ -128,7 +128,7 @@ class _Lexer:
         self._read_key()
         return True
 
-    def _handle_eof(self) -> None:
+    def _emit_end_token_or_raise(self) -> None:
         if self._stack[-1] is _In.MAP:
             raise FaultError("Unexpected EOF processing map.")
         if not self._text.is_at_end:
@@ -306,10 +306,10 @@ class _Lexer:
             elif character in _ENDS_OF_VALUE[inside]:
                 return
             elif character != "/" or inside not in (_In.TOP, _In.BRACES):
-                raise FaultError(_delimiter_error(inside, character))
+                raise FaultError(_format_delimiter_error(inside, character))
 
 
-def _delimiter_error(inside: _In, found: str) -> str:
+def _format_delimiter_error(inside: _In, found: str) -> str:
     match inside:
         case _In.TOP | _In.BRACES:
             wanted = f"a {inside.value} value to end with a new line, comment or EOF"

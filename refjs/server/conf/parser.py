@@ -125,14 +125,14 @@ class _Parser:
                 raise ConfigError(f"Parse error on line {token.line}: '{token.text}'")
             if token.kind is Kind.END and open_key:
                 raise ConfigError(f"config is invalid ({self._token_location(token)})")
-            self._handle_token(token)
+            self._add_token_to_tree(token)
             open_key = token.kind is Kind.KEY and token.text != "}"
         return self._top
 
     def _token_location(self, token: Token) -> Location:
         return Location(self._path, token.line, token.column)
 
-    def _handle_token(self, token: Token) -> None:
+    def _add_token_to_tree(self, token: Token) -> None:
         match token.kind:
             case Kind.KEY:
                 self._keys.append(token)

@@ -153,7 +153,7 @@ def read_number_or_date(text: Text) -> Token:
     _skip_digits(text)
     character = text.peek_char()
     if character == ".":
-        return _read_fraction(text)
+        return _read_float_or_ip_address(text)
     if character == "-" and not negative:
         return _read_date(text)
     scaled = _read_size_suffix(text)
@@ -186,7 +186,7 @@ def _read_size_suffix(text: Text) -> bool:
     return True
 
 
-def _read_fraction(text: Text) -> Token:
+def _read_float_or_ip_address(text: Text) -> Token:
     text.consume_char()
     if text.peek_char() not in _DIGITS:
         raise FaultError(

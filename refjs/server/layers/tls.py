@@ -66,7 +66,7 @@ def server_context(config: TlsConfig) -> ssl.SSLContext:
     pairs = config.pairs()
     context = _build_server_ssl_context(config, pairs)
     if len(pairs) > 1:
-        context.sni_callback = _make_sni_callback(_contexts_by_host_name(config, pairs))
+        context.sni_callback = _make_sni_callback(_build_ssl_contexts_by_host(config, pairs))
     return context
 
 
@@ -174,7 +174,7 @@ def _set_curves(context: ssl.SSLContext, curves: Sequence[str]) -> None:
 # -- multiple certificates (SNI) -----------------------------------------------------------------------------------
 
 
-def _contexts_by_host_name(config: TlsConfig, pairs: Sequence[tuple[str, str]]) -> dict[str, ssl.SSLContext]:
+def _build_ssl_contexts_by_host(config: TlsConfig, pairs: Sequence[tuple[str, str]]) -> dict[str, ssl.SSLContext]:
     """Map each host name or wildcard pattern to an SSL context with the certificates that cover that name."""
     hosts = [certificates.certificate_dns_names(Path(cert_file).read_bytes()) for cert_file, _ in pairs]
     return {
@@ -186,10 +186,10 @@ def _contexts_by_host_name(config: TlsConfig, pairs: Sequence[tuple[str, str]]) 
 
 
 def _covers_host_name(names: frozenset[str], name: str) -> bool:
-    return name in names or _wildcard_name(name) in names
+    return name in names or _to_wildcard_host_name(name) in names
 
 
-def _wildcard_name(name: str) -> str:
+def _to_wildcard_host_name(name: str) -> str:
     return "*." + name.partition(".")[2]
 
 
@@ -203,7 +203,7 @@ def _make_sni_callback(
 
     def choose(session: ssl.SSLSocket | ssl.SSLObject, wanted: str | None, _context: ssl.SSLContext) -> None:
         name = (wanted or "").lower()
-        context = contexts.get(name) or contexts.get(_wildcard_name(name))
+        context = contexts.get(name) or contexts.get(_to_wildcard_host_name(name))
         if context is not None:
             session.context = context
 

@@ -76,7 +76,7 @@ class TlsClientLayer(Layer):
         if self.state is None and self._handshake_done is not None:
             self._continue_handshake(session, self._handshake_done)
         if self.state is not None:
-            self._read_decrypted_data(session)
+            self._decrypt_and_forward_data(session)
 
     def write(self, data: bytes) -> None:
         """Write ``data``, encrypting it if a TLS session exists."""
@@ -101,7 +101,7 @@ class TlsClientLayer(Layer):
             if not handshake_done.done():
                 handshake_done.set_result(None)
 
-    def _read_decrypted_data(self, session: ssl.SSLObject) -> None:
+    def _decrypt_and_forward_data(self, session: ssl.SSLObject) -> None:
         parts: list[bytes] = []
         ended = False
         try:

@@ -28,19 +28,19 @@ class TlsConfigError(Exception):
 def load_cert_and_key(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
     """Load a certificate and its private key into ``context``. Raise ``TlsConfigError`` on failure."""
     certificate, key = _read_file(cert_file), _read_file(key_file)
-    fault = _pem_certificate_error(certificate) or _pem_key_error(key)
+    fault = _check_pem_has_certificate(certificate) or _check_pem_has_private_key(key)
     if fault:
-        raise _key_pair_error(f"tls: {fault}")
+        raise _build_key_pair_error(f"tls: {fault}")
     try:
         # Pass an empty password for the private key. Without a password, OpenSSL would prompt on the terminal for an
         # encrypted key, which would block the server during a reload.
         context.load_cert_chain(cert_file, key_file, password="")
     except (ssl.SSLError, OSError) as error:
         if isinstance(error, ssl.SSLError) and error.reason == _MISMATCH:
-            raise _key_pair_error("tls: private key does not match public key") from error
+            raise _build_key_pair_error("tls: private key does not match public key") from error
         if not certificates.is_parsable_certificate(certificate):
-            raise _key_pair_error("x509: malformed certificate") from error
-        raise _key_pair_error("tls: failed to parse private key") from error
+            raise _build_key_pair_error("x509: malformed certificate") from error
+        raise _build_key_pair_error("tls: failed to parse private key") from error
 
 
 def _read_file(path: str) -> bytes:
@@ -48,14 +48,14 @@ def _read_file(path: str) -> bytes:
         return Path(path).read_bytes()
     except OSError as error:
         verb = "read" if error.errno == errno.EISDIR else "open"
-        raise _key_pair_error(f"{verb} {path}: {os.strerror(error.errno or 0).lower()}") from error
+        raise _build_key_pair_error(f"{verb} {path}: {os.strerror(error.errno or 0).lower()}") from error
 
 
-def _key_pair_error(reason: str) -> TlsConfigError:
+def _build_key_pair_error(reason: str) -> TlsConfigError:
     return TlsConfigError(f"error parsing X509 certificate/key pair: {reason}")
 
 
-def _pem_certificate_error(data: bytes) -> str:
+def _check_pem_has_certificate(data: bytes) -> str:
     """Return an error message if the data contains no PEM certificate, and an empty string otherwise."""
     kinds = _pem_block_types(data)
     if _CERTIFICATE in kinds:
@@ -69,7 +69,7 @@ def _pem_certificate_error(data: bytes) -> str:
     return f'failed to find "CERTIFICATE" PEM block in certificate input {skipped}'
 
 
-def _pem_key_error(data: bytes) -> str:
+def _check_pem_has_private_key(data: bytes) -> str:
     """Return an error message if the data contains no PEM private key, and an empty string otherwise."""
     kinds = _pem_block_types(data)
     if any(kind.endswith(_KEY) for kind in kinds):

@@ -82,7 +82,7 @@ class TlsLayer(Layer):
         self._upper.arrived(self)
         fallback = self._settings.config.handshake_first_fallback
         if self._start is not TlsStart.FIRST:
-            self._send_plain_info()
+            self._send_plaintext_info_before_tls()
         elif fallback:
             self._set_timer(fallback / SECOND, self._fall_back_to_plaintext_info)
         else:
@@ -113,12 +113,12 @@ class TlsLayer(Layer):
         """Pass on unencrypted data, continue the TLS handshake or decrypt the data, depending on the TLS state."""
         match self._state:
             case _State.UNDECIDED:
-                self._detect_tls(data)
+                self._start_tls_or_stay_plaintext(data)
             case _State.HANDSHAKE:
                 self._continue_handshake(data)
             case _State.SECURED:
                 self._incoming.write(data)
-                self._read_decrypted_data()
+                self._decrypt_and_forward_data()
             case _State.PLAIN:
                 self._upper.data_received(data)
             case _State.CLOSED:
@@ -142,7 +142,7 @@ class TlsLayer(Layer):
             case _State.CLOSED:
                 pass
 
-    def _read_decrypted_data(self) -> None:
+    def _decrypt_and_forward_data(self) -> None:
         parts: list[bytes] = []
         ended = False
         try:
@@ -167,7 +167,7 @@ class TlsLayer(Layer):
 
     # -- the handshake ------------------------------------------------------------------------------------------
 
-    def _send_plain_info(self) -> None:
+    def _send_plaintext_info_before_tls(self) -> None:
         """Send INFO unencrypted, then wait for the client's TLS handshake unless TLS is optional."""
         self._greeted = True
         self._upper.greet(None)
@@ -176,9 +176,9 @@ class TlsLayer(Layer):
 
     def _fall_back_to_plaintext_info(self) -> None:
         if self._state is _State.UNDECIDED:
-            self._send_plain_info()
+            self._send_plaintext_info_before_tls()
 
-    def _detect_tls(self, data: bytes) -> None:
+    def _start_tls_or_stay_plaintext(self, data: bytes) -> None:
         if self._start is TlsStart.IF_ASKED and data[0] != _HANDSHAKE_RECORD:
             self._state = _State.PLAIN
             self._upper.data_received(data)
@@ -243,7 +243,7 @@ class TlsLayer(Layer):
         for data in self._held:
             self.write(data)
         self._held = []
-        self._read_decrypted_data()  # The client may have sent data together with the end of the handshake.
+        self._decrypt_and_forward_data()  # The client may have sent data together with the end of the handshake.
 
     def _on_handshake_timeout(self) -> None:
         (host, port), (peer, peer_port) = self._socket_host_and_port("sockname"), self._socket_host_and_port("peername")

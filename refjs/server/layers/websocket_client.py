@@ -65,11 +65,11 @@ class WebSocketClientLayer(Layer):
         try:
             self._socket.receive_data(data)
             for event in self._socket.events():
-                self._handle_event(event)
+                self._dispatch_websocket_event(event)
         except RemoteProtocolError:
             self._upper.close("Read Error")
 
-    def _handle_event(self, event: Event) -> None:
+    def _dispatch_websocket_event(self, event: Event) -> None:
         if isinstance(event, AcceptConnection):
             self._accepted = True
         elif isinstance(event, BytesMessage):

@@ -100,14 +100,14 @@ class Frames:
             while (frame := self._decoder.process_buffer()) is not None:
                 payload = frame.payload
                 assert isinstance(payload, bytes), "the frame decoder must return the payload as bytes"
-                if self._is_data_frame(frame):
+                if self._track_and_classify_data_frame(frame):
                     stream.append(payload)
                 elif frame.opcode is Opcode.PING:
                     answers.append(bytes(self._plain.pong(payload)))
                 elif frame.opcode is Opcode.CLOSE:
-                    return _reply_to_close_frame(payload)
+                    return _build_close_frame_reply(payload)
         except ParseFailed as error:
-            return _protocol_error_reply(error)
+            return _build_protocol_error_reply(error)
         return None
 
     def encode_message(self, data: bytes) -> bytes:
@@ -123,7 +123,7 @@ class Frames:
         status = _STATUS.get(reason)
         return _build_close_frame(status, reason) if status is not None else b""
 
-    def _is_data_frame(self, frame: Frame) -> bool:
+    def _track_and_classify_data_frame(self, frame: Frame) -> bool:
         """Return whether a frame, or part of a frame, carries data. Reject fragments that are out of order."""
         if frame.opcode.iscontrol():
             return False
@@ -188,7 +188,7 @@ class _Inflate(Extension):
         return self.frame_inbound_payload_data(proto, _END_OF_MESSAGE)
 
 
-def _protocol_error_reply(error: ParseFailed) -> tuple[str, bytes]:
+def _build_protocol_error_reply(error: ParseFailed) -> tuple[str, bytes]:
     """Return the log message and the close frame for a protocol violation."""
     text = str(error)
     if error.code is CloseReason.INVALID_FRAME_PAYLOAD_DATA:
@@ -215,7 +215,7 @@ def _build_close_frame(status: int, reason: str) -> bytes:
     return bytes((0x80 | Opcode.CLOSE, len(payload))) + payload
 
 
-def _reply_to_close_frame(payload: bytes) -> tuple[str, bytes]:
+def _build_close_frame_reply(payload: bytes) -> tuple[str, bytes]:
     """Validate a close frame from the peer, and return any error text and the close frame to send in reply."""
     if not payload:
         return "", bytes((0x80 | Opcode.CLOSE, 0))

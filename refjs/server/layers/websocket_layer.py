@@ -94,7 +94,7 @@ class WebSocketLayer(Layer):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Notify the upper layer that the connection is closed."""
-        self._cancel_timer()
+        self._cancel_handshake_timer()
         self._closed = True
         if self._upper is not None:
             self._upper.connection_lost(exc)
@@ -109,7 +109,7 @@ class WebSocketLayer(Layer):
 
     def close(self, reason: str = "") -> None:
         """Close the connection after the write buffer is flushed."""
-        self._cancel_timer()
+        self._cancel_handshake_timer()
         self._closed = True
         self.lower.close()
 
@@ -125,7 +125,7 @@ class WebSocketLayer(Layer):
         if self._closed:
             return
         if self._frames is None:
-            self._handle_http_requests(data)
+            self._serve_http_until_upgrade(data)
         else:
             self._read_frames(self._frames, data)
 
@@ -153,14 +153,14 @@ class WebSocketLayer(Layer):
         self._waiting.add(self)
         self._timer = asyncio.get_running_loop().call_later(self._config.handshake_timeout / SECOND, self.close)
 
-    def _handle_http_requests(self, data: bytes) -> None:
+    def _serve_http_until_upgrade(self, data: bytes) -> None:
         """Handle HTTP requests in sequence until a request upgrades the connection."""
         while data:
             reader = self._http
             try:
                 reader.parse_received_bytes(data)
             except h11.RemoteProtocolError as error:
-                self._refuse_malformed(error)
+                self._reject_malformed_request(error)
                 return
             if reader.head is None or not reader.is_whole:
                 return
@@ -187,7 +187,7 @@ class WebSocketLayer(Layer):
                 assert_never(verdict)
 
     def _complete_upgrade(self, upgraded: Upgraded) -> None:
-        self._cancel_timer()
+        self._cancel_handshake_timer()
         self.write_raw(upgraded.response)
         upper = self._welcome(leaf=upgraded.leaf, cookies=upgraded.cookies)
         if upper is None:
@@ -199,7 +199,7 @@ class WebSocketLayer(Layer):
         upper.arrived(self)
         upper.greet(self._tls)
 
-    def _refuse_malformed(self, error: h11.RemoteProtocolError) -> None:
+    def _reject_malformed_request(self, error: h11.RemoteProtocolError) -> None:
         if error.error_status_hint == TOO_LARGE:
             self.write_raw(malformed_request_response(HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE))
         elif str(error) == _NO_HOST:
@@ -217,7 +217,7 @@ class WebSocketLayer(Layer):
         host, port = self.lower.get_extra_info("peername", ("", 0))[:2]
         return at(host, port)
 
-    def _cancel_timer(self) -> None:
+    def _cancel_handshake_timer(self) -> None:
         self._waiting.discard(self)
         if self._timer is not None:
             self._timer.cancel()

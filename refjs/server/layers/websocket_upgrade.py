@@ -63,10 +63,10 @@ def accept_or_reject_upgrade(request: h11.Request, config: WebSocketConfig) -> V
     path = request.target.partition(b"?")[0]
     if path.endswith(_MQTT_PATH):
         return Rejected(HTTPStatus.NOT_FOUND, "mqtt websocket endpoint not enabled")
-    fault = _upgrade_header_error(headers)
+    fault = _check_upgrade_headers(headers)
     if fault:
         return Rejected(HTTPStatus.BAD_REQUEST, fault)
-    fault = _origin_error(headers, config)
+    fault = _check_request_origin(headers, config)
     if fault:
         return Rejected(HTTPStatus.FORBIDDEN, f"origin not allowed: {fault}")
     compressed = config.compression and _asks_for_compression(headers)
@@ -119,7 +119,7 @@ class _Headers:
         return any(word == part.strip().lower() for value in self.iter_values(name) for part in value.split(","))
 
 
-def _upgrade_header_error(headers: _Headers) -> str:
+def _check_upgrade_headers(headers: _Headers) -> str:
     """Return an error message if the headers are not a valid WebSocket upgrade, and an empty string otherwise."""
     if not headers.first("host"):
         return "'Host' missing in request"
@@ -142,7 +142,7 @@ def _is_valid_websocket_key(key: str) -> bool:
         return False
 
 
-def _origin_error(headers: _Headers, config: WebSocketConfig) -> str:
+def _check_request_origin(headers: _Headers, config: WebSocketConfig) -> str:
     """Return an error message if the request's origin is not allowed, and an empty string otherwise.
 
     A request without an Origin header is allowed, because only browsers send that header.

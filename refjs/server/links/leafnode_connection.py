@@ -88,7 +88,7 @@ class HubConnection(SocketConnection):
             self._host.tracer.trace_leaf_incoming(self._name, operations)
         if self._joined:
             if data.find(b"INFO ") >= 0:  # Searching the raw bytes for INFO is faster than checking each operation.
-                self._process_info_updates(operations)
+                self._learn_hub_urls_from_info(operations)
             self._host.turn(LeafReceived(self._conn, operations))
             return
         greeting = operations[0]
@@ -99,7 +99,7 @@ class HubConnection(SocketConnection):
                 operations = operations[1:]
         self._early += operations
 
-    def _process_info_updates(self, operations: list[LeafOperation]) -> None:
+    def _learn_hub_urls_from_info(self, operations: list[LeafOperation]) -> None:
         for operation in operations:
             info = parse_info(operation.record) if isinstance(operation, InfoGiven) else None
             if info is not None:

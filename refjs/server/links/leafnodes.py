@@ -69,7 +69,7 @@ class LeafNodes:
             host=split_address(seen, port)[0] if seen else host,
             port=port,
             urls=(seen,) if seen and not config.no_advertise else (),
-            security=_listener_auth_config(config),
+            security=_build_listener_auth_config(config),
             account=config.account,
             auth_timeout=config.auth_timeout,
             min_version=config.min_version,
@@ -141,7 +141,7 @@ def _load_tls_settings(config: LeafConfig) -> tls.TlsSettings | None:
         raise StartError(str(error)) from error
 
 
-def _listener_auth_config(config: LeafConfig) -> SecurityConfig | None:
+def _build_listener_auth_config(config: LeafConfig) -> SecurityConfig | None:
     """Return the users defined for the leaf node listener, or None if no users are defined (LEAF-AUT-001)."""
     users = list(config.users)
     if config.user or config.nkey:

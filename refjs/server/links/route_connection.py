@@ -132,12 +132,12 @@ class RouteConnection(SocketConnection):
         for operation in self._parser.feed(data):
             if self._closing:
                 return
-            self._handle_operation(operation, messages)
+            self._dispatch_route_operation(operation, messages)
         if messages and self.joined and not self._closing:  # Ignore messages until the route is accepted.
             self.active = self.heard
             self._cluster.on_messages(self, messages)
 
-    def _handle_operation(self, operation: Operation, messages: list[PeerMessage]) -> None:
+    def _dispatch_route_operation(self, operation: Operation, messages: list[PeerMessage]) -> None:
         match operation:
             case MessageBatch():
                 self._receive_batch(operation, messages)
@@ -152,7 +152,7 @@ class RouteConnection(SocketConnection):
             case Greeted() | Answered() | Welcomed():
                 self.handle_handshake(operation)
             case RouteRefused():
-                self._log_error(f"Route Error '{operation.reason}'")
+                self._log_handshake_error(f"Route Error '{operation.reason}'")
                 self.on_rejected(operation.reason)
                 self.close("Client Closed")
             case RouteViolation():
@@ -171,7 +171,7 @@ class RouteConnection(SocketConnection):
         self.in_bytes += batch.size
         messages += [restore_sender(message, theirs) for message in batch.messages]
 
-    def _log_error(self, text: str) -> None:
+    def _log_handshake_error(self, text: str) -> None:
         self.log(self._cluster.handshake_error_log_level(self._peer[0], text), text)
 
     @abstractmethod
@@ -258,7 +258,7 @@ class AcceptedRoute(RouteConnection):
     def refuse(self, reason: str) -> None:
         """Send the rejection reason to the peer and close the connection."""
         if reason != DUPLICATE:
-            self._log_error(reason)
+            self._log_handshake_error(reason)
         self.send(frames.encode_handshake_error(reason))
         self.close(reason)
 

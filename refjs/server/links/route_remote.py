@@ -101,12 +101,12 @@ class RouteRemote:
             leads_back = peer == self._keeper.hello().server_id
             is_needed = self._keeper.has_no_routes() if leads_back else not self._keeper.has_route_to(peer)
             if is_needed:
-                await self._try_connect()
+                await self._connect_and_run_route()
             wait = _APART << min(self._attempts, 5) if self.config.connect_backoff else _APART
             seconds = min(wait, _APART_MAX) / SECOND
             await asyncio.sleep(seconds * (1 + _JITTER * random.random()))  # noqa: S311 - jitter only
 
-    async def _try_connect(self) -> None:
+    async def _connect_and_run_route(self) -> None:
         """Make one connection attempt, and return when the attempt fails or the connection closes."""
         self._keeper.log.write(Level.DEBUG, f"Trying to connect to route on {host_port_of(self.url)}")
         names = candidate_tls_server_names(self.url.host, [parse_route_url(text).host for text in self.config.routes])

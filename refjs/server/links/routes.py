@@ -63,12 +63,12 @@ class Decide(Protocol):
         """Accept or reject the peer, depending on whether its credentials match."""
 
 
-def _inbound_tls_settings(config: ClusterConfig) -> TlsSettings | None:
+def _load_inbound_tls_settings(config: ClusterConfig) -> TlsSettings | None:
     """Return the TLS settings for inbound routes. Raise ``StartError`` if the TLS configuration is invalid."""
     return load_tls_settings(replace(config.tls, verify=True) if config.tls is not None else None)
 
 
-def _hello_with_auth_and_tls(hello: Hello, config: ClusterConfig) -> Hello:
+def _add_auth_and_tls_to_hello(hello: Hello, config: ClusterConfig) -> Hello:
     """Return ``hello`` with the authentication and TLS requirements from ``config``."""
     return replace(hello, auth_required=bool(config.user), tls_required=config.tls is not None)
 
@@ -93,7 +93,7 @@ class Routes:
     def __init__(self, config: ClusterConfig, hello: Hello, sockets: Sockets) -> None:
         """Bind the socket. Raise ``StartError`` if binding fails or the TLS configuration is invalid."""
         self._config = config
-        self._tls = _inbound_tls_settings(config)
+        self._tls = _load_inbound_tls_settings(config)
         self._socket = None
         self.port = 0
         if config.port:
@@ -102,7 +102,7 @@ class Routes:
             except ListenError as error:
                 raise StartError(f"Error listening on router port: {config.port} - {error}") from error
             self.port = bound_port(self._socket)
-        self._hello = _hello_with_auth_and_tls(replace(hello, route=self._advertised_address()), config)
+        self._hello = _add_auth_and_tls_to_hello(replace(hello, route=self._advertised_address()), config)
         self._bootstrap = Bootstrap(hello.name)
         self._remotes: dict[str, RouteRemote] = {}
         self._links: dict[str, RouteConnection] = {}
@@ -147,7 +147,7 @@ class Routes:
             self._server = await loop.create_server(self._accept_connection, sock=self._socket, backlog=BACKLOG)
             self.log.write_info(f"Listening for route connections on {at(self._config.host, self.port)}")
         self._dial_configured_routes()
-        self._ping_peers()
+        self._ping_peers_and_close_stale()
         self._bootstrap_and_notify_peers()
 
     async def wait_for_first_attempts(self) -> None:
@@ -160,7 +160,7 @@ class Routes:
 
     def check(self, config: ClusterConfig) -> None:
         """Raise ``StartError`` if ``config`` has invalid TLS settings. Call ``check`` before ``reload``."""
-        _inbound_tls_settings(config)
+        _load_inbound_tls_settings(config)
 
     def reload(self, config: ClusterConfig, urls: tuple[str, ...], ws_urls: tuple[str, ...]) -> None:
         """Apply a new cluster configuration, which ``check`` must already have validated.
@@ -170,10 +170,10 @@ class Routes:
         if the route's user name or password is no longer valid. A reload keeps every route with valid credentials open.
         """
         before, self._config = self._config, config
-        self._tls = _inbound_tls_settings(config)
+        self._tls = _load_inbound_tls_settings(config)
         self.limits = self._route_limits()
         named = replace(self._hello, cluster=config.name, dynamic=False) if config.name else self._hello
-        self._send_hello_update(
+        self._broadcast_hello_if_changed(
             replace(named, route=self._advertised_address(), connect_urls=urls, ws_connect_urls=ws_urls)
         )
         for remote in self._remotes.values():
@@ -193,9 +193,9 @@ class Routes:
         limits = self._node.limits
         return replace(limits, write_deadline=self._config.write_deadline or limits.write_deadline)
 
-    def _send_hello_update(self, hello: Hello) -> None:
+    def _broadcast_hello_if_changed(self, hello: Hello) -> None:
         """Send this server's details (``hello``) to all peers if the details have changed since they were last sent."""
-        hello = _hello_with_auth_and_tls(hello, self._config)
+        hello = _add_auth_and_tls_to_hello(hello, self._config)
         if hello != self._hello:
             self._hello = hello
             for route in self._links.values():
@@ -258,7 +258,7 @@ class Routes:
             self._server.close()
         for route in self._links.values():
             route.send(frames.encode_hello_update(self._hello))
-        self._announced = self._announce_endpoints()
+        self._announced = self._collect_endpoints_to_advertise()
         return self._announced
 
     def monitoring_views(self) -> list[RouteView]:
@@ -381,7 +381,7 @@ class Routes:
         if self._closed or not matches:
             route.refuse("Server Shutdown" if self._closed else "Authorization Violation")
         elif not self._should_use_route(route, theirs):
-            other = self._server_with_same_name(theirs)
+            other = self._find_peer_with_conflicting_name(theirs)
             route.refuse(DUPLICATE if other is None else duplicate_name_error(other, theirs))
         else:
             route.accept_route()
@@ -421,7 +421,7 @@ class Routes:
             return True  # A server opens a second route to a peer only if its first route is dead.
         return route.solicited == (self._hello.server_id > theirs.server_id)
 
-    def _server_with_same_name(self, theirs: Hello) -> Hello | None:
+    def _find_peer_with_conflicting_name(self, theirs: Hello) -> Hello | None:
         """Return the connected peer that uses the same server name as the new peer ``theirs``, if any.
 
         If the two peers also have the same route address, the new peer is assumed to be the old peer after a restart,
@@ -491,14 +491,14 @@ class Routes:
             initial_members=self._bootstrap.initial_members,
             routes=tuple(sorted(each.route for each in theirs if each.route)),
         )
-        self._send_hello_update(hello)
-        said = self._announce_endpoints()
+        self._broadcast_hello_if_changed(hello)
+        said = self._collect_endpoints_to_advertise()
         if said != self._announced:
             self._announced = said
             self.announce(said)
         self.on_connect_attempt_ended()
 
-    def _announce_endpoints(self) -> Endpoints:
+    def _collect_endpoints_to_advertise(self) -> Endpoints:
         hello, before = self._hello, self._announced
         theirs = [route.theirs for route in self._links.values() if route.theirs is not None]
         return Endpoints(
@@ -522,7 +522,7 @@ class Routes:
         is_known = bool(others or before) and not self._config.no_advertise
         return tuple(dict.fromkeys((*ours, *others))) if is_known else ()
 
-    def _ping_peers(self) -> None:
+    def _ping_peers_and_close_stale(self) -> None:
         """Ping every peer, and close the routes to peers that have stopped responding."""
         interval = self._config.ping_interval or _PING_INTERVAL
         allowed = interval * ((self._config.ping_max or _PING_MAX) + 1)
@@ -535,4 +535,4 @@ class Routes:
             else:
                 route.ping()
         self._bootstrap_and_notify_peers()
-        self._watch = asyncio.get_running_loop().call_later(interval / SECOND, self._ping_peers)
+        self._watch = asyncio.get_running_loop().call_later(interval / SECOND, self._ping_peers_and_close_stale)

@@ -50,7 +50,7 @@ class Tracer:
     def trace_incoming(self, name: str, operations: list[Operation]) -> None:
         """Trace the operations received from a client, with secrets redacted."""
         for operation in operations:
-            line = _client_control_line(operation)
+            line = _rebuild_client_control_line(operation)
             if line:
                 self._write_line(name, f"<<- [{_decode_utf8(line)}]")
             if isinstance(operation, Message) and operation.header_size and operation.subject.startswith(_CONTROL):
@@ -81,7 +81,7 @@ class Tracer:
     def trace_leaf_incoming(self, name: str, operations: list[LeafOperation]) -> None:
         """Trace the operations received on a leaf node connection."""
         for operation in operations:
-            self._write_line(name, f"<<- [{_decode_utf8(_leaf_control_line(operation))}]")
+            self._write_line(name, f"<<- [{_decode_utf8(_rebuild_leaf_control_line(operation))}]")
             if isinstance(operation, LeafMessage):
                 self._trace_payload(name, "<<-", operation.body, operation.header_size)
 
@@ -98,7 +98,7 @@ class Tracer:
         self._log.write(Level.TRACE, f"{name} - {text}")
 
 
-def _client_control_line(operation: Operation) -> bytes:
+def _rebuild_client_control_line(operation: Operation) -> bytes:
     """Reconstruct the control line of a client operation. Return empty bytes if the operation is not traced."""
     match operation:
         case Connect():
@@ -124,7 +124,7 @@ def _client_control_line(operation: Operation) -> bytes:
             assert_never(operation)
 
 
-def _leaf_control_line(operation: LeafOperation) -> bytes:
+def _rebuild_leaf_control_line(operation: LeafOperation) -> bytes:
     """Reconstruct the control line of a leaf node operation."""
     match operation:
         case LeafMessage():

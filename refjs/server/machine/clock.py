@@ -34,11 +34,11 @@ class Clock:
         """Return the current time, which is never less than a previously returned time."""
         now = self._wall() + self._ahead
         if now < self._last or self._slewed_at:
-            now = self._slewed_time(now)
+            now = self._advance_slewed_time(now)
         self._last = now
         return now
 
-    def _slewed_time(self, system: Nanos) -> Nanos:
+    def _advance_slewed_time(self, system: Nanos) -> Nanos:
         """Return the time of the slowed-down clock, or the system time if the system clock has caught up."""
         steady = self._steady()
         passed = steady - self._slewed_at if self._slewed_at else 0

@@ -57,10 +57,10 @@ class ConfiguredKeys:
     def __init__(self, kind: str, key: str, prev_key: str = "") -> None:
         self._masters: dict[str, tuple[str, bytes]] = {}
         other = CHACHA if kind == AES else AES
-        self.current = self._add_key(kind, key)
-        former = [self._add_key(other, key)]
+        self.current = self._derive_and_register_key(kind, key)
+        former = [self._derive_and_register_key(other, key)]
         if prev_key:
-            former += [self._add_key(kind, prev_key), self._add_key(other, prev_key)]
+            former += [self._derive_and_register_key(kind, prev_key), self._derive_and_register_key(other, prev_key)]
         self.former = (*former, "")
 
     def cipher(self, key: str, purpose: str) -> Cipher | None:
@@ -70,7 +70,7 @@ class ConfiguredKeys:
         kind, master = self._masters[key]
         return Aead(kind, _derive_subkey(master, f"{kind} {purpose}", _KEY_SIZE))
 
-    def _add_key(self, kind: str, key: str) -> str:
+    def _derive_and_register_key(self, kind: str, key: str) -> str:
         master = _derive_master_key(key)
         name = f"{kind}-{_derive_subkey(master, f'{kind} name', _NAME_SIZE).hex()}"
         self._masters[name] = (kind, master)

@@ -94,7 +94,7 @@ class FileDisk:
         self._unsynced_directories: set[Path] = set()
         self._syncing_directories: dict[Path, PendingSync] = {}
         try:
-            _make_directories(root)
+            _make_private_directories(root)
         except OSError as error:
             why = f"mkdir {error.filename}: {(error.strerror or '').lower()}"
             raise DiskError(f"could not create storage directory - {why}") from error
@@ -125,12 +125,12 @@ class FileDisk:
                 return
             if written:
                 os.ftruncate(descriptor, os.fstat(descriptor).st_size - written)
-        self._append_slow_path(name, data)
+        self._append_with_rollback(name, data)
 
-    def _append_slow_path(self, name: str, data: bytes) -> None:
+    def _append_with_rollback(self, name: str, data: bytes) -> None:
         path = self._resolve_path(name)
         with convert_os_to_disk_errors("write", path):
-            descriptor = self._descriptor_for_append(name, path)
+            descriptor = self._get_or_open_append_descriptor(name, path)
             size = os.fstat(descriptor).st_size
             self._unsynced.add(name)
             try:
@@ -159,7 +159,7 @@ class FileDisk:
         path = self._resolve_path(name)
         with convert_os_to_disk_errors("read", path):
             try:
-                descriptor = self._descriptor_for_read(name, path)
+                descriptor = self._get_or_open_read_descriptor(name, path)
             except FileNotFoundError:
                 return b""
             if POSIX:
@@ -183,7 +183,7 @@ class FileDisk:
         """Truncate the file ``name`` to ``size`` bytes."""
         path = self._resolve_path(name)
         with convert_os_to_disk_errors("truncate", path):
-            os.ftruncate(self._descriptor_for_append(name, path), size)
+            os.ftruncate(self._get_or_open_append_descriptor(name, path), size)
             self._unsynced.add(name)
 
     def replace(self, name: str, data: bytes) -> None:
@@ -195,7 +195,7 @@ class FileDisk:
         path = self._resolve_path(name)
         self._close_descriptors(name)
         with convert_os_to_disk_errors("write", path), temp_file_for_replacement(path) as temporary:
-            self._make_directory(path.parent)
+            self._make_dir_and_mark_unsynced(path.parent)
             descriptor = self._open_descriptor(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
             try:
                 write_all(descriptor, data)
@@ -215,9 +215,9 @@ class FileDisk:
         path, target = self._resolve_path(name), self._resolve_path(other)
         self._close_descriptors(other)
         with convert_os_to_disk_errors("link", target):
-            self._make_directory(target.parent)
+            self._make_dir_and_mark_unsynced(target.parent)
             target.unlink(missing_ok=True)
-            if not _hard_link(path, target):
+            if not _try_create_hard_link(path, target):
                 copy_file_atomically(path, target)
             self._unsynced_directories.add(target.parent)
         if name in self._unsynced or name in self._syncing:
@@ -308,7 +308,7 @@ class FileDisk:
         try:
             return self._open_descriptor(path, os.O_WRONLY)
         except FileNotFoundError:  # Another process deleted the file while the store had it open.
-            return os.dup(self._descriptor_for_append(name, path))
+            return os.dup(self._get_or_open_append_descriptor(name, path))
         except OSError as error:
             if error.errno in _TOO_MANY_OPEN:
                 return None
@@ -345,20 +345,20 @@ class FileDisk:
             path = self._paths[name] = self.root.joinpath(*parts)
         return path
 
-    def _descriptor_for_append(self, name: str, path: Path) -> int:
+    def _get_or_open_append_descriptor(self, name: str, path: Path) -> int:
         """Return a descriptor for appending to ``name``. Descriptors are kept in a bounded LRU cache."""
         descriptor = self._appending.pop(name, None)
         if descriptor is None:
             if len(self._appending) >= _OPEN_FILES_MAX:
                 os.close(self._appending.pop(next(iter(self._appending))))
             if not path.exists():
-                self._make_directory(path.parent)
+                self._make_dir_and_mark_unsynced(path.parent)
                 self._unsynced_directories.add(path.parent)
             descriptor = self._open_descriptor(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
         self._appending[name] = descriptor
         return descriptor
 
-    def _descriptor_for_read(self, name: str, path: Path) -> int:
+    def _get_or_open_read_descriptor(self, name: str, path: Path) -> int:
         """Return a descriptor for reading from the file ``name``.
 
         Store files are opened for both reading and writing, so that a missing write permission is found at startup
@@ -387,10 +387,10 @@ class FileDisk:
                 os.close(opened.popitem()[1])
         return open_file(path, flags)
 
-    def _make_directory(self, directory: Path) -> None:
+    def _make_dir_and_mark_unsynced(self, directory: Path) -> None:
         """Create a directory if it does not exist. The next fsync makes the new directory entries durable."""
         if not directory.is_dir():
-            _make_directories(directory)
+            _make_private_directories(directory)
             self._unsynced_directories.update(each for each in directory.parents if each.is_relative_to(self.root))
 
     def _close_descriptors(self, name: str) -> None:
@@ -423,7 +423,7 @@ class FileDisk:
         return descriptor
 
 
-def _hard_link(path: Path, target: Path) -> bool:
+def _try_create_hard_link(path: Path, target: Path) -> bool:
     """Create ``target`` as a hard link to ``path``. Return False if the file system has no hard links."""
     if not POSIX:  # On Windows, an open hard link would prevent replacing the original file.
         return False
@@ -456,7 +456,7 @@ def _remove_temp_and_empty_dirs(root: Path) -> None:
                 Path(directory).rmdir()
 
 
-def _make_directories(directory: Path) -> None:
+def _make_private_directories(directory: Path) -> None:
     """Create a directory and its parents, all accessible only to the current user.
 
     ``Path.mkdir`` would apply the mode only to the last directory in the path.
@@ -467,5 +467,5 @@ def _make_directories(directory: Path) -> None:
         if not directory.is_dir():
             raise
     except FileNotFoundError:
-        _make_directories(directory.parent)
+        _make_private_directories(directory.parent)
         directory.mkdir(mode=DIRECTORY_MODE, exist_ok=True)

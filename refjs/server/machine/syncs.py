@@ -298,11 +298,11 @@ def _rewrite_failed_fsync_files(root: Path) -> None:
             paths = [path] if path.is_file() else sorted(path.iterdir()) if path.is_dir() else []
             for each in paths:  # If a directory's fsync failed, rewrite its files to recreate the directory entries.
                 if each.is_file() and each != note:
-                    _rewrite_file(each)
+                    _replace_with_fsynced_copy(each)
         note.unlink()
 
 
-def _rewrite_file(path: Path) -> None:
+def _replace_with_fsynced_copy(path: Path) -> None:
     """Replace ``path`` with an fsynced copy of itself.
 
     An unreadable file is left unchanged, and its error is reported when the store later reads the file.

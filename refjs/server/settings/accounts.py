@@ -140,12 +140,12 @@ def _parse_jetstream_limits(value: Value, notes: Notes) -> JetStreamLimits:
         parse_size_or_count_field(block, "disk_max_stream_bytes", "store_max_stream_bytes"),
         _parse_bool(block, "max_bytes_required", "max_stream_bytes", "max_bytes"),
     )
-    _check_cluster_traffic(block)
+    _check_cluster_traffic_setting(block)
     block.report_unknown_fields()
     return limits
 
 
-def _check_cluster_traffic(block: Block) -> None:
+def _check_cluster_traffic_setting(block: Block) -> None:
     found = block.pop_field_with_name("cluster_traffic")
     if found is None or found[1].content in ("system", "owner", ""):
         return

@@ -101,8 +101,8 @@ def _parse_callout(value: Value, notes: Notes) -> CalloutConfig | None:
     block = Block(value, notes, "Unknown field {} parsing authorization callout")
     anywhere = block.first_unparsed_location()
     account = block.take_string("account", "acc")
-    issuer = _parse_public_key(block, ("issuer",), Role.ACCOUNT, "user to be a valid public account nkey")
-    xkey = _parse_public_key(block, ("key", "xkey"), Role.CURVE, "xkey to be a valid public xkey")
+    issuer = _parse_callout_public_key(block, ("issuer",), Role.ACCOUNT, "user to be a valid public account nkey")
+    xkey = _parse_callout_public_key(block, ("key", "xkey"), Role.CURVE, "xkey to be a valid public xkey")
     auth_users = _parse_name_list(block, ("auth_users", "users"), "auth_users")
     allowed = _parse_name_list(block, ("allowed_accounts",), "allowed accounts")
     well_typed = block.is_valid
@@ -117,7 +117,7 @@ def _parse_callout(value: Value, notes: Notes) -> CalloutConfig | None:
     return CalloutConfig(issuer, account or "$G", auth_users, xkey or "", allowed)
 
 
-def _parse_public_key(block: Block, names: tuple[str, ...], role: Role, what: str) -> str | None:
+def _parse_callout_public_key(block: Block, names: tuple[str, ...], role: Role, what: str) -> str | None:
     value = block.take_field(*names)
     if value is None:
         return None

@@ -66,7 +66,7 @@ def _parse_jetstream_block(block: Block) -> JetStreamBlock:
         max_storage=_parse_size(block, "max_file_store", ("max_file_store", "max_file"), -1),
         domain=block.take_string("domain"),
         extension_hint=block.take_string("extension_hint"),
-        strict=_parse_strict(block),
+        strict=_parse_strict_json_setting(block),
         sync_interval=interval,
         sync_always=always,
         unique_tag=block.take_string("unique_tag").strip(),
@@ -158,7 +158,7 @@ def _parse_size(block: Block, called: str, names: tuple[str, ...], default: int)
     return default
 
 
-def _parse_strict(block: Block) -> bool:
+def _parse_strict_json_setting(block: Block) -> bool:
     value = block.take_field("strict")
     if value is None or isinstance(value.content, bool):
         return value is None or value.content is True

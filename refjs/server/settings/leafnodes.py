@@ -155,12 +155,12 @@ def _parse_remote(value: Value, notes: Notes, dial_timeout: Nanos) -> LeafRemote
     block = Block(value, notes)
     denied_imports = block.take_field("deny_imports", "deny_import")
     denied_exports = block.take_field("deny_exports", "deny_export")
-    _check_cluster_migrate(block)
-    needs_proxy = _needs_proxy(block)
+    _check_cluster_migrate_setting(block)
+    needs_proxy = _parse_unsupported_proxy(block)
     remote = LeafRemote(
         urls=_parse_urls(block),
         account=block.take_string("account", "local"),
-        credentials=_credentials_path(block),
+        credentials=_parse_credentials_path(block),
         nkey=_parse_nkey_seed(block),
         tls=parse_tls_config(block.take_field("tls"), notes, outgoing=True),
         hub=block.take_bool("hub"),
@@ -183,7 +183,7 @@ def _parse_remote(value: Value, notes: Notes, dial_timeout: Nanos) -> LeafRemote
     return remote
 
 
-def _credentials_path(block: Block) -> str:
+def _parse_credentials_path(block: Block) -> str:
     """Return the path of the credentials file, with a leading ``~`` and environment variables expanded."""
     path = block.take_file_path("credentials", "creds")
     return path if "\0" in path else os.path.expanduser(os.path.expandvars(path))  # noqa: PTH111 - works without a home directory
@@ -224,7 +224,7 @@ def _parse_nkey_seed(block: Block) -> str:
     return value.content
 
 
-def _check_cluster_migrate(block: Block) -> None:
+def _check_cluster_migrate_setting(block: Block) -> None:
     """Validate and ignore the ``jetstream_cluster_migrate`` setting.
 
     In nats-server, ``jetstream_cluster_migrate`` moves stream leadership away from a leaf node that has lost its hub
@@ -238,7 +238,7 @@ def _check_cluster_migrate(block: Block) -> None:
         )
 
 
-def _needs_proxy(block: Block) -> bool:
+def _parse_unsupported_proxy(block: Block) -> bool:
     """Return whether a leaf node remote is configured to use a proxy.
 
     refjs does not support proxies, so it disables a remote that requires a proxy instead of connecting to the hub

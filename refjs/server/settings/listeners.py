@@ -45,7 +45,7 @@ def parse_websocket_config(value: Value | None, notes: Notes) -> tuple[WebSocket
         return None, False
     block = Block(value, notes)
     where = read_listen_address(block)
-    credentials = _parse_credentials(block)
+    credentials = _parse_websocket_authorization(block)
     no_tls = block.take_bool("no_tls")
     config = WebSocketConfig(
         host=where.host or ANY_HOST,
@@ -56,7 +56,7 @@ def parse_websocket_config(value: Value | None, notes: Notes) -> tuple[WebSocket
         allowed_origins=block.take_strings(*_ORIGINS, of="allowed origins") or (),
         compression=block.take_bool("compression", "compress"),
         handshake_timeout=_parse_handshake_timeout(block),
-        headers=_parse_headers(block),
+        headers=_parse_websocket_headers(block),
         jwt_cookie=block.take_string("jwt_cookie"),
         user_cookie=block.take_string("user_cookie"),
         password_cookie=block.take_string("pass_cookie"),
@@ -79,7 +79,7 @@ class _Credentials(NamedTuple):
     timeout: Nanos = 0
 
 
-def _parse_credentials(outer: Block) -> _Credentials:
+def _parse_websocket_authorization(outer: Block) -> _Credentials:
     value = outer.take_field("authorization", "authentication")
     if value is None:
         return _Credentials()
@@ -121,7 +121,7 @@ def _parse_handshake_timeout(block: Block) -> Nanos:
     return _HANDSHAKE_TIMEOUT
 
 
-def _parse_headers(block: Block) -> tuple[tuple[str, str], ...]:
+def _parse_websocket_headers(block: Block) -> tuple[tuple[str, str], ...]:
     value = block.take_field("headers")
     if value is None:
         return ()

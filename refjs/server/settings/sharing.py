@@ -242,11 +242,11 @@ def _parse_import(value: Value, notes: Notes, found: Imports, services: dict[str
         source = _parse_import_source(service, notes, "Service")
         if source is not None:
             wanted = ServiceImport(*source, to, share)
-            _check_duplicate_import(wanted, value, notes, services)
+            _register_unique_service_import(wanted, value, notes, services)
             found.services.append(wanted)
 
 
-def _check_duplicate_import(
+def _register_unique_service_import(
     wanted: ServiceImport, value: Value, notes: Notes, services: dict[str, ServiceImport]
 ) -> None:
     local = wanted.to or wanted.subject

@@ -93,7 +93,7 @@ def parse_tls_config(
     inner = Notes()
     config = _parse_tls_block(Block(value, inner, _UNKNOWN), of_routes=of_routes)
     if not inner:
-        _check_conflicts(config, value, inner)
+        _check_tls_option_conflicts(config, value, inner)
     if not inner:
         try:
             (contexts.client_context if outgoing else contexts.server_context)(config)
@@ -141,7 +141,7 @@ def _parse_tls_block(block: Block, *, of_routes: bool) -> TlsConfig:
     return config
 
 
-def _check_conflicts(config: TlsConfig, value: Value, notes: Notes) -> None:
+def _check_tls_option_conflicts(config: TlsConfig, value: Value, notes: Notes) -> None:
     if config.certificates and (config.cert_file or config.key_file):
         notes.add_error(
             value.location, "error parsing tls config, cannot combine 'cert_file' option with 'certs' option"

@@ -175,7 +175,9 @@ def _parse_security(block: Block, auth_at: Value | None, auth: Authorization) ->
     return SecurityConfig(
         accounts=(
             *found,
-            *_parse_global_account(parse_subject_mappings(block.take_field("mappings", "maps"), notes), found),
+            *_build_global_account_if_mapped(
+                parse_subject_mappings(block.take_field("mappings", "maps"), notes), found
+            ),
         ),
         users=alone or auth.users,
         token=auth.token,
@@ -189,7 +191,7 @@ def _parse_security(block: Block, auth_at: Value | None, auth: Authorization) ->
     )
 
 
-def _parse_global_account(
+def _build_global_account_if_mapped(
     found: tuple[MappingConfig, ...], accounts: tuple[AccountConfig, ...]
 ) -> tuple[AccountConfig, ...]:
     """Return the global account ``$G`` if the configuration has top-level subject mappings."""

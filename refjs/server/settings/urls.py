@@ -77,11 +77,11 @@ def _split_host_port(text: str) -> tuple[str, int] | None:
         port = _PORT.fullmatch(after)
         if port is None or not _is_ipv6(host) or "%" in host:
             return None
-        return (f"{host}%{unquote(zone)}" if zone else host), _parse_digits(port[1])
+        return (f"{host}%{unquote(zone)}" if zone else host), _parse_port_digits(port[1])
     host, colon, digits = text.rpartition(":") if ":" in text else (text, "", "")
     if _HOST.fullmatch(host) is None or (colon and not re.fullmatch("[0-9]*", digits)):
         return None
-    return unquote(host), _parse_digits(digits)
+    return unquote(host), _parse_port_digits(digits)
 
 
 def _is_ipv6(text: str) -> bool:
@@ -92,5 +92,5 @@ def _is_ipv6(text: str) -> bool:
     return True
 
 
-def _parse_digits(digits: str | None) -> int:
+def _parse_port_digits(digits: str | None) -> int:
     return int(digits[:9]) if digits else 0

@@ -191,18 +191,20 @@ class AskedServer:
         for connection in list(self._connections.values()):
             while data := connection.client.receive():
                 if connection.parser is None:
-                    self._record_output(connection, _payload_json(data))
+                    self._record_output(connection, _payload_to_json(data))
                 else:
-                    self._handle_events(connection, connection.parser.feed(data))
+                    self._record_events_and_answer_pings(connection, connection.parser.feed(data))
             if connection.client.closed:
                 del self._connections[connection.name]
                 self._record_output(connection, {"closed": True})
 
-    def _handle_events(self, connection: _Connection, events: list[wire.ServerEvent]) -> None:
+    def _record_events_and_answer_pings(self, connection: _Connection, events: list[wire.ServerEvent]) -> None:
         for event in events:
             match event:
                 case MsgReceived():
-                    self._record_output(connection, _message_json(event, connection.subscriptions.get(event.sid, "")))
+                    self._record_output(
+                        connection, _message_to_json(event, connection.subscriptions.get(event.sid, ""))
+                    )
                 case ErrReceived():
                     self._record_output(connection, {"error": event.text})
                 case PingReceived():
@@ -219,7 +221,7 @@ def _check_clock_limit(time: Nanos) -> None:
         raise QuestionError("The server clock cannot go beyond the year 2116.")
 
 
-def _message_json(message: MsgReceived, sub: str) -> dict[str, Json]:
+def _message_to_json(message: MsgReceived, sub: str) -> dict[str, Json]:
     reported: dict[str, Json] = {"sub": sub, "subject": decode_utf8_lossless(message.subject)}
     if message.reply:
         reported["reply"] = decode_utf8_lossless(message.reply)
@@ -229,10 +231,10 @@ def _message_json(message: MsgReceived, sub: str) -> dict[str, Json]:
     found = parse_headers(message.headers)
     if found:
         reported["headers"] = found
-    return reported | _payload_json(message.payload)
+    return reported | _payload_to_json(message.payload)
 
 
-def _payload_json(data: bytes) -> dict[str, Json]:
+def _payload_to_json(data: bytes) -> dict[str, Json]:
     try:
         return {"text": data.decode()}
     except UnicodeDecodeError:

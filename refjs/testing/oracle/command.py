@@ -109,13 +109,13 @@ def run(args: argparse.Namespace) -> int:
         )
     questions, answers = sys.stdin.buffer, sys.stdout.buffer
     while line := questions.readline(SIZE_MAX):
-        answer = _check_line_length(line, questions) or oracle.respond_to_line(line)
+        answer = _discard_line_if_too_long(line, questions) or oracle.respond_to_line(line)
         answers.write(json.dumps(answer, separators=(",", ":")).encode() + b"\n")
         answers.flush()
     return _OK
 
 
-def _check_line_length(line: bytes, questions: IO[bytes]) -> dict[str, Json] | None:
+def _discard_line_if_too_long(line: bytes, questions: IO[bytes]) -> dict[str, Json] | None:
     """If an input line is too long, discard the rest of the line and return an error. Otherwise return None."""
     if len(line) < SIZE_MAX or line.endswith(b"\n"):
         return None

@@ -191,7 +191,7 @@ class Ledger:
             if config.retention is not Retention.LIMITS and not may_remove and len(stored) < len(model.unacked):
                 gone = tuple([seq for seq in model.unacked if seq not in stored])
                 yield f"set of unacknowledged messages of {name} that the stream has removed", "none", gone
-            yield from _differences_from_model(consumer, stored)
+            yield from _find_differences_from_model(consumer, stored)
 
     def _apply_log_entry(self, entry: Entry) -> None:
         self.index = entry.index
@@ -236,7 +236,7 @@ def _seqs_acked_by_entry(entry: ConsumerEntry) -> Sequence[Seq]:
     return [entry.seq] if isinstance(entry, Acknowledge | Terminate) else []
 
 
-def _differences_from_model(consumer: Consumer, stored: dict[Seq, _Delivery]) -> Iterator[Difference]:
+def _find_differences_from_model(consumer: Consumer, stored: dict[Seq, _Delivery]) -> Iterator[Difference]:
     """Yield the differences between a consumer and its model.
 
     Messages that reached ``max_deliver`` count as unacked.

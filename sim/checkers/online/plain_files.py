@@ -43,7 +43,7 @@ def read_raw_and_decoded_bytes(files: Mapping[str, bytes], keys: Keyring | None 
 
 
 def _extract_plaintext(name: str, data: bytes, keys: Keyring | None) -> Iterator[bytes]:
-    ciphers = _list_ciphers(name, keys)
+    ciphers = _list_ciphers_for_file(name, keys)
     if name.endswith(".seg" + SUFFIX):
         name = name.removesuffix(SUFFIX)
         blocks = [_decompress_block(name, start, block, ciphers) for start, block in _find_blocks(data)]
@@ -53,10 +53,12 @@ def _extract_plaintext(name: str, data: bytes, keys: Keyring | None) -> Iterator
         for record in find_intact_records(data):
             yield _try_decrypt(record.data, [RECORD, CONTEXT.pack(_parse_segment_number(name), record.at)], ciphers)
     if ciphers:
-        yield _try_decrypt(_find_checkpoint(data), [b"preface", CONTEXT.pack(_parse_segment_number(name), 0)], ciphers)
+        yield _try_decrypt(
+            _extract_checkpoint(data), [b"preface", CONTEXT.pack(_parse_segment_number(name), 0)], ciphers
+        )
 
 
-def _list_ciphers(name: str, keys: Keyring | None) -> list[Cipher]:
+def _list_ciphers_for_file(name: str, keys: Keyring | None) -> list[Cipher]:
     """Return the ciphers of all keys for the stream or the metadata that the file belongs to."""
     if keys is None:
         return []
@@ -82,7 +84,7 @@ def _parse_segment_number(name: str) -> int:
     return int(number) if number.isdigit() else 0
 
 
-def _find_checkpoint(data: bytes) -> bytes:
+def _extract_checkpoint(data: bytes) -> bytes:
     """Return the stored checkpoint of a segment file or a log file."""
     if data.startswith(b"rjsg") and len(data) >= _SEGMENT_HEADER.size:
         begin, (_, version, size) = _SEGMENT_HEADER.size, _SEGMENT_HEADER.unpack_from(data)

@@ -111,15 +111,15 @@ class Auditor:
         self._record_differences(server, group, log.last_index, here, "its disk", there)
         if live is not None and here["log"] == there["log"] and not found.damage:
             replica = _rebuild_from_log(open_group_bodies(copy, group, *position), found, live, state.applied)
-            whole = _fields_with_body_checksums(live), "its disk", _fields_with_body_checksums(replica)
+            whole = _extract_fields_and_checksums(live), "its disk", _extract_fields_and_checksums(replica)
             self._record_differences(server, group, state.applied, *whole)
 
     def check_standalone_recovery(self, store: Store, host: StreamHost) -> None:
         """Compare a standalone server's stream with the state that the server would recover from disk now."""
         whole = (
-            _fields_with_body_checksums(host.replica),
+            _extract_fields_and_checksums(host.replica),
             "its disk",
-            _fields_with_body_checksums(_recover_from_files(store, host, durable=False)),
+            _extract_fields_and_checksums(_recover_from_files(store, host, durable=False)),
         )
         self._record_differences(store.server, host.assignment.group, host.replica.stream.store.last_seq, *whole)
 
@@ -234,7 +234,7 @@ def _rebuild_from_log(body_store: GroupBodies, found: Recovered, live: Replica, 
     return replica
 
 
-def _fields_with_body_checksums(replica: Replica) -> Facts:
+def _extract_fields_and_checksums(replica: Replica) -> Facts:
     bodies = tuple([(message.seq, message.ts, crc32(message.body)) for message in replica.stream.store.messages()])
     return {**comparable_fields(replica), "contents": bodies}
 
@@ -244,16 +244,16 @@ def comparable_fields(state: Replica | JetStream) -> Facts:
     if isinstance(state, JetStream):
         return _assignment_fields_by_stream(state.assignments())
     facts: dict[str, object] = {"revision": state.revision, "restore flag": state.restoring}
-    facts |= _stream_fields(state.stream)
+    facts |= _comparable_stream_fields(state.stream)
     for key in (MIRROR, *map(source_key, state.stream.config.sources or ())):
         copied = state.positions.copied_position(key)
         facts[f"position in the origin {key}".strip()] = None if copied is None else (copied.seq, copied.identity)
     for name, consumer in state.consumers.items():
-        facts |= {f"{field} of {name}": value for field, value in _consumer_fields(consumer).items()}
+        facts |= {f"{field} of {name}": value for field, value in _comparable_consumer_fields(consumer).items()}
     return facts
 
 
-def _stream_fields(stream: Stream) -> Facts:
+def _comparable_stream_fields(stream: Stream) -> Facts:
     store, window = stream.store, stream.window
     return {
         "configuration": stream.config,
@@ -272,7 +272,7 @@ def _stream_fields(stream: Stream) -> Facts:
     }
 
 
-def _consumer_fields(consumer: Consumer) -> Facts:
+def _comparable_consumer_fields(consumer: Consumer) -> Facts:
     return {
         "configuration": consumer.config,
         "creation": consumer.created,

@@ -117,10 +117,10 @@ class Finding:
         """Try the plan without each part, and then without all or half of the parts that proved unnecessary."""
         plan = self.trial.plan
         parts = list(_list_removable_plan_parts(plan))
-        trials = yield [_plan_without_parts(plan, [part]) for part in parts]
+        trials = yield [_remove_plan_parts(plan, [part]) for part in parts]
         spare = [part for part, trial in zip(parts, trials, strict=True) if self._is_reproduced_by(trial)]
         if len(spare) > 1:
-            trials += yield [_plan_without_parts(plan, some) for some in (spare, spare, spare[::2], spare[1::2])]
+            trials += yield [_remove_plan_parts(plan, some) for some in (spare, spare, spare[::2], spare[1::2])]
         if failed := [trial for trial in trials if self._is_reproduced_by(trial)]:
             self.trial, self.replays = (
                 min(failed, key=lambda trial: len(list(_list_removable_plan_parts(trial.plan)))),
@@ -185,7 +185,7 @@ def _list_removable_plan_parts(plan: Plan) -> Iterator[_Part]:
             yield from ((name, index) for name in _OPTIONAL_SETTINGS if name in action.config)
 
 
-def _plan_without_parts(plan: Plan, parts: Sequence[_Part]) -> Plan:
+def _remove_plan_parts(plan: Plan, parts: Sequence[_Part]) -> Plan:
     """Return a plan without some parts and the steps that depend on them. It heals right after its last step."""
     actions = tuple(
         replace(action, config={name: value for name, value in action.config.items() if (name, index) not in parts})

@@ -169,7 +169,7 @@ def _generate_leader_outages(rng: Rng, scope: Scope) -> Steps:
     return [*steps, f.StepDown(at, 2_000, 700)] if rng.below(2) else steps
 
 
-def _force_lagging_into_majority(rng: Rng, scope: Scope) -> Steps:
+def _generate_lagging_majority_faults(rng: Rng, scope: Scope) -> Steps:
     """Let one server lag, and make it part of the only majority while another server restarts."""
     (lagging, restarted, *others), lag = scope.servers, rng.between(2_000, _ELECTION_MS[1])
     at = scope.from_ms + lag - 200
@@ -179,7 +179,7 @@ def _force_lagging_into_majority(rng: Rng, scope: Scope) -> Steps:
     return [pick_one(rng, stops), _generate_restart(rng, at, restarted), *away]
 
 
-def _force_snapshot_catch_up(rng: Rng, scope: Scope) -> Steps:
+def _generate_snapshot_catch_up_faults(rng: Rng, scope: Scope) -> Steps:
     """Restart servers cleanly while one is down. They compact their logs, so it needs a snapshot to catch up."""
     (lagging, *others), at = scope.servers, scope.from_ms
     stops = [f.LameDuck(at + 3_000, 700, name, 500) for name in others]
@@ -248,12 +248,12 @@ _PROVOCATIONS: Final[dict[f.Cue, Callable[[Rng, Scope], Steps]]] = {
     f.Cue.STARTS: _generate_cluster_restart,
     f.Cue.CHANGES_MEMBERS: _generate_membership_change,
     f.Cue.REJECTS_ENTRIES: _generate_repeated_restarts,
-    f.Cue.SENDS_A_SNAPSHOT: _force_snapshot_catch_up,
-    f.Cue.INSTALLS_A_SNAPSHOT: _force_snapshot_catch_up,
+    f.Cue.SENDS_A_SNAPSHOT: _generate_snapshot_catch_up_faults,
+    f.Cue.INSTALLS_A_SNAPSHOT: _generate_snapshot_catch_up_faults,
 }
 _SEQUENCES: Final = (
-    _generate_leader_outages, _force_lagging_into_majority, _force_lagging_into_majority, _force_snapshot_catch_up,
-    _generate_repeated_restarts, _generate_cluster_restart,
+    _generate_leader_outages, _generate_lagging_majority_faults, _generate_lagging_majority_faults,
+    _generate_snapshot_catch_up_faults, _generate_repeated_restarts, _generate_cluster_restart,
     _generate_membership_change, _generate_membership_change,
     _generate_triggered_fault, _generate_triggered_fault, _generate_triggered_fault,
 )  # fmt: skip

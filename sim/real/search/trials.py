@@ -64,7 +64,7 @@ def detect_server_version(installation: Installation) -> tuple[str, bool]:
 
 
 def _read_version_from_new_cluster(installation: Installation) -> tuple[str, bool]:
-    with _with_temporary_folder(installation) as own, open_fleet(own, Plan(0, 1)) as fleet:
+    with _use_temporary_folder(installation) as own, open_fleet(own, Plan(0, 1)) as fleet:
         fleet.start_servers(Live(World(0), fleet.relay.poller))
         return fleet.versions["n1"], fleet.is_nats_server
 
@@ -81,7 +81,7 @@ def play_plans_until_failure(installation: Installation, plans: Sequence[Plan]) 
     try:
         with (
             suppress(KeyboardInterrupt),
-            _with_temporary_folder(installation) as own,
+            _use_temporary_folder(installation) as own,
             open_fleet(own, plans[0]) as fleet,
         ):
             for plan in plans:
@@ -111,7 +111,7 @@ def find_harms_unless_stalled(real: RealRun) -> Trial:
 def run_reproduction_script(installation: Installation, plan: Plan, report: Report) -> list[Trial]:
     """Make one attempt with a report's script in an empty folder. The trial has the report if the harm occurred."""
     commands = [shlex.join(each) for each in (installation.start, installation.upgrade_to) if each]
-    with _with_temporary_folder(installation) as own:
+    with _use_temporary_folder(installation) as own:
         report.save(own.folder)
         command, deadline = [sys.executable, "-I", "-S", "reproduce.py", *commands], monotonic() + _SCRIPT_SECONDS
         process = launch_process(command, own.folder / "output", cwd=own.folder, env=os.environ | {"ATTEMPTS": "1"})
@@ -134,6 +134,6 @@ def simulate_plans(plans: Sequence[Plan], release: Release) -> list[Execution]:
 
 
 @contextmanager
-def _with_temporary_folder(installation: Installation) -> Iterator[Installation]:
+def _use_temporary_folder(installation: Installation) -> Iterator[Installation]:
     with TemporaryDirectory(prefix="cluster-", dir=installation.folder, ignore_cleanup_errors=True) as folder:
         yield replace(installation, folder=Path(folder))

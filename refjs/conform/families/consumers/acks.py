@@ -51,11 +51,11 @@ def _ack_first_delivery(trace: TraceBuilder, text: str) -> None:
     trace.ack(_OWNER, 0, text)
 
 
-def _ack_middle(trace: TraceBuilder, text: str) -> None:
+def _ack_middle_delivery(trace: TraceBuilder, text: str) -> None:
     trace.ack(_OWNER, 1, text)
 
 
-def _ack_last(trace: TraceBuilder, text: str) -> None:
+def _ack_last_delivery(trace: TraceBuilder, text: str) -> None:
     trace.ack(_OWNER, -1, text)
 
 
@@ -80,12 +80,12 @@ def _ack_below_floor(trace: TraceBuilder, text: str) -> None:
     trace.ack(_OWNER, 0, text)
 
 
-def _ack_deleted(trace: TraceBuilder, text: str) -> None:
+def _delete_message_then_ack(trace: TraceBuilder, text: str) -> None:
     delete(trace, 2)
     trace.ack(_OWNER, 1, text)
 
 
-def _ack_purged(trace: TraceBuilder, text: str) -> None:
+def _purge_messages_then_ack(trace: TraceBuilder, text: str) -> None:
     trace.ask("STREAM.PURGE.%S", {"seq": 3})
     trace.ack(_OWNER, 0, text)
     trace.ack(_OWNER, 2, text)
@@ -113,14 +113,14 @@ def _nak_then_ack_redelivery(trace: TraceBuilder, text: str) -> None:
 
 _SCENES: Final[Mapping[str, Callable[[TraceBuilder, str], None]]] = {
     "first": _ack_first_delivery,
-    "middle": _ack_middle,
-    "last": _ack_last,
+    "middle": _ack_middle_delivery,
+    "last": _ack_last_delivery,
     "twice": _ack_twice,
     "backwards": _ack_in_reverse,
     "after-ack": _ack_already_acked,
     "behind-floor": _ack_below_floor,
-    "deleted": _ack_deleted,
-    "purged": _ack_purged,
+    "deleted": _delete_message_then_ack,
+    "purged": _purge_messages_then_ack,
     "redelivered": _ack_via_first_delivery_subject,
     "beside-redelivered": _ack_last_after_redelivery,
     "second-delivery": _nak_then_ack_redelivery,

@@ -141,11 +141,11 @@ def cases() -> Iterator[Case]:
     """Yield cases that create and update a consumer with each field value, and cases for each pair of options."""
     for field, (rules, values, pushes) in FIELDS.items():
         for value in values:
-            for kind, base in _base_configs(field, pushes=pushes):
+            for kind, base in _iter_base_consumer_configs(field, pushes=pushes):
                 name = f"consumers/config/{label_fields({field: value})}/{kind}"
                 yield _consumer_create_case(name, {**base, field: value}, rules)
                 yield _consumer_update_case(name, base, {field: value}, rules)
-            yield _create_request_variants_case(
+            yield _build_create_update_variants_case(
                 f"consumers/config/{label_fields({field: value})}", {field: value}, rules
             )
     for first, second in pairs_without_shared_fields(OPTIONS):
@@ -156,7 +156,7 @@ def cases() -> Iterator[Case]:
         yield _combined_fields_case(name, config, " and ".join(config))
 
 
-def _base_configs(field: str, *, pushes: bool) -> Iterator[tuple[str, Object]]:
+def _iter_base_consumer_configs(field: str, *, pushes: bool) -> Iterator[tuple[str, Object]]:
     """Yield the name and base configuration of each kind of consumer on which ``field`` is tested."""
     yield "pull", {}
     if pushes and field != "deliver_subject":
@@ -192,7 +192,7 @@ def _consumer_update_case(name: str, base: Object, change: Object, rules: tuple[
     )
 
 
-def _create_request_variants_case(name: str, config: Object, rules: tuple[str, ...]) -> Case:
+def _build_create_update_variants_case(name: str, config: Object, rules: tuple[str, ...]) -> Case:
     """Send ``config`` in every form of create and update request. The first valid request creates the consumer."""
     trace = TraceBuilder()
     trace.create()

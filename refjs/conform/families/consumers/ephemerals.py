@@ -60,16 +60,16 @@ def cases() -> Iterator[Case]:
     """Yield the test cases for ordered consumers, consumer naming and flow control acks."""
     for start in _STARTS:
         for pushes in (False, True):
-            yield _ordered_consumer_case(start, pushes=pushes)
+            yield _build_ordered_consumer_case(start, pushes=pushes)
     for subject in _SUBJECTS:
         for named in _NAMED:
-            yield _create_api_subject_case(subject, named)
+            yield _build_consumer_name_match_case(subject, named)
     for most in (1, 2, 3, 1000):
         for told_of in (("{consumer}", "{stream}"), ("1", "1"), ("", "")):
             yield _flow_control_ack_case(most, *told_of)
 
 
-def _ordered_consumer_case(start: Object, *, pushes: bool) -> Case:
+def _build_ordered_consumer_case(start: Object, *, pushes: bool) -> Case:
     """Build a case that reads from an ordered consumer and recreates it, as clients do after a missed message."""
     trace = TraceBuilder()
     trace.create()
@@ -91,7 +91,7 @@ def _ordered_consumer_case(start: Object, *, pushes: bool) -> Case:
     return trace.case(f"consumers/ordered/{kind}", title, "CON-ORD-001", "CON-API-011")
 
 
-def _create_api_subject_case(subject: str, named: Object) -> Case:
+def _build_consumer_name_match_case(subject: str, named: Object) -> Case:
     trace = TraceBuilder()
     trace.create()
     publish(trace, "ab")

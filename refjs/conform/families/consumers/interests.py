@@ -118,7 +118,7 @@ def _purge_subject(trace: TraceBuilder) -> str:
     return "CON-PRG-003"
 
 
-def _ack_with_next(trace: TraceBuilder) -> str:
+def _ack_and_request_next(trace: TraceBuilder) -> str:
     trace.ack(_C, 0, "+NXT 1")
     trace.ack(_D, -1, "+NXT")
     return "CON-ACK-009"
@@ -134,7 +134,7 @@ _SCENES: Final[Mapping[str, Callable[[TraceBuilder], str]]] = {
     "created-again": _recreate_consumer,
     "removed": _delete_messages,
     "purged-subject": _purge_subject,
-    "next": _ack_with_next,
+    "next": _ack_and_request_next,
 }
 _EVENTS: Final = {
     "in-order": "messages are acked in order",
@@ -157,8 +157,8 @@ def cases() -> Iterator[Case]:
     In most cases, the first of two consumers pulls two messages and the second consumer pulls all messages.
     """
     for number, acked in enumerate(product(range(3), repeat=3)):
-        yield _delete_third_consumer_case(acked, ("memory", "file")[number % 2])
-    yield _delete_after_ack_gap_case()
+        yield _build_delete_third_consumer_case(acked, ("memory", "file")[number % 2])
+    yield _build_delete_after_ack_gap_case()
     yield from map(_max_deliver_ack_all_case, range(3))
     for retention, settings in (("interest", _INTERESTS), ("workqueue", _QUEUES)):
         for first, second in settings:
@@ -167,7 +167,7 @@ def cases() -> Iterator[Case]:
                     if not _hits_known_bug(scene, first, second):
                         trace = TraceBuilder()
                         trace.create(retention=retention, storage=storage)
-                        rule = _set_up_two_consumer_scenario(trace, act, first, second)
+                        rule = _add_two_consumer_scenario_steps(trace, act, first, second)
                         kind = (
                             f"{retention}/{scene}/{label_fields(first) or 'all'}/{label_fields(second) or 'all'}/"
                             f"{storage}"
@@ -179,7 +179,7 @@ def cases() -> Iterator[Case]:
                         yield trace.case(f"consumers/retention/{kind}", title, rule, _KEEPS[retention], "CON-POS-011")
 
 
-def _delete_after_ack_gap_case() -> Case:
+def _build_delete_after_ack_gap_case() -> Case:
     trace = TraceBuilder()
     trace.create(retention="interest")
     create_consumer(trace)
@@ -209,7 +209,7 @@ def _max_deliver_ack_all_case(nth: int) -> Case:
     return trace.case(f"consumers/retention/given-up-under-all/{nth}", title, "CON-ACK-016")
 
 
-def _delete_third_consumer_case(acked: tuple[int, ...], storage: str) -> Case:
+def _build_delete_third_consumer_case(acked: tuple[int, ...], storage: str) -> Case:
     """Build a case that deletes the last of three consumers. ``acked`` gives each consumer's number of acks."""
     trace = TraceBuilder()
     trace.create(retention="interest", storage=storage)
@@ -228,7 +228,7 @@ def _delete_third_consumer_case(acked: tuple[int, ...], storage: str) -> Case:
     return trace.case(name, title, "STR-RET-006", "STR-RET-005")
 
 
-def _set_up_two_consumer_scenario(
+def _add_two_consumer_scenario_steps(
     trace: TraceBuilder, act: Callable[[TraceBuilder], str], first: Object, second: Object
 ) -> str:
     create_consumer(trace, first)

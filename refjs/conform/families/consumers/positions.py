@@ -103,7 +103,7 @@ def cases() -> Iterator[Case]:
                     storage = "file" if (number + position + index) % 2 else "memory"
                     trace.create(storage=storage, **config)
                     fill(trace)
-                    yield _start_position_case(trace, filling, policy, filters)
+                    yield _build_start_position_case(trace, filling, policy, filters)
     for policy in _POLICIES[:5]:
         for most in (1, 2, 4):
             yield _max_ack_pending_case(policy, most, pushed=False)
@@ -134,7 +134,7 @@ def _max_ack_pending_case(policy: Object, most: int, *, pushed: bool) -> Case:
     )
 
 
-def _start_position_case(trace: TraceBuilder, filling: str, policy: Object, filters: Object) -> Case:
+def _build_start_position_case(trace: TraceBuilder, filling: str, policy: Object, filters: Object) -> Case:
     """Create the consumer, publish one more message, and pull all available messages."""
     create_consumer(trace, {**policy, **filters})
     publish(trace, "a")

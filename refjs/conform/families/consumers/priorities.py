@@ -40,12 +40,12 @@ def cases() -> Iterator[Case]:
     for policy in _POLICIES:
         for request in _GROUPS:
             yield _pull_priority_fields_case(policy, request)
-        yield _unpin_case(policy)
+        yield _build_unpin_case(policy)
         for other in (*_POLICIES, "none"):
             yield _policy_change_case(policy, other)
 
 
-def _trace_with_priority_consumer(policy: str, subjects: str = "", **config: str) -> TraceBuilder:
+def _begin_trace_with_priority_consumer(policy: str, subjects: str = "", **config: str) -> TraceBuilder:
     trace = TraceBuilder()
     trace.create()
     create_consumer(trace, {"priority_policy": policy, "priority_groups": ["g", "h"], **config})
@@ -56,7 +56,7 @@ def _trace_with_priority_consumer(policy: str, subjects: str = "", **config: str
 
 def _overflow_waiting_pulls_case(first: Object, second: Object) -> Case:
     """Build a case in which two pull requests wait while messages are published one at a time."""
-    trace = _trace_with_priority_consumer("overflow")
+    trace = _begin_trace_with_priority_consumer("overflow")
     pull(trace, 2, **_GROUP, **first)
     pull(trace, 2, **_GROUP, **second)
     publish(trace, "aaa")
@@ -74,7 +74,7 @@ def _overflow_waiting_pulls_case(first: Object, second: Object) -> Case:
 
 
 def _overflow_threshold_case(condition: Object, kind: Object) -> Case:
-    trace = _trace_with_priority_consumer("overflow", "aa")
+    trace = _begin_trace_with_priority_consumer("overflow", "aa")
     pull(trace, 1, **_GROUP)
     pull(trace, 2, **_GROUP, **condition, **kind)
     info(trace)
@@ -92,7 +92,7 @@ def _overflow_threshold_case(condition: Object, kind: Object) -> Case:
 
 def _overflow_redelivery_case(condition: Object, kind: Object) -> Case:
     """Build a case in which an overflow consumer redelivers messages before and after a new publish."""
-    trace = _trace_with_priority_consumer("overflow", "aa")
+    trace = _begin_trace_with_priority_consumer("overflow", "aa")
     pull(trace, 2, **_GROUP)
     trace.ack("%S.C", 0, "-NAK")
     pull(trace, 2, **_GROUP, **condition, **kind)
@@ -107,7 +107,7 @@ def _overflow_redelivery_case(condition: Object, kind: Object) -> Case:
 
 
 def _prioritized_case(order: Sequence[int], batch: int) -> Case:
-    trace = _trace_with_priority_consumer("prioritized")
+    trace = _begin_trace_with_priority_consumer("prioritized")
     for priority in order:
         pull(trace, batch, **_GROUP, priority=priority)
     publish(trace, "aabab")
@@ -119,7 +119,7 @@ def _prioritized_case(order: Sequence[int], batch: int) -> Case:
 
 def _pinned_client_case(kind: Object, ids: tuple[str, str]) -> Case:
     """Build a case that sends two pull requests with the given pin IDs, and then one request without an ID."""
-    trace = _trace_with_priority_consumer("pinned_client", "aa")
+    trace = _begin_trace_with_priority_consumer("pinned_client", "aa")
     for each in ids:
         pull(trace, 1, **_GROUP, **kind, **({"id": each} if each else {}))
     pull(trace, 1, **_GROUP)
@@ -138,7 +138,7 @@ def _pinned_client_case(kind: Object, ids: tuple[str, str]) -> Case:
 
 
 def _pull_priority_fields_case(policy: str, request: Object) -> Case:
-    trace = _trace_with_priority_consumer(policy, "ab")
+    trace = _begin_trace_with_priority_consumer(policy, "ab")
     pull(trace, 1, **request)
     pull(trace, 1, no_wait=True, **request)
     trace.ask("CONSUMER.MSG.NEXT.%S.C", text="1")
@@ -150,8 +150,8 @@ def _pull_priority_fields_case(policy: str, request: Object) -> Case:
     )
 
 
-def _unpin_case(policy: str) -> Case:
-    trace = _trace_with_priority_consumer(policy, "ab")
+def _build_unpin_case(policy: str) -> Case:
+    trace = _begin_trace_with_priority_consumer(policy, "ab")
     for body in ({"group": "g"}, {"group": "g"}, {}, {"group": "x"}, {"group": 1}):
         trace.ask("CONSUMER.UNPIN.%S.C", body)
     trace.ask("CONSUMER.UNPIN.%S.C")
@@ -163,7 +163,7 @@ def _unpin_case(policy: str) -> Case:
 
 def _policy_change_case(policy: str, other: str) -> Case:
     """Build a case that changes the priority policy while no pull request is waiting."""
-    trace = _trace_with_priority_consumer(policy, "abab")
+    trace = _begin_trace_with_priority_consumer(policy, "abab")
     pull(trace, 1, **_GROUP)
     groups: Object = {} if other == "none" else {"priority_groups": ["g"]}
     create_consumer(trace, {"priority_policy": other, **groups})

@@ -79,9 +79,9 @@ def cases() -> Iterator[Case]:
         yield _raw_pull_body_case(text)
     for fields in FIELDS:
         for filled in (True, False):
-            yield _request_fields_case(fields, filled=filled)
+            yield _build_pull_request_fields_case(fields, filled=filled)
     for first, second in pairs_without_shared_fields(FIELDS):
-        yield _request_fields_case({**first, **second}, filled=len(label_fields(first)) % 2 == 0)
+        yield _build_pull_request_fields_case({**first, **second}, filled=len(label_fields(first)) % 2 == 0)
     for limit in _LIMITS:
         for fields in FIELDS:
             yield _pull_against_limit_case(limit, fields)
@@ -93,7 +93,7 @@ def cases() -> Iterator[Case]:
             yield _waiting_pull_case(name, wait, filters)
 
 
-def _trace_with_filled_stream(subjects: str = "abc") -> TraceBuilder:
+def _begin_trace_with_filled_stream(subjects: str = "abc") -> TraceBuilder:
     trace = TraceBuilder()
     trace.create()
     publish(trace, subjects)
@@ -101,7 +101,7 @@ def _trace_with_filled_stream(subjects: str = "abc") -> TraceBuilder:
 
 
 def _raw_pull_body_case(text: str) -> Case:
-    trace = _trace_with_filled_stream()
+    trace = _begin_trace_with_filled_stream()
     create_consumer(trace)
     trace.ask("CONSUMER.MSG.NEXT.%S.C", text=text)
     info(trace)
@@ -113,9 +113,9 @@ def _raw_pull_body_case(text: str) -> Case:
     )
 
 
-def _request_fields_case(fields: Object, *, filled: bool) -> Case:
+def _build_pull_request_fields_case(fields: Object, *, filled: bool) -> Case:
     """Build a case that sends a pull request with ``fields`` and then publishes messages to serve it."""
-    trace = _trace_with_filled_stream("abc" if filled else "")
+    trace = _begin_trace_with_filled_stream("abc" if filled else "")
     create_consumer(trace)
     _add_pull_step(trace, fields)
     info(trace)
@@ -131,7 +131,7 @@ def _request_fields_case(fields: Object, *, filled: bool) -> Case:
 
 
 def _pull_against_limit_case(limit: Object, fields: Object) -> Case:
-    trace = _trace_with_filled_stream()
+    trace = _begin_trace_with_filled_stream()
     create_consumer(trace, limit)
     _add_pull_step(trace, fields)
     _add_pull_step(trace, {"batch": 3, "expires": FAR})
@@ -146,7 +146,7 @@ def _pull_against_limit_case(limit: Object, fields: Object) -> Case:
 
 def _max_bytes_case(batch: int, *, headers_only: bool) -> Case:
     """Build a case that raises ``max_bytes`` one byte at a time until the next messages fit."""
-    trace = _trace_with_filled_stream("ababababa")
+    trace = _begin_trace_with_filled_stream("ababababa")
     create_consumer(trace, {"headers_only": headers_only})
     least = _LEAST + (_HEADER if headers_only else 0)
     for room in range(_ROOM):

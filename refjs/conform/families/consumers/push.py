@@ -79,7 +79,7 @@ def _terminate_messages(trace: TraceBuilder, config: Object) -> str:
     return "CON-ACK-008"
 
 
-def _resubscribe_scenario(trace: TraceBuilder, config: Object) -> str:
+def _unsubscribe_and_resubscribe(trace: TraceBuilder, config: Object) -> str:
     create_consumer(trace, config)
     lane = trace.subscribe(_INBOX)
     trace.unsubscribe(lane)
@@ -133,7 +133,7 @@ _SCENES: Final[Mapping[str, Callable[[TraceBuilder, Object], str]]] = {
     "subscribed-later": _subscribe_after_create,
     "refused": _nak_messages,
     "terminated": _terminate_messages,
-    "left-and-back": _resubscribe_scenario,
+    "left-and-back": _unsubscribe_and_resubscribe,
     "removed-meanwhile": _delete_messages,
     "two-subscribers": _subscribe_twice,
     "group": _use_deliver_group,

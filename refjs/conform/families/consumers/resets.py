@@ -44,19 +44,19 @@ def cases() -> Iterator[Case]:
     """Yield cases for resets, pauses, paged lists, and consumers on mirrored or sourced streams."""
     for start in _STARTS:
         for target in _TARGETS:
-            yield _reset_case(start, target)
+            yield _build_consumer_reset_case(start, target)
     yield _max_deliver_reset_case()
     for first in _TIMES:
         for created in (None, _NEVER, "{@0}", _LATER):
-            yield _pause_case(created, first)
+            yield _build_consumer_pause_case(created, first)
     for page in _PAGES:
-        yield _list_consumers_case(page)
+        yield _build_list_consumers_case(page)
     for start in _STARTS:
         for kind in ("mirror", "sources"):
-            yield _consume_mirror_or_source_case(kind, start)
+            yield _build_mirror_source_consumer_case(kind, start)
 
 
-def _reset_case(start: Object, target: Json) -> Case:
+def _build_consumer_reset_case(start: Object, target: Json) -> Case:
     trace = TraceBuilder()
     trace.create()
     publish(trace, "abaa")
@@ -76,7 +76,7 @@ def _reset_case(start: Object, target: Json) -> Case:
     )
 
 
-def _pause_case(created: str | None, until: Json) -> Case:
+def _build_consumer_pause_case(created: str | None, until: Json) -> Case:
     trace = TraceBuilder()
     trace.create()
     trace.subscribe_to_advisories()
@@ -94,7 +94,7 @@ def _pause_case(created: str | None, until: Json) -> Case:
     return trace.case(name, "A paused consumer delivers no messages.", "CON-PAU-001", "CON-PAU-002", "CON-CFG-027")
 
 
-def _list_consumers_case(page: Json) -> Case:
+def _build_list_consumers_case(page: Json) -> Case:
     trace = TraceBuilder()
     trace.create()
     trace.ask("CONSUMER.NAMES.%S", page)
@@ -113,7 +113,7 @@ def _list_consumers_case(page: Json) -> Case:
     )
 
 
-def _consume_mirror_or_source_case(kind: str, start: Object) -> Case:
+def _build_mirror_source_consumer_case(kind: str, start: Object) -> Case:
     """Build a case that consumes from a mirror or a sourcing stream after one of its messages is deleted."""
     trace = TraceBuilder()
     trace.create("%T")

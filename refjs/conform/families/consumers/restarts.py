@@ -97,13 +97,13 @@ def cases() -> Iterator[Case]:
         for turn in range(3):
             history = names[(number + 2 * turn) % len(names)]
             if not _hits_known_bug(history, config):
-                yield _restart_case("limits", history, config, kill=(number + turn) % 2 == 1)
+                yield _build_server_restart_case("limits", history, config, kill=(number + turn) % 2 == 1)
     for retention in ("workqueue", "interest"):
         for number, history in enumerate(names):
-            yield _restart_case(retention, history, {}, kill=number % 2 == 1)
+            yield _build_server_restart_case(retention, history, {}, kill=number % 2 == 1)
 
 
-def _restart_case(retention: str, history: str, config: Object, *, kill: bool) -> Case:
+def _build_server_restart_case(retention: str, history: str, config: Object, *, kill: bool) -> Case:
     trace = TraceBuilder()
     trace.create(storage="file", retention=retention)
     if retention == "interest":

@@ -46,7 +46,7 @@ def _ack_one(trace: TraceBuilder) -> None:
     trace.ack(_OWNER, 1)
 
 
-def _nak_first(trace: TraceBuilder) -> None:
+def _nak_first_delivery(trace: TraceBuilder) -> None:
     trace.ack(_OWNER, 0, "-NAK")
 
 
@@ -66,7 +66,7 @@ def _delete_first_message(trace: TraceBuilder) -> None:
 _ACTS: Final[Mapping[str, Callable[[TraceBuilder], None]]] = {
     "silence": _do_nothing,
     "one-acked": _ack_one,
-    "refused": _nak_first,
+    "refused": _nak_first_delivery,
     "refused-for-a-while": _nak_with_delay,
     "in-progress": _ack_in_progress,
     "deleted": _delete_first_message,
@@ -203,7 +203,7 @@ def _shorten_ack_wait(trace: TraceBuilder) -> tuple[str, ...]:
     return ("CON-CFG-034", "CON-ACK-010")
 
 
-def _pause_expiry_scenario(trace: TraceBuilder) -> tuple[str, ...]:
+def _let_pull_pause_end(trace: TraceBuilder) -> tuple[str, ...]:
     trace.subscribe_to_advisories()
     publish(trace, "a")
     create_consumer(trace, {"pause_until": "{@600}"})
@@ -314,7 +314,7 @@ _SCENES: Final[Mapping[str, Callable[[TraceBuilder], tuple[str, ...]]]] = {
     "late-ack": _ack_after_max_deliver,
     "late-ack-of-all": _ack_all_after_ack_wait,
     "new-ack-wait": _shorten_ack_wait,
-    "pause-ends": _pause_expiry_scenario,
+    "pause-ends": _let_pull_pause_end,
     "pause-of-push-ends": _let_push_pause_end,
     "pin-ends": _let_pin_expire,
     "pin-is-kept": _keep_pin_alive,

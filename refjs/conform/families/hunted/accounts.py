@@ -175,7 +175,7 @@ def _mirror_or_source_cross_account(trace: TraceBuilder, random: Random, *, kill
         trace.ask(f"STREAM.MSG.GET.{name}", {"last_by_subj": subject})
 
 
-def _account_limits_scenario(tier: str) -> Callable[..., None]:
+def _make_account_limits_scenario(tier: str) -> Callable[..., None]:
     def scene(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
         limits = {name: random.choice(_LIMITS[name]) for name in random.sample([*_LIMITS], random.randint(1, 3))}
         limited = Account(name="A", limits=Limits(**limits), tier=tier)  # type: ignore[arg-type]
@@ -189,7 +189,7 @@ def _account_limits_scenario(tier: str) -> Callable[..., None]:
                 name = random.choice(_STREAMS)
                 # After a kill, nats-server restores messages that max_bytes had removed
                 # (docs/reference/divergences.md).
-                _consume_storage_quota(trace, random, name, storages[name], may_delete=is_last, may_evict=not kill)
+                _add_random_quota_operation(trace, random, name, storages[name], may_delete=is_last, may_evict=not kill)
             if not is_last:
                 add_idle_restart_steps(trace, kill=kill)
             trace.ask("INFO")
@@ -197,7 +197,7 @@ def _account_limits_scenario(tier: str) -> Callable[..., None]:
     return scene
 
 
-def _consume_storage_quota(
+def _add_random_quota_operation(
     trace: TraceBuilder, random: Random, name: str, storage: str, *, may_delete: bool, may_evict: bool
 ) -> None:
     config: Object = {"storage": storage, "subjects": [name], "max_bytes": random.choice(_SIZES)}
@@ -219,7 +219,7 @@ def _consume_storage_quota(
                 trace.publish(random.choice(("%S", name)), "x" * random.choice((10, 300, 450)))
 
 
-def _repeat_requests_at_limit_case(limit: str, value: int, storage: str) -> Case:
+def _build_repeat_at_limit_case(limit: str, value: int, storage: str) -> Case:
     """Repeat each request at a limit, because a repeated request must not be counted twice."""
     trace = TraceBuilder()
     trace.restart(setup=Setup(accounts=(Account(name="A", limits=Limits(**{limit: value})),)))  # type: ignore[arg-type]
@@ -239,7 +239,7 @@ def _repeat_requests_at_limit_case(limit: str, value: int, storage: str) -> Case
     return trace.case(f"accounts/at the limit/{limit}={value}/{storage}", title, "STR-ACC-001")
 
 
-def _use_server_limits(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
+def _create_consumers_at_server_limits(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
     account = Account(name="A", limits=Limits(max_ack_pending=random.choice((-1, 3, 10))))
     trace.restart(setup=Setup(accounts=(account,), max_ack_pending=5, max_request_batch=4))
     trace.create(storage="file", consumer_limits=random.choice((None, {"max_ack_pending": 2})))
@@ -269,19 +269,24 @@ _SCENES: Final[Mapping[str, tuple[Callable[..., None], int, str, str]]] = {
     "imported messages": (_use_stream_import, 1, "Only the importing account stores imported messages", "PRO-ACC-002"),
     "copies": (_mirror_or_source_cross_account, 1, "A stream copies a stream of another account", "PRO-ACC-004"),
     "limits": (
-        _account_limits_scenario(""),
+        _make_account_limits_scenario(""),
         4,
         "An account stays within its limits, and reports its usage",
         "STR-ACC-001",
     ),
-    "tiers": (_account_limits_scenario("R1"), 2, "An account stays within the limits of its tier", "STR-API-021"),
+    "tiers": (_make_account_limits_scenario("R1"), 2, "An account stays within the limits of its tier", "STR-API-021"),
     "other tier": (
-        _account_limits_scenario("R3"),
+        _make_account_limits_scenario("R3"),
         0,
         "An account has no tier for streams with one replica",
         "ERR-10120",
     ),
-    "server limits": (_use_server_limits, 1, "Consumers stay within the server's limits", "CON-CFG-016"),
+    "server limits": (
+        _create_consumers_at_server_limits,
+        1,
+        "Consumers stay within the server's limits",
+        "CON-CFG-016",
+    ),
 }
 """The function, the share of the cases, the title and the rule of each kind of case."""
 
@@ -290,7 +295,7 @@ def cases() -> Iterator[Case]:
     """Yield a fixed number of random cases of each kind. Every second case kills the server."""
     yield from map(_imported_endpoint_case, _ENDPOINTS)
     for (limit, values), storage in product(_LIMITS.items(), ("file", "memory")):
-        yield from (_repeat_requests_at_limit_case(limit, value, storage) for value in values)
+        yield from (_build_repeat_at_limit_case(limit, value, storage) for value in values)
     for name, (scene, share, title, rule) in _SCENES.items():
         for number in range(max(share * _EACH, 2)):
             trace = TraceBuilder()

@@ -66,9 +66,9 @@ def cases() -> Iterator[Case]:
     for case in (case for family in families.FAMILIES for case in family()):
         number = crc32(case.name.encode(errors="replace")) % _SAMPLE
         if number < len(endings) and _can_audit_case(case, endings[number][1]):
-            yield _with_final_state_reads(case, *endings[number])
+            yield _derive_state_audit_case(case, *endings[number])
         elif (number == len(endings) or "/batches/" in case.name) and _is_observable(case):
-            yield _with_advisory_subscription(case)
+            yield _derive_advisory_audit_case(case)
 
 
 def _can_audit_case(case: Case, kills: Sequence[bool]) -> bool:
@@ -114,8 +114,8 @@ def _field_names(body: Json) -> list[str]:
     return list(body) if isinstance(body, dict) else []
 
 
-def _with_final_state_reads(case: Case, ending: str, kills: Sequence[bool]) -> Case:
-    trace, steps = TraceBuilder(), [_with_file_storage(step) for step in case.trace.steps]
+def _derive_state_audit_case(case: Case, ending: str, kills: Sequence[bool]) -> Case:
+    trace, steps = TraceBuilder(), [_convert_to_file_storage(step) for step in case.trace.steps]
     middle = _index_after_publishes(steps) if len(kills) > 1 else None
     delay = 0
     for index, step in enumerate(steps):
@@ -140,7 +140,7 @@ def _with_final_state_reads(case: Case, ending: str, kills: Sequence[bool]) -> C
     return trace.case(f"audits/{ending}/{case.name}", title, *rules)
 
 
-def _with_advisory_subscription(case: Case) -> Case:
+def _derive_advisory_audit_case(case: Case) -> Case:
     """Return a copy of a case that also receives the advisories about its first stream and that stream's consumers."""
     trace = TraceBuilder()
     trace.subscribe("$JS.EVENT.ADVISORY.STREAM.*.%S", lane=f"{UNORDERED} stream events")
@@ -152,7 +152,7 @@ def _with_advisory_subscription(case: Case) -> Case:
     return trace.case(f"audits/advisories/{case.name}", case.title, "EVT-GEN-001", *case.rules)
 
 
-def _with_file_storage(step: Step) -> Step:
+def _convert_to_file_storage(step: Step) -> Step:
     if isinstance(step, Request) and isinstance(step.json, dict) and step.json.get("storage") == "memory":
         return replace(step, json={**step.json, "storage": "file"})
     return step
@@ -171,7 +171,7 @@ def _index_after_publishes(steps: Sequence[Step]) -> int:
 
 
 def _add_state_read_requests(trace: TraceBuilder, requests: Sequence[Request]) -> None:
-    for stream in _names_after_prefix(requests, _STREAM):
+    for stream in _extract_unique_subject_suffixes(requests, _STREAM):
         trace.request_stream_info(stream, "audit")
         trace.ask(f"STREAM.MSG.GET.{stream}", {"seq": 1, "next_by_subj": ">"}, "audit")
         trace.ask(f"STREAM.MSG.GET.{stream}", {"last_by_subj": "%.a"}, "audit")
@@ -180,10 +180,10 @@ def _add_state_read_requests(trace: TraceBuilder, requests: Sequence[Request]) -
 
 
 def _consumer_names(requests: Sequence[Request]) -> list[str]:
-    return [name for name in _names_after_prefix(requests, _CONSUMER) if name.count(".") == 1]
+    return [name for name in _extract_unique_subject_suffixes(requests, _CONSUMER) if name.count(".") == 1]
 
 
-def _names_after_prefix(requests: Sequence[Request], prefix: str) -> list[str]:
+def _extract_unique_subject_suffixes(requests: Sequence[Request], prefix: str) -> list[str]:
     return list(
         dict.fromkeys(step.subject.removeprefix(prefix) for step in requests if step.subject.startswith(prefix))
     )

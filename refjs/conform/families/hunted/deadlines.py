@@ -33,7 +33,7 @@ def _max_age_scenario(trace: TraceBuilder) -> Iterator[None]:
     trace.publish("%.a", "x", headers={"Nats-Expected-Last-Subject-Sequence": "0"})
 
 
-def _ttl_scenario(*, is_late: bool) -> Callable[[TraceBuilder], Iterator[None]]:
+def _make_ttl_scenario(*, is_late: bool) -> Callable[[TraceBuilder], Iterator[None]]:
     def scene(trace: TraceBuilder) -> Iterator[None]:
         trace.create(storage="file", allow_msg_ttl=not is_late)
         publish(trace, "b")
@@ -85,8 +85,8 @@ def _max_deliver_scenario(trace: TraceBuilder) -> Iterator[None]:
 
 _TIMERS: Final[Mapping[str, tuple[Callable[[TraceBuilder], Iterator[None]], str]]] = {
     "Messages reach max_age": (_max_age_scenario, "STR-LIM-010"),
-    "Messages reach their TTL": (_ttl_scenario(is_late=False), "STR-TTL-001"),
-    "Messages reach a TTL that an update allowed": (_ttl_scenario(is_late=True), "STR-TTL-001"),
+    "Messages reach their TTL": (_make_ttl_scenario(is_late=False), "STR-TTL-001"),
+    "Messages reach a TTL that an update allowed": (_make_ttl_scenario(is_late=True), "STR-TTL-001"),
     "Message IDs are forgotten": (_duplicate_window_scenario, "STR-DUP-002"),
     "The last message ID outlasts the duplicate window": (_last_msg_id_scenario, "STR-EXP-006"),
     "A pause ends": (_pause_deadline_scenario, "CON-PAU-001"),

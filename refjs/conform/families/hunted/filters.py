@@ -48,7 +48,7 @@ def _create_consumer_per_filter(trace: TraceBuilder, filters: Sequence[str]) -> 
         create_consumer(trace, {"filter_subject": subject}, f"C{number}")
 
 
-def _read_by_filter(trace: TraceBuilder, filters: Sequence[str]) -> None:
+def _get_info_and_messages_by_filter(trace: TraceBuilder, filters: Sequence[str]) -> None:
     for subject in filters:
         trace.ask("STREAM.INFO.%S", {"subjects_filter": subject})
         trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": subject})
@@ -100,7 +100,7 @@ _USES: Final[Mapping[str, tuple[Callable[[TraceBuilder, Sequence[str]], None], s
         "A work queue accepts only consumers that do not overlap",
         "STR-RET-002",
     ),
-    "read": (_read_by_filter, "Messages are counted and read", "STR-MGET-005"),
+    "read": (_get_info_and_messages_by_filter, "Messages are counted and read", "STR-MGET-005"),
     "multi_last": (_direct_get_by_filter, "Direct gets return batches", "STR-DIR-010"),
     "update": (
         _update_consumer_filter,

@@ -32,7 +32,7 @@ _HEADERS: Final = {
 }
 
 
-def _publish_and_get(trace: TraceBuilder, headers: Mapping[str, str]) -> None:
+def _publish_and_get_last_message(trace: TraceBuilder, headers: Mapping[str, str]) -> None:
     trace.create(allow_direct=True, max_msgs_per_subject=2)
     for _ in range(3):
         trace.publish("%.a", "x", headers=headers)
@@ -70,7 +70,7 @@ def _make_mirror_or_source_action(field: str) -> Callable[[TraceBuilder, Mapping
 
 
 _USES: Final = {
-    "stored and read": (_publish_and_get, "STR-PUB-001"),
+    "stored and read": (_publish_and_get_last_message, "STR-PUB-001"),
     "delivered": (_publish_and_consume, "CON-DLV-001"),
     "republished": (_publish_with_republish, "STR-RPB-001"),
     "mirrored": (_make_mirror_or_source_action("mirror"), "STR-MIR-004"),

@@ -59,7 +59,7 @@ _FILE_NAMES: Final = ("obs", "msgs", "streams", "consumers", "meta", "index", "b
 """Names that servers give to the files and folders of a store."""
 
 
-def _restart_twice_no_writes_case(name: str, compression: str, kills: Sequence[bool]) -> Case:
+def _build_double_idle_restart_case(name: str, compression: str, kills: Sequence[bool]) -> Case:
     """Restart twice without a write in between, so that the server must save state that it has just recovered."""
     trace = TraceBuilder()
     trace.restart(setup=_IDLE[name])
@@ -97,7 +97,7 @@ def _reserved_folder_name_case(name: str) -> Case:
 def cases() -> Iterator[Case]:
     """Yield idle runs, names of folders, and random histories for each change of the settings."""
     for name, compression, kills in product(_IDLE, ("none", "s2"), ((True, False), (False, True))):
-        yield _restart_twice_no_writes_case(name, compression, kills)
+        yield _build_double_idle_restart_case(name, compression, kills)
     yield from map(_reserved_folder_name_case, _FILE_NAMES)
     for name, (setups, subject) in _CHANGES.items():
         rule = "CFG-JS-005" if any(setup and setup.key for setup in setups) else "STR-SEQ-004"

@@ -36,7 +36,7 @@ def _max_age_scenario(trace: TraceBuilder) -> Iterator[None]:
     trace.publish("%.a", "x", headers={"Nats-Expected-Last-Subject-Sequence": "0"})
 
 
-def _ttl_scenario(storage: str) -> Callable[[TraceBuilder], Iterator[None]]:
+def _make_ttl_scenario(storage: str) -> Callable[[TraceBuilder], Iterator[None]]:
     def scene(trace: TraceBuilder) -> Iterator[None]:
         trace.create(storage=storage, allow_msg_ttl=True)
         trace.publish("%.a", "x", headers={"Nats-TTL": "1s"})
@@ -55,7 +55,7 @@ def _duplicate_window_scenario(trace: TraceBuilder) -> Iterator[None]:
         trace.publish("%.a", "x", headers={"Nats-Msg-Id": "first"})
 
 
-def _ack_wait_scenario(max_deliver: int) -> Callable[[TraceBuilder], Iterator[None]]:
+def _make_ack_wait_scenario(max_deliver: int) -> Callable[[TraceBuilder], Iterator[None]]:
     def scene(trace: TraceBuilder) -> Iterator[None]:
         trace.create()
         publish(trace, "a")
@@ -89,11 +89,11 @@ def _inactivity_scenario(trace: TraceBuilder) -> Iterator[None]:
 
 _TIMERS: Final[Mapping[str, tuple[Callable[[TraceBuilder], Iterator[None]], str]]] = {
     "A message expires": (_max_age_scenario, "STR-LIM-010"),
-    "A message in memory reaches its TTL": (_ttl_scenario("memory"), "STR-TTL-001"),
-    "A message in a file reaches its TTL": (_ttl_scenario("file"), "STR-TTL-001"),
+    "A message in memory reaches its TTL": (_make_ttl_scenario("memory"), "STR-TTL-001"),
+    "A message in a file reaches its TTL": (_make_ttl_scenario("file"), "STR-TTL-001"),
     "A message ID is forgotten": (_duplicate_window_scenario, "STR-DUP-002"),
-    "A message is redelivered": (_ack_wait_scenario(2), "CON-ACK-010"),
-    "A message reaches max_deliver": (_ack_wait_scenario(1), "CON-ACK-012"),
+    "A message is redelivered": (_make_ack_wait_scenario(2), "CON-ACK-010"),
+    "A message reaches max_deliver": (_make_ack_wait_scenario(1), "CON-ACK-012"),
     "A pull request expires": (_pull_expiry_scenario, "CON-PUL-003"),
     "An idle consumer is deleted": (_inactivity_scenario, "CON-INA-001"),
 }

@@ -37,7 +37,7 @@ def _purge_by_sequence(trace: TraceBuilder, subjects: Sequence[str], _config: Ob
     trace.ask("STREAM.PURGE.%S", {"seq": len(subjects) * 2 // 3})
 
 
-def _lower_limits(trace: TraceBuilder, subjects: Sequence[str], config: Object) -> None:
+def _lower_stream_message_limits(trace: TraceBuilder, subjects: Sequence[str], config: Object) -> None:
     trace.update(**config, max_msgs_per_subject=2, max_msgs=len(subjects) // 2)
 
 
@@ -45,7 +45,7 @@ _CHANGES: Final[Mapping[str, tuple[Callable[[TraceBuilder, Sequence[str], Object
     "many deletes": (_delete_every_nth_message, "STR-MDEL-004"),
     "filtered purges": (_purge_by_filter, "STR-PRG-007"),
     "a purge of most messages": (_purge_by_sequence, "STR-PRG-004"),
-    "lowered limits": (_lower_limits, "STR-UPD-007"),
+    "lowered limits": (_lower_stream_message_limits, "STR-UPD-007"),
 }
 
 

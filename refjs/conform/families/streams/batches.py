@@ -77,7 +77,7 @@ def cases() -> Iterator[Case]:
     yield _batching_disabled_case()
 
 
-def _trace_with_filled_stream(config: str, storage: str, **more: bool) -> TraceBuilder:
+def _begin_trace_with_filled_stream(config: str, storage: str, **more: bool) -> TraceBuilder:
     trace = TraceBuilder()
     trace.create(storage=storage, allow_direct=True, **_CONFIGS[config], **more)
     trace.publish("%.a", "old")
@@ -104,7 +104,7 @@ def publish_atomic_batch_message(trace: TraceBuilder, batch: str, step: str) -> 
 
 
 def _atomic_batch_case(steps: str, config: str, storage: str) -> Case:
-    trace = _trace_with_filled_stream(config, storage, allow_atomic=True)
+    trace = _begin_trace_with_filled_stream(config, storage, allow_atomic=True)
     for step in steps.split():
         publish_atomic_batch_message(trace, "b", step)
     _add_final_check_steps(trace)
@@ -117,7 +117,7 @@ def _atomic_batch_case(steps: str, config: str, storage: str) -> Case:
 
 
 def _fast_batch_case(steps: str, gaps: str, flow: int, config: str, storage: str) -> Case:
-    trace = _trace_with_filled_stream(config, storage, allow_batched=True)
+    trace = _begin_trace_with_filled_stream(config, storage, allow_batched=True)
     for step in steps.split():
         subject = "%.b" if step.startswith("2") else "%.a"
         trace.publish_fast(subject, f"m{step[0]}", f"b.{flow}.{gaps}.{step}")
@@ -149,7 +149,7 @@ def _rejected_message_case(refusal: str, way: str) -> Case:
 
     ``way`` is ``atomic`` for an atomic batch, or the gap mode for a fast batch.
     """
-    trace = _trace_with_filled_stream("plain", "memory", allow_atomic=True, allow_batched=True)
+    trace = _begin_trace_with_filled_stream("plain", "memory", allow_atomic=True, allow_batched=True)
     for sequence, headers in enumerate(({}, _REFUSALS[refusal], {}), 1):
         if way == "atomic":
             batch = {"Nats-Batch-Id": "b", "Nats-Batch-Sequence": str(sequence)}
@@ -165,7 +165,7 @@ def _rejected_message_case(refusal: str, way: str) -> Case:
 
 
 def _concurrent_batches_case() -> Case:
-    trace = _trace_with_filled_stream("plain", "memory", allow_atomic=True)
+    trace = _begin_trace_with_filled_stream("plain", "memory", allow_atomic=True)
     for batch, step in (("b", "1"), ("c", "1"), ("c", "2"), ("b", "2!"), ("c", "3!"), ("b", "1!")):
         publish_atomic_batch_message(trace, batch, step)
     _add_final_check_steps(trace)
@@ -175,7 +175,7 @@ def _concurrent_batches_case() -> Case:
 
 
 def _batching_disabled_case() -> Case:
-    trace = _trace_with_filled_stream("plain", "memory")
+    trace = _begin_trace_with_filled_stream("plain", "memory")
     publish_atomic_batch_message(trace, "b", "1!")
     trace.publish_fast("%.a", "f", "b.10.fail.1.2")
     trace.update(allow_atomic=True, allow_batched=True)

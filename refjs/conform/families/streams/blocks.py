@@ -71,16 +71,16 @@ _REMOVING: Final = {
 def cases() -> Iterator[Case]:
     """Yield cases that remove messages and then read, remove more messages, or restart or kill the server."""
     for name in REMOVALS:
-        yield _get_messages_case(name)
+        yield _build_message_get_case(name)
         yield _batched_get_case(name)
         for again in ("first", "subject", "keep-1", "up-to-4", "newest-of-subject-left"):
             if (name, again) != _UNDATED:
                 yield _second_removal_case(name, again)
-        yield _restart_case(name, kill=False)
-        yield _restart_case(name, kill=True)
+        yield _build_server_restart_case(name, kill=False)
+        yield _build_server_restart_case(name, kill=True)
     for update in _UPDATES:
         yield _stream_update_case(update)
-    yield _exceed_limit_case()
+    yield _build_max_bytes_exceeded_case()
 
 
 def _fill_stream_then_remove(trace: TraceBuilder, removal: str) -> None:
@@ -95,7 +95,7 @@ def _remove_messages(trace: TraceBuilder, removal: str) -> None:
         trace.ask(f"STREAM.{endpoint}.%S", body)
 
 
-def _get_messages_case(name: str) -> Case:
+def _build_message_get_case(name: str) -> Case:
     trace = TraceBuilder()
     _fill_stream_then_remove(trace, name)
     trace.request_stream_info()
@@ -133,7 +133,7 @@ def _second_removal_case(name: str, again: str) -> Case:
     return trace.case(f"streams/blocks/remove/{name}+{again}", title, *rules)
 
 
-def _restart_case(name: str, *, kill: bool) -> Case:
+def _build_server_restart_case(name: str, *, kill: bool) -> Case:
     trace = TraceBuilder()
     _fill_stream_then_remove(trace, name)
     trace.wait(_QUIET)
@@ -160,7 +160,7 @@ def _stream_update_case(update: Object) -> Case:
     return trace.case(f"streams/blocks/update/{label_value(update)}", title, "STR-UPD-007")
 
 
-def _exceed_limit_case() -> Case:
+def _build_max_bytes_exceeded_case() -> Case:
     trace = TraceBuilder()
     _fill_stream_then_remove(trace, "one-of-each-block")
     for subject in ("%.a", "%.b", "%.c", "%.a", "%.b", "%.c", "%.a", "%.b"):

@@ -48,17 +48,17 @@ def cases() -> Iterator[Case]:
     """Yield the test cases for unusual request bodies, unusual stream names and stream snapshots."""
     for endpoint, rule in ENDPOINTS.items():
         for text in TEXTS:
-            yield _request_body_case(endpoint, text, rule)
+            yield _build_request_body_case(endpoint, text, rule)
         yield _missing_stream_case(endpoint, rule)
     for name in NAMES:
         yield _stream_name_case(name)
     for endpoint in _CLUSTERED:
         yield _cluster_api_on_standalone_case(endpoint)
     for number, shape in enumerate(SHAPES):
-        yield _snapshot_case(shape, STORAGES[number % 2])
+        yield _build_stream_snapshot_case(shape, STORAGES[number % 2])
 
 
-def _trace_with_stream_and_consumer(*, direct: bool = True) -> TraceBuilder:
+def _begin_trace_with_consumer(*, direct: bool = True) -> TraceBuilder:
     trace = TraceBuilder()
     trace.create(allow_direct=direct)
     create_consumer(trace)
@@ -66,8 +66,8 @@ def _trace_with_stream_and_consumer(*, direct: bool = True) -> TraceBuilder:
     return trace
 
 
-def _request_body_case(endpoint: str, text: str, rule: str) -> Case:
-    trace = _trace_with_stream_and_consumer()
+def _build_request_body_case(endpoint: str, text: str, rule: str) -> Case:
+    trace = _begin_trace_with_consumer()
     trace.ask(endpoint, text=text)
     trace.request_stream_info()
     path = f"requests/body/{endpoint}/{text or 'empty'}"
@@ -113,7 +113,7 @@ def _stream_name_case(name: str) -> Case:
 
 
 def _cluster_api_on_standalone_case(endpoint: str) -> Case:
-    trace = _trace_with_stream_and_consumer()
+    trace = _begin_trace_with_consumer()
     trace.ask(endpoint)
     trace.ask(endpoint, {"peer": "x"})
     trace.request_stream_info()
@@ -121,7 +121,7 @@ def _cluster_api_on_standalone_case(endpoint: str) -> Case:
     return trace.case(f"requests/lone/{endpoint}", title, "STR-CLU-001", "ERR-GEN-006")
 
 
-def _snapshot_case(shape: str, storage: str) -> Case:
+def _build_stream_snapshot_case(shape: str, storage: str) -> Case:
     trace = TraceBuilder()
     SHAPES[shape](trace, storage)
     for body in SNAPSHOTS:

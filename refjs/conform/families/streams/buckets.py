@@ -48,7 +48,7 @@ def _get_key(trace: TraceBuilder, key: str) -> None:
     trace.ask(f"DIRECT.GET.{_BUCKET}.{_KEYS}{key}")
 
 
-def _put_and_get(trace: TraceBuilder) -> None:
+def _put_and_get_keys(trace: TraceBuilder) -> None:
     for number in range(4):
         _put_key(trace, "k", str(number))
     _put_key(trace, "a/b=c_d.E-f", "")
@@ -115,7 +115,7 @@ def _watch_keys(trace: TraceBuilder) -> None:
 
 
 SCENES: Final[Mapping[str, tuple[Scene, tuple[str, ...]]]] = {
-    "put-and-get": (_put_and_get, ("KV-GET-001", "KV-PUT-001", "KV-CFG-002", "KV-KEY-001", "KV-GET-002")),
+    "put-and-get": (_put_and_get_keys, ("KV-GET-001", "KV-PUT-001", "KV-CFG-002", "KV-KEY-001", "KV-GET-002")),
     "create-and-update": (_create_keys_if_absent, ("KV-PUT-002", "KV-PUT-003")),
     "delete-and-purge": (_delete_keys, ("KV-DEL-001", "KV-PRG-001", "KV-DEL-003")),
     "keep": (_try_forbidden_deletes, ("KV-CFG-002", "STR-MDEL-003")),
@@ -144,7 +144,7 @@ def cases() -> Iterator[Case]:
         yield _full_bucket_case(storage)
         yield _object_store_case(storage)
         yield _sealed_store_case(storage)
-    yield _list_buckets_case()
+    yield _build_list_buckets_case()
 
 
 def _full_bucket_case(storage: str) -> Case:
@@ -159,7 +159,7 @@ def _full_bucket_case(storage: str) -> Case:
     return trace.case(f"buckets/kv/full/{storage}", title, "KV-CFG-004", "KV-DEL-003", "STR-LIM-006")
 
 
-def _list_buckets_case() -> Case:
+def _build_list_buckets_case() -> Case:
     trace = TraceBuilder()
     _create_kv_bucket(trace, "memory", 1)
     trace.ask("STREAM.CREATE.KV_%2", {"name": "KV_%2", "subjects": ["$KV.%2.>"], "storage": "memory"})

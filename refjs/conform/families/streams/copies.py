@@ -86,9 +86,9 @@ def cases() -> Iterator[Case]:
         if shape not in {"full", "gapped", "starting-at-10"}:
             yield _mirror_or_source_case(kind, "plain", shape, storage)
     for kind, name, storage in product(_KINDS, CONFIGS, STORAGES):
-        yield _copy_with_own_settings_case(kind, name, storage)
+        yield _build_mirror_source_settings_case(kind, name, storage)
     for kind, name, storage in product(_KINDS, ACTIONS, STORAGES):
-        yield _change_after_copying_case(kind, name, storage)
+        yield _build_change_after_copying_case(kind, name, storage)
 
 
 def _mirror_or_source_config(kind: str, form: Object) -> Object:
@@ -128,7 +128,7 @@ def _mirror_or_source_case(kind: str, form: str, shape: str, storage: str) -> Ca
     return trace.case(f"copies/{kind}/{form}/{shape}/{storage}", title, *rules)
 
 
-def _copy_with_own_settings_case(kind: str, name: str, storage: str) -> Case:
+def _build_mirror_source_settings_case(kind: str, name: str, storage: str) -> Case:
     trace = TraceBuilder()
     SHAPES["full"](trace, storage)
     _create_mirror_or_source(trace, kind, {}, storage, **CONFIGS[name])
@@ -140,7 +140,7 @@ def _copy_with_own_settings_case(kind: str, name: str, storage: str) -> Case:
     return trace.case(f"copies/{kind}/with-{name}/{storage}", title, *rules)
 
 
-def _change_after_copying_case(kind: str, name: str, storage: str) -> Case:
+def _build_change_after_copying_case(kind: str, name: str, storage: str) -> Case:
     trace = TraceBuilder()
     SHAPES["full"](trace, storage)
     trace.update(storage=storage, allow_rollup_hdrs=True)

@@ -42,7 +42,7 @@ PATTERNS: Final = (
 def cases() -> Iterator[Case]:
     """Yield the cases for counters and message schedules."""
     for increments, storage in product(INCREMENTS, STORAGES):
-        yield _increment_case(increments, storage)
+        yield _build_counter_increment_case(increments, storage)
     for storage in STORAGES:
         yield _removed_counter_case(storage)
         yield _counter_batch_case(storage)
@@ -53,7 +53,7 @@ def cases() -> Iterator[Case]:
         yield _schedule_pattern_case(pattern)
 
 
-def _increment_case(increments: Sequence[str], storage: str) -> Case:
+def _build_counter_increment_case(increments: Sequence[str], storage: str) -> Case:
     trace = TraceBuilder()
     trace.create(storage=storage, allow_msg_counter=True, max_msgs_per_subject=2)
     for index, increment in enumerate(increments):

@@ -76,7 +76,7 @@ def cases() -> Iterator[Case]:
         yield _duplicate_window_case(name, storage)
     for window in (3600 * SECOND, 100 * MILLISECOND):
         yield _duplicate_window_update_case({"duplicate_window": window})
-    yield from map(_grow_expired_dedup_window_case, STORAGES)
+    yield from map(_build_late_dedup_window_update_case, STORAGES)
     for ttl, location, storage in product(("1h", "never", "1s"), range(3), STORAGES):
         yield _ttl_and_max_age_case(ttl, location, storage)
     yield _max_age_delete_marker_case()
@@ -206,7 +206,7 @@ def _duplicate_window_update_case(config: Object) -> Case:
     return trace.case(f"expiry/duplicates/update/{label_value(config)}", title, "STR-DUP-006", "STR-DUP-002")
 
 
-def _grow_expired_dedup_window_case(storage: str) -> Case:
+def _build_late_dedup_window_update_case(storage: str) -> Case:
     trace = TraceBuilder()
     trace.create(duplicate_window=_SHORT_WINDOW, storage=storage)
     _publish_messages(trace, {"Nats-Msg-Id": "1"})

@@ -51,7 +51,7 @@ def cases() -> Iterator[Case]:
         for room in _ROOMS:
             yield _max_bytes_case(room, storage, discard, block=False)
             yield _max_bytes_case(room, storage, discard, block=True)
-            yield _replace_when_full_case(room, storage, discard)
+            yield _build_replace_when_full_case(room, storage, discard)
     for storage, room in product(STORAGES, _ROOMS):
         yield _max_msg_size_case(room, storage)
     for first, second in combinations(_LIMITS, 2):
@@ -113,7 +113,7 @@ def _max_bytes_case(room: int, storage: str, discard: str, *, block: bool) -> Ca
     return trace.case(name, title, *rules, "STR-INF-007")
 
 
-def _replace_when_full_case(room: int, storage: str, discard: str) -> Case:
+def _build_replace_when_full_case(room: int, storage: str, discard: str) -> Case:
     """Build a case that replaces a subject's only message in a full stream with a message of a different size."""
     trace = TraceBuilder()
     size = _OVERHEAD[storage] + _SUBJECT + 5

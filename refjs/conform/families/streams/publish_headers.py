@@ -121,7 +121,7 @@ def create_populated_stream(trace: TraceBuilder, config: Mapping[str, Json]) -> 
     trace.publish("%.x.a", "four", headers={"Nats-Msg-Id": "2"})
 
 
-def _request_stream_state(trace: TraceBuilder) -> None:
+def _request_last_message_and_info(trace: TraceBuilder) -> None:
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
     trace.request_stream_info()
 
@@ -133,7 +133,7 @@ def _single_header_case(name: str, value: str, stream: str, rules: tuple[str, ..
     trace.publish("%.a", headers={name: value})
     trace.publish("%.a", "plain")
     trace.publish("%.a", headers={name: value})
-    _request_stream_state(trace)
+    _request_last_message_and_info(trace)
     path = f"publish/headers/{name}={label_value(value)}/{stream}"
     return trace.case(
         path, f"Messages with the header {name} set to {value!r} are published to a stream {_FEATURES[stream]}.", *rules
@@ -145,7 +145,7 @@ def _wildcard_subject_case(subject: str, name: str, value: str) -> Case:
     create_populated_stream(trace, ALLOWING)
     trace.publish(subject, "five", headers={name: value})
     trace.publish(subject, "six")
-    _request_stream_state(trace)
+    _request_last_message_and_info(trace)
     title = f"A message with the header {name} set to {value!r} is published to the wildcard subject {subject}."
     return trace.case(
         f"publish/patterns/{subject}/{name}={label_value(value)}", title, "STR-PUB-007", *HEADERS[name].rules
@@ -163,7 +163,7 @@ def _header_pair_case(first: str, second: str) -> Case:
     trace.publish("%.a", text, headers={first: one.values[0], second: other.values[0]})
     trace.publish("%.a", headers={first: one.values[-1], second: other.values[0]})
     trace.publish("%.b", "seven", headers={first: one.values[0], second: other.values[-1]})
-    _request_stream_state(trace)
+    _request_last_message_and_info(trace)
     title = f"Published messages combine the headers {first} and {second}."
     return trace.case(f"publish/pairs/{first}+{second}", title, "STR-PUB-007", one.rules[0], other.rules[0])
 
@@ -178,7 +178,7 @@ def _header_in_atomic_batch_case(name: str, value: str, location: int, rules: tu
         if sequence == 3:  # noqa: PLR2004 - the last message of the batch
             headers["Nats-Batch-Commit"] = "1"
         trace.publish("%.b" if sequence == 3 else "%.a", f"b{sequence}", headers=headers)  # noqa: PLR2004
-    _request_stream_state(trace)
+    _request_last_message_and_info(trace)
     path = f"publish/atomic/{name}={label_value(value)}/{location}"
     title = f"Message {location} of an atomic batch has the header {name} set to {value!r}."
     return trace.case(path, title, "STR-BAT-015", *rules, "STR-BAT-006")
@@ -190,7 +190,7 @@ def _header_in_fast_batch_case(name: str, value: str, rules: tuple[str, ...]) ->
     trace.publish_fast("%.a", "f1", "b.10.fail.1.0")
     trace.publish_fast("%.a", "f2", "b.10.fail.2.1", headers={name: value})
     trace.publish_fast("%.a", "f3", "b.10.fail.3.2")
-    _request_stream_state(trace)
+    _request_last_message_and_info(trace)
     path = f"publish/fast/{name}={label_value(value)}"
     title = f"A message in a fast batch has the header {name} set to {value!r}."
     return trace.case(path, title, "STR-FST-005", "STR-FST-007", *rules)

@@ -193,7 +193,7 @@ def cases() -> Iterator[Case]:
         for storage in STORAGES:
             for name, reading in READINGS.items():
                 if (name, shape, storage) not in _SKIPPED:
-                    yield _read_requests_case(shape, storage, name, reading)
+                    yield _build_read_requests_case(shape, storage, name, reading)
             yield _expected_sequence_case(shape, storage, _SUBJECT_SEQUENCE)
             yield _expected_sequence_case(shape, storage, _LAST_SEQUENCE)
             yield _unchanged_config_case(shape, storage)
@@ -201,7 +201,7 @@ def cases() -> Iterator[Case]:
                 yield _message_delete_case(shape, storage, seq)
     for number, body in enumerate(PURGES):
         for index, shape in enumerate(SHAPES):
-            yield _purge_case(shape, STORAGES[(number + index) % 2], body)
+            yield _build_stream_purge_case(shape, STORAGES[(number + index) % 2], body)
 
 
 def _expected_sequence_case(shape: str, storage: str, header: str) -> Case:
@@ -236,7 +236,7 @@ def _unchanged_config_case(shape: str, storage: str) -> Case:
     return trace.case(f"streams/requests/again/{shape}/{storage}", title, "STR-CRT-003", "STR-UPD-010", "STR-INF-002")
 
 
-def _read_requests_case(shape: str, storage: str, name: str, reading: Reading) -> Case:
+def _build_read_requests_case(shape: str, storage: str, name: str, reading: Reading) -> Case:
     trace = TraceBuilder()
     SHAPES[shape](trace, storage)
     for body in reading.bodies:
@@ -264,7 +264,7 @@ def _message_delete_case(shape: str, storage: str, seq: int) -> Case:
     return trace.case(path, title, "STR-MDEL-004", "STR-MDEL-002", "STR-INF-002")
 
 
-def _purge_case(shape: str, storage: str, body: Json) -> Case:
+def _build_stream_purge_case(shape: str, storage: str, body: Json) -> Case:
     trace = TraceBuilder()
     SHAPES[shape](trace, storage)
     trace.ask("STREAM.PURGE.%S", body)

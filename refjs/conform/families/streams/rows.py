@@ -57,7 +57,7 @@ def cases() -> Iterator[Case]:
         yield from (_bulk_change_case(change, gaps, storage, start) for start in starts)
     for storage in STORAGES:
         yield _consumer_delete_case(storage)
-        yield _switch_to_interest_case(storage)
+        yield _build_switch_to_interest_case(storage)
 
 
 def _bulk_change_case(change: str, gaps: str, storage: str, start: str) -> Case:
@@ -89,7 +89,7 @@ def _consumer_delete_case(storage: str) -> Case:
     return trace.case(f"streams/rows/consumer-deleted/{storage}", title, "STR-RET-006")
 
 
-def _switch_to_interest_case(storage: str) -> Case:
+def _build_switch_to_interest_case(storage: str) -> Case:
     trace = TraceBuilder()
     trace.create(storage=storage)
     publish(trace, _SUBJECTS)

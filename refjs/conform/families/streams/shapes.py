@@ -23,12 +23,12 @@ def create_and_fill_stream(trace: TraceBuilder, storage: str, /, **config: Json)
         trace.publish(subject, text)
 
 
-def _create_empty(trace: TraceBuilder, storage: str) -> None:
+def _create_empty_stream(trace: TraceBuilder, storage: str) -> None:
     trace.create(storage=storage, allow_direct=True)
 
 
 def _create_with_one_message(trace: TraceBuilder, storage: str) -> None:
-    _create_empty(trace, storage)
+    _create_empty_stream(trace, storage)
     trace.publish("%.a", "x")
 
 
@@ -56,14 +56,14 @@ def _make_fill_with_config_action(**config: Json) -> Shape:
     return write
 
 
-def _purge_and_publish(trace: TraceBuilder, storage: str) -> None:
+def _fill_purge_and_publish(trace: TraceBuilder, storage: str) -> None:
     _make_fill_and_purge_action(None)(trace, storage)
     trace.publish("%.b", "new")
     trace.publish("%.a", "new")
 
 
 SHAPES: Final[Mapping[str, Shape]] = {
-    "empty": _create_empty,
+    "empty": _create_empty_stream,
     "one": _create_with_one_message,
     "full": create_and_fill_stream,
     "gapped": _make_fill_and_delete_action(2, 4),
@@ -74,7 +74,7 @@ SHAPES: Final[Mapping[str, Shape]] = {
     "purged": _make_fill_and_purge_action(None),
     "purged-subject": _make_fill_and_purge_action({"filter": "%.b"}),
     "moved-on": _make_fill_and_purge_action({"seq": 100}),
-    "went-on": _purge_and_publish,
+    "went-on": _fill_purge_and_publish,
     "starting-at-10": _make_fill_with_config_action(first_seq=10),
     "limited": _make_fill_with_config_action(max_msgs=3),
     "last-of-each": _make_fill_with_config_action(max_msgs_per_subject=1),

@@ -70,14 +70,14 @@ REPUBLISHING: Final[Sequence[Object]] = (
 def cases() -> Iterator[Case]:
     """Yield the cases for subject overlaps, subject transforms and republishing."""
     for first, second in product(PATTERNS, repeat=2):
-        yield _overlap_case(first, second)
+        yield _build_subject_overlap_case(first, second)
     for number, (source, destination) in enumerate(TRANSFORMS):
         yield _subject_transform_case(source, destination, STORAGES[number % 2])
     for number, republish in enumerate(REPUBLISHING):
-        yield _republish_case(republish, STORAGES[number % 2])
+        yield _build_republish_case(republish, STORAGES[number % 2])
 
 
-def _overlap_case(first: str, second: str) -> Case:
+def _build_subject_overlap_case(first: str, second: str) -> Case:
     """Build a case that creates and updates a second stream whose subjects may overlap those of the first."""
     trace = TraceBuilder()
     trace.create(subjects=[first])
@@ -110,7 +110,7 @@ def _subject_transform_case(source: str, destination: str, storage: str) -> Case
     return trace.case(name, title, "STR-TRF-002", "STR-TRF-001", "STR-TRF-005", "STR-CFG-023")
 
 
-def _republish_case(republish: Object, storage: str) -> Case:
+def _build_republish_case(republish: Object, storage: str) -> Case:
     trace = TraceBuilder()
     trace.subscribe("r%.>")
     trace.create(storage=storage, republish=republish, allow_rollup_hdrs=True)
