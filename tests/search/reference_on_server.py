@@ -144,6 +144,18 @@ class ServerComparison(Comparison):
                 require(expiry > self._playback.now + _CONNECT_DELAY, "a message that may expire before it is copied")
         self._known_copiers = set(self._reference.copiers)
 
+    def _check_expiry_before_ack(self, end: int) -> None:
+        """Stop if a copied message could leave a delete marker, because it expires before its ack arrives at ``end``.
+
+        The reference acknowledges a copy at once. nats-server waits for the next heartbeat (STR-MIR-009).
+        """
+        for copier in self._reference.copiers.values():
+            if copier.origin and copier.origin.stream.config.subject_delete_marker_ttl:
+                # The reference has removed the message already, but it cannot be older than the trace.
+                may_expire = 0 < copier.origin.stream.config.max_age < end - self.times[0]
+                is_acked = copier.consumer and copier.consumer.config.durable
+                require(not (may_expire and is_acked), "an expiry that races with a copy's ack")
+
     def _finish(self) -> None:
         self._pass_timers(self._playback.due())
         self._settle()
@@ -154,6 +166,8 @@ class ServerComparison(Comparison):
         self._account.advance_to(self._playback.now)
         lag = self._find_copying_lag()
         require(lag <= _LONG_PATIENCE, "a mirror or source that must try again")
+        if lag:
+            self._check_expiry_before_ack(self._playback.now + lag)
         patience = _LONG_PATIENCE if self._may_lag or self._reference.copiers else _PATIENCE
         self._may_lag, end, pause = False, self._playback.now + patience, _POLL
         while True:

@@ -75,6 +75,7 @@ def test_known_bug_that_changes_only_a_count_is_recognised(judge: ServerJudge, n
 @pytest.mark.parametrize(
     "name",
     [
+        "expiry-before-source-acks",
         "expiry-while-source-connects",
         "heartbeat-at-paced-redelivery",
         "markers-stored-together",

@@ -65,7 +65,7 @@ def test_late_ack_may_count_if_the_exhaustion_of_its_message_is_lost(retention: 
 @pytest.mark.req("STR-CTR-001")
 @pytest.mark.parametrize("max_bytes", [-1, 380])
 def test_longer_counter_total_removes_a_message_only_under_max_bytes(max_bytes: int) -> None:
-    """Without the second increment, each later total has 21 digits instead of one, and only three fit into 380 bytes."""
+    """Without the second increment, each later total has 21 digits, and only three of them fit into 380 bytes."""
     builder = TraceBuilder()
     builder.create(storage="file", allow_msg_counter=True, max_bytes=max_bytes)
     for increment in (10**20, -(10**20), 1, 1, 1, 1):
