@@ -2,19 +2,18 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
-import random
 import signal
-import socket
 import time
 import urllib.error
 import urllib.request
 from abc import ABC, abstractmethod
-from collections.abc import Iterator
+from contextlib import ExitStack
 from functools import partial
+from itertools import count, islice
 from typing import Any, Final, final
 
+from refjs.processes.ports import reserve_port
 from refjs.testing.peer import RealServer, ServerProcess
 from tests.differential.layouts.catalogue import Auth, Layout, Mix, Restart
 from tests.differential.layouts.forked import ForkedServer
@@ -137,13 +136,16 @@ class Network(Deployment):
         self._layout, self._jetstream = layout, jetstream
         self._plan = Plan(layout, config, jetstream=jetstream)
         names = [f"n{n + 1}" for n in range(layout.hubs)] + [f"l{n + 1}" for n in range(layout.leaves)]
-        self._positions = [Position(name, *(next(_PORTS) for _ in range(4))) for name in names]
-        self.servers = {}
-        for position in self._positions:
-            is_real = layout.mix in (Mix.ALL, Mix.LEAF if position.is_leaf else Mix.HUB)
-            kind = RealServer if is_real else ForkedServer
-            self.servers[position.name] = kind("-c", "server.conf", port=position.client_port, jetstream=False)
-        self._configure(config)
+        with ExitStack() as reservations:  # No other test may take a port while its server restarts.
+            ports = (reservations.enter_context(reserve_port()).getsockname()[1] for _ in count())
+            self._positions = [Position(name, *islice(ports, 4)) for name in names]
+            self.servers = {}
+            for position in self._positions:
+                is_real = layout.mix in (Mix.ALL, Mix.LEAF if position.is_leaf else Mix.HUB)
+                kind = RealServer if is_real else ForkedServer
+                self.servers[position.name] = kind("-c", "server.conf", port=position.client_port, jetstream=False)
+            self._configure(config)
+            self._reservations = reservations.pop_all()
         self._in_turn = sorted(self._positions, key=lambda each: (each.name[1:], not each.is_leaf))
         self._relay = Relay(
             [Destination(each.client_port, partial(self._rewrite, each)) for each in self._in_turn], self.await_idle
@@ -171,8 +173,9 @@ class Network(Deployment):
         self._relay.accepted = 0
 
     def close(self) -> None:
-        self._relay.close()
-        super().close()
+        with self._reservations:
+            self._relay.close()
+            super().close()
 
     def await_ready(self) -> None:
         """Wait until all routes and leaf node connections are up, and each JetStream cluster has a leader."""
@@ -234,17 +237,3 @@ class Network(Deployment):
             if (health := self.page(name, "/healthz"))["status"] != "ok":
                 return f"{name} is not healthy: {health}"
         return ""
-
-
-def _unused_ports() -> Iterator[int]:
-    """Yield free ports below the ephemeral range, which no outgoing connection can take while a server restarts."""
-    generator = random.SystemRandom()
-    while True:
-        first = generator.randrange(12_000, 32_000)
-        for port in range(first, first + 500):
-            with contextlib.suppress(OSError):
-                socket.create_server((HOST, port)).close()
-                yield port
-
-
-_PORTS: Final = _unused_ports()
