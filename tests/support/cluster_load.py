@@ -58,21 +58,22 @@ class Publisher:
     async def run(self) -> None:
         """Publish until ``end`` is called."""
         streams = [client.jetstream(timeout=0.5) for client in self._clients]
-        last = time.monotonic()
-        while not self._ended:
+        last, is_unsure = time.monotonic(), False
+        while not self._ended or (is_unsure and time.monotonic() < last + TIMEOUT):
             text = str(len(self.acked))
             try:
                 ack = await streams[0].publish(f"{STREAM}.x", text.encode(), headers={"Nats-Msg-Id": text})
             except (Error, JetStreamError, OSError):
+                is_unsure = True
                 streams.append(streams.pop(0))
                 await asyncio.sleep(0.01)
                 continue
-            now = time.monotonic()
+            now, is_unsure = time.monotonic(), False
             self.longest_pause, last = max(self.longest_pause, now - last), now
             self.acked.append(ack.seq)
 
     def end(self) -> None:
-        """Stop publishing after the current attempt."""
+        """Stop publishing after the current message is acknowledged. An attempt that timed out may have stored it."""
         self._ended = True
 
     async def more(self, count: int = 20) -> None:
