@@ -62,6 +62,7 @@ def test_a_known_bug_of_the_server_is_counted_and_not_reported(judge: ServerJudg
     ("name", "bug"),
     [
         ("counter-sources-without-acks", "counter-sources-invalid"),
+        ("mirror-keeps-never-ttl", "copied-never-ttl"),
         ("late-ack-on-work-queue", "ack-after-reset"),
         ("filter-removed-and-inspected", "filter-removed"),
     ],
