@@ -287,6 +287,7 @@ class ReplicaMachine(RuleBasedStateMachine):
         assert set(order.exhausted) == model.exhausted - exhausted
         if model.config.ack_policy == "none":
             retention.after_ack(self.model.stream, self.model.consumers(), seqs)
+            self.model.propagate()  # Another consumer may have one of the removed messages pending.
         for seq in order.exhausted:
             assert self.apply_to(name, ExhaustDeliveries(seq, self.model.now)).exhausted == [seq]
         assert self.apply_to(name, Deliver(seqs, self.model.now, consumer.revision + 1)).deliveries == []
@@ -511,3 +512,17 @@ def image_of_model(model: ConsumerModel) -> dict[str, object]:
 def test_replica_matches_the_reference_model() -> None:
     """After any operations, a stream, its consumers and their copies have the same state as the model."""
     run_state_machine_as_test(ReplicaMachine, settings=settings(stateful_step_count=30, report_multiple_bugs=False))
+
+
+@pytest.mark.req("STR-RET-007", "CON-CFG-035")
+def test_delivery_without_acks_removes_a_pending_message_that_another_filter_no_longer_matches() -> None:
+    """The machine rarely combines a filter change with a second consumer that has the ack policy ``none``."""
+    machine, explicit = ReplicaMachine(), reference.ConsumerConfig(ack_policy="explicit")
+    machine.begin(RULES, "interest", [explicit, replace(explicit, ack_policy="none")], ["b.x"], early=True)
+    machine.deliver("c1", 1)
+    machine.create("c1", replace(explicit, filter_subjects=("a",)), 0)
+    machine.deliver("c2", 1)
+
+    assert machine.model.stored() == []
+    machine.consumers_agree()
+    machine.stream_agrees()
