@@ -25,7 +25,7 @@ from refjs.storage.codec import Reader, Writer, digest
 from refjs.storage.memory import MemoryDisk
 from refjs.storage.segments import Segments
 from refjs.stream import paging
-from refjs.stream.entries import Configure, DeleteMessage, Expire, Publish, Purge, PurgeRange, StreamEntry
+from refjs.stream.entries import Configure, DeleteMessage, Expire, Publish, Purge, PurgeRange, Skipped, StreamEntry
 from refjs.stream.incremental import MissingSeqs
 from refjs.stream.search import count_matching_from, last_matching_message, next_matching_message
 from refjs.stream.snapshot import copy_stream, read_stream, write_stream
@@ -88,8 +88,11 @@ class StreamMachine(RuleBasedStateMachine):
         assert codec.encode(copy) == data
         if isinstance(entry, Publish):
             assert isinstance(copy, Publish)
-            verdict = to_reference_reply(self.stream.publish(entry, wanted=wanted))
+            outcome = self.stream.publish(entry, wanted=wanted)
+            verdict = to_reference_reply(outcome)
             assert to_reference_reply(self.twin.publish(copy, wanted=wanted)) == verdict
+            if isinstance(outcome, Skipped) and outcome.purge is not None:
+                self.apply(outcome.purge)  # The leader proposes this entry next.
         else:
             assert isinstance(copy, Expire | Purge | PurgeRange | DeleteMessage | Configure)
             verdict = to_reference_reply(self.stream.apply(entry))
