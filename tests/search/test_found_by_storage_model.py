@@ -21,6 +21,7 @@ from tests.search import storage
         ("sealed-stream-scales", 42, "3 replicas"),
         ("last-publish-accepted-before-damage", 158, "damage everywhere"),
         ("last-publish-refused-before-damage", 40, "damage everywhere"),
+        ("resend-after-secure-delete", 3, "resend"),
     ],
 )
 def test_trace_that_once_failed_now_passes_under_its_fault(name: str, seed: int, fault: str) -> None:

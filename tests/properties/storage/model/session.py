@@ -260,6 +260,7 @@ class Session:
             token = b"<%06d>" % number
             if token in self.model.ids or all(each.token != token for each in self.stored.values()):
                 expected = {_EXPECTED: str(self.model.last_seq)} if _EXPECTED in step.headers else {}
+                self._erased.discard(token)  # A secure delete cannot erase what the client sends afterwards.
                 self.publish(replace(step, headers=step.headers | expected), number)
 
     def publish_together(self, steps: Sequence[Request]) -> None:
