@@ -49,6 +49,7 @@ _TIMERS_AVOIDED: Final = 8
 _ATTEMPTS: Final = 3
 _TIMESTAMPS: Final = re.compile(r"^timestamp$|\.time$")
 _CREATED_CONSUMER: Final = re.compile(r"CONSUMER(?:\.DURABLE)?\.CREATE\.(%\w\.\w+)")
+_DESCRIPTION: Final = ".error.description"
 _SKIPPED: Final = re.compile(r"(delivered|ack_floor)\.stream_seq$")
 
 
@@ -237,7 +238,8 @@ class ServerJudge:
         cut = Trace(steps=played.steps, end=played.steps[-1].at if played.steps else 0)
         # Some known bugs are races, which a single play can miss.
         variants = (played, cut, delayed, _add_consumer_inspections(played)) * 2 if verdict.failure else ()
-        if bug := next(filter(None, map(self._find_known_bug, variants)), ""):
+        is_wording = verdict.kind.endswith(_DESCRIPTION)
+        if bug := next(filter(None, (self._find_known_bug(each, is_wording=is_wording) for each in variants)), ""):
             self.known[bug] += 1
             return Verdict(verdict.judged)
         return verdict
@@ -254,8 +256,11 @@ class ServerJudge:
         )
         return verdict, Trace(steps=steps, end=following[0].at if following else trace.end), delayed
 
-    def _find_known_bug(self, trace: Trace) -> str:
-        """Return the ID of the known bug that the conformance suite finds at the end of ``trace``, or ""."""
+    def _find_known_bug(self, trace: Trace, *, is_wording: bool) -> str:
+        """Return the ID of the known bug that the conformance suite finds at the end of ``trace``, or "".
+
+        The suite ignores the descriptions of errors unless it is strict, so ``is_wording`` makes it strict.
+        """
         names = [f"STREAM.INFO.{MARK}{stream}" for stream in "SCT"]
         names += [f"CONSUMER.INFO.{MARK}{stream}.{consumer}" for stream in "SCT" for consumer in "CDE"]
         start = trace.end + 400
@@ -270,9 +275,14 @@ class ServerJudge:
         ]
         audited, link = Trace(steps=[*trace.steps, *audit], end=audit[-1].at + 100), SocketLink(self.url)
         [recording] = play(link, [audited], [_new_prefix()], _clock_offset(), checks=True)
-        finding = replay_and_find_mismatch(audited, recording, 1, jitter=False, strict=False)
-        others = [finding._replace(mismatch=each) for each in finding.later] if finding else []
-        bugs = (known_bugs.find_matching_bug(each, is_shrunk=True) for each in ([finding, *others] if finding else []))
+        finding = replay_and_find_mismatch(audited, recording, 1, jitter=False, strict=is_wording)
+        if finding is None:
+            return ""
+        bugs = (
+            known_bugs.find_matching_bug(finding._replace(mismatch=each), is_shrunk=True)
+            for each in (finding.mismatch, *finding.later)
+            if not is_wording or each.place.endswith(_DESCRIPTION)
+        )
         return next((bug.id for bug in bugs if bug), "")
 
     def as_judge(self) -> Judge:

@@ -15,7 +15,7 @@ from refjs.conform.generator.generate import random_trace
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.trace import Trace, read
-from refjs.reference import MILLISECOND, SECOND, Stream
+from refjs.reference import MILLISECOND, SECOND, ApiError, Server, Stream
 from refjs.testing.peer import RealServer
 from tests.search.judge import Verdict
 from tests.search.reference import JUDGE
@@ -71,6 +71,23 @@ def test_known_bug_that_changes_only_a_count_is_recognised(judge: ServerJudge, n
     """No reply shows these bugs."""
     found = read(Path(__file__).with_name("found") / f"reference-{name}.json")
     assert (judge.decide(found, 0).failure, judge.known) == ("", {bug: 1})
+
+
+def test_known_difference_that_changes_only_an_error_description_is_recognised(judge: ServerJudge) -> None:
+    """An update has two errors with the same code, and only refjs regards the first one as an error."""
+    found = read(Path(__file__).with_name("found") / "reference-republish-space-with-second-error.json")
+    assert (judge.decide(found, 0).failure, judge.known) == ("", {"republish-space": 1})
+
+
+def test_wrong_error_description_in_the_reference_is_reported(
+    judge: ServerJudge, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """No known bug explains a description on which the core and nats-server agree."""
+    monkeypatch.setattr(Server, "update_stream", lambda *_: ApiError(10052, "another description"))
+    builder = TraceBuilder()
+    builder.create(storage="memory")
+    builder.update(storage="file")
+    assert judge.decide(builder.trace(), 0).kind == "reply to API STREAM UPDATE.error.description"
 
 
 @pytest.mark.parametrize(
