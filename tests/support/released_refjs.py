@@ -10,7 +10,7 @@ from typing import Final, Self
 
 import pytest
 
-from refjs.testing.cluster import free_ports
+from refjs.processes.ports import reserve_port
 from refjs.testing.peer import RefjsServer
 from tests.support import missing_tools
 
@@ -35,7 +35,9 @@ class MixedCluster:
 
     def __init__(self, folder: Path, package_root: Path | None, config: str = "") -> None:
         self.names = ["n1", "n2", "n3"]
-        ports = free_ports(2 * len(self.names))
+        # No other test may take a port while its server is down, because the other servers keep connecting to it.
+        self._reservations = [reserve_port() for _ in range(2 * len(self.names))]
+        ports = [each.getsockname()[1] for each in self._reservations]
         self._ports = dict(zip(self.names, ports[:3], strict=True))
         self._routes = {name: f"nats://127.0.0.1:{port}" for name, port in zip(self.names, ports[3:], strict=True)}
         self._folder = folder
@@ -58,6 +60,8 @@ class MixedCluster:
         for server in self.servers.values():
             server.kill()
             server.close()
+        for reservation in self._reservations:
+            reservation.close()
 
     def stop(self, name: str) -> None:
         """Shut down a server, which must still be running."""
