@@ -264,7 +264,7 @@ def test_tutorial_tests_pass_and_the_intended_failure_is_explained(tmp_path: Pat
     command = [sys.executable, "-m", "pytest", "-q", "-p", "refjs.testing.plugin", "-W", "error"]
     environment = os.environ | {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
-    assert "1 failed, 6 passed" in done.stdout, done.stdout
+    assert "1 failed, 7 passed" in done.stdout, done.stdout
     explained = done.stdout.partition("refjs explains")[2]
     assert "`max_ack_pending` (1) of consumer `billing` is reached" in explained
     assert "never matched; nearest miss: the publish message on orders.new" in explained
