@@ -1,4 +1,7 @@
-"""Each trace in ``known_bugs`` shows the bug of nats-server 2.15.4 that its name stands for."""
+"""Each trace in ``known_bugs`` shows the bug of nats-server 2.15.4 that its name stands for.
+
+If a bug has several traces, a dot and a description follow its ID in the name.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +35,7 @@ def test_every_trace_has_the_steps_of_its_known_bug() -> None:
     """A renamed or narrowed entry would leave its trace without a description."""
     bugs = {bug.id: bug for bug in known_bugs.load_known_bugs()}
     for name, each in TRACES.items():
-        assert replace(bugs[name], shows="").explains_symptom(each, ""), name
+        assert replace(bugs[name.partition(".")[0]], shows="").explains_symptom(each, ""), name
 
 
 @pytest.mark.slow
@@ -51,7 +54,8 @@ def test_nats_server_shows_the_bug_of_every_trace(nats_server_binary: Path, *, r
         # A difference counts only if all four runs show it, and a step can be late while all traces are running.
         findings |= check(target, {name: each for name, each in traces.items() if name not in findings})
     shown = {name: known_bugs.find_matching_bug(finding) for name, finding in findings.items()}
-    assert {name: bug and bug.id for name, bug in shown.items()} == {name: name for name in traces}
+    expected = {name: name.partition(".")[0] for name in traces}
+    assert {name: bug and bug.id for name, bug in shown.items()} == expected
 
 
 @pytest.mark.slow
