@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
-from itertools import permutations
 from typing import Final
 
 from refjs.reference.config import (
@@ -147,13 +146,15 @@ def _check_pull_settings(config: ConsumerConfig, retention: Retention) -> ApiErr
 def _check_filters(config: ConsumerConfig) -> ApiError | None:
     """Check that the filters are valid, and that none of them contains another (CON-CFG-010, CON-CFG-011)."""
     one, several = config.filter_subject, config.filter_subjects
-    overlaps = any(matches(outer, inner) for outer, inner in permutations(several, 2))
-    return first_error(
+    checks: list[tuple[object, int, str]] = [
         (one and several, 10136, "consumer cannot have both FilterSubject and FilterSubjects specified"),
         ("" in several, 10139, "consumer filter in FilterSubjects cannot be empty"),
-        (not all(map(is_valid, config.filters())), 10052, "invalid subject"),
-        (overlaps, 10138, "consumer subject filters cannot overlap"),
-    )
+    ]
+    for index, subject in enumerate(config.filters()):  # The first bad filter decides the error.
+        is_contained = any(matches(other, subject) for other in (*several[:index], *several[index + 1 :]))
+        checks.append((not is_valid(subject), 10052, "invalid subject"))
+        checks.append((is_contained, 10138, "consumer subject filters cannot overlap"))
+    return first_error(*checks)
 
 
 def _check_start_position(config: ConsumerConfig) -> ApiError | None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from itertools import product
+from itertools import permutations, product
 from pathlib import Path
 
 import pytest
@@ -542,3 +542,12 @@ def test_judge_waits_for_the_ack_of_a_repeated_sequence_from_a_recreated_origin(
     found = read(Path(__file__).with_name("found") / "reference-same-sequence-from-recreated-origin.json")
     comparison = Comparison(found)
     assert (comparison.decide().failure, comparison.stopped_by, comparison.seen["copied"]) == ("", "", 2)
+
+
+def test_several_bad_filters_give_the_error_of_the_first_one() -> None:
+    """The server checks each filter in turn: first that it is valid, and then that no other filter contains it."""
+    for filters in permutations(("%.x.a", "%.x.*", "%.a b", "%.>", "%..a", ""), 3):
+        builder = TraceBuilder()
+        builder.create()
+        put_consumer(builder, "C", filter_subjects=list(filters))
+        assert_agreement(builder)
