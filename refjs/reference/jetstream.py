@@ -434,6 +434,7 @@ class JetStream:
         (CON-POS-012), even if they are ephemeral (CON-POS-013), unless they have ``mem_storage`` (CON-CFG-024).
         """
         self.stream.recover()
+        self.scheduler.recover(self.stream.messages, self.now)
         self.atomic_batches.open.clear()
         self.fast_batches.open.clear()
         for reader in self.idle_readers:

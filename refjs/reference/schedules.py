@@ -146,6 +146,11 @@ class Scheduler:
                 self.due[schedule] = due
         return firing
 
+    def recover(self, stored: list[Message], now: int) -> None:
+        """Set a new timer, because the previous one does not survive a restart (STR-SCH-006)."""
+        self.timer, self._timer_set_for = 0, None
+        self.set_timer(stored, now)
+
     def set_timer(self, stored: list[Message], now: int) -> None:
         """Set the timer for the earliest schedule, but at least 250 ms ahead (STR-SCH-006)."""
         self.due = {schedule: due for schedule, due in self.due.items() if schedule in stored}

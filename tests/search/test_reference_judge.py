@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from refjs.conform.generator.generate import generate_trace
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import TraceBuilder
-from refjs.conform.traces.trace import read
+from refjs.conform.traces.trace import decode, encode, read
 from refjs.reference import Stream
 from refjs.reference.consumer import Consumer
 from refjs.types.units import MILLISECOND, SECOND
@@ -551,3 +551,12 @@ def test_several_bad_filters_give_the_error_of_the_first_one() -> None:
         builder.create()
         put_consumer(builder, "C", filter_subjects=list(filters))
         assert_agreement(builder)
+
+
+def test_restart_sets_the_schedule_timer_again() -> None:
+    """A schedule that is due before, during or just after a restart fires no sooner than 250 ms after the start."""
+    found = read(Path(__file__).with_name("found") / "reference-schedule-due-after-restart.json")
+    for due in range(1400, 2400, 50):
+        trace = replace(decode(encode(found).replace("{@1910}", f"{{@{due}}}")), end=3000)
+        verdict = JUDGE.decide(trace, 0)
+        assert (due, verdict.failure, verdict.judged.steps) == (due, "", trace.steps)
