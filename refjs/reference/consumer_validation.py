@@ -150,7 +150,7 @@ def _check_filters(config: ConsumerConfig) -> ApiError | None:
         (one and several, 10136, "consumer cannot have both FilterSubject and FilterSubjects specified"),
         ("" in several, 10139, "consumer filter in FilterSubjects cannot be empty"),
     ]
-    for index, subject in enumerate(config.filters()):  # The first bad filter decides the error.
+    for index, subject in enumerate(config.filters()):  # The server reports the first filter that fails a check.
         is_contained = any(matches(other, subject) for other in (*several[:index], *several[index + 1 :]))
         checks.append((not is_valid(subject), 10052, "invalid subject"))
         checks.append((is_contained, 10138, "consumer subject filters cannot overlap"))

@@ -147,7 +147,7 @@ class Scheduler:
         return firing
 
     def recover(self, stored: list[Message], now: int) -> None:
-        """Set a new timer, because the previous one does not survive a restart (STR-SCH-006)."""
+        """Set the timer again after a server restart, so that no schedule fires in the first 250 ms (STR-SCH-006)."""
         self.timer, self._timer_set_for = 0, None
         self.set_timer(stored, now)
 
