@@ -44,6 +44,7 @@ from refjs.errors.table import (
 from refjs.subject.grammar import ANY_REST, patterns_overlap
 from refjs.types.config import (
     NOT_IN_NAME,
+    REQUIRED_LEVEL,
     SERVER_METADATA,
     AckPolicy,
     ConsumerConfig,
@@ -299,7 +300,7 @@ def metadata_with_api_level(config: ConsumerConfig, profile: Profile) -> dict[st
     """Return the client's metadata plus the API level that the configuration requires (CON-CFG-026)."""
     if not profile.versioned_assets:
         return config.metadata
-    return {**_client_metadata(config), "_nats.req.level": _required_api_level(config)}
+    return {**_client_metadata(config), REQUIRED_LEVEL: _required_api_level(config)}
 
 
 def _required_api_level(config: ConsumerConfig) -> str:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from refjs.stream.entries import Publish, with_body
+from refjs.types.config import REQUIRED_LEVEL
+from refjs.types.digits import parse_u64_text
 from refjs.types.profile import Profile
 from refjs.wire import headers
 
@@ -31,7 +33,7 @@ def without_level_header(message: Publish) -> Publish:
 
 def unsupported_level_error(metadata: dict[str, str], profile: Profile) -> str:
     """Return an error message if ``metadata`` requires an unsupported API level, and otherwise an empty string."""
-    level = metadata.get("_nats.req.level", "")
-    if not level.isdecimal() or int(level) <= profile.api_level:
+    level = metadata.get(REQUIRED_LEVEL, "")
+    if (parse_u64_text(level) or 0) <= profile.api_level:
         return ""
     return f"unsupported - required API level: {level}, current API level: {profile.api_level}"

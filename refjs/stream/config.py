@@ -32,7 +32,7 @@ from refjs.stream.origin_rules import check_cycle, check_mirror, check_sources
 from refjs.stream.sequence_limits import LAST_START, START_TOO_FAR
 from refjs.subject.grammar import ANY_REST, is_subset, is_valid_config_subject, patterns_overlap
 from refjs.subject.interest import Interest
-from refjs.types.config import NOT_IN_NAME, SERVER_METADATA, Discard, Placement, Retention, StreamConfig
+from refjs.types.config import NOT_IN_NAME, REQUIRED_LEVEL, SERVER_METADATA, Discard, Placement, Retention, StreamConfig
 from refjs.types.profile import DEFAULT, Profile
 from refjs.types.units import MILLISECOND, MINUTE, Nanos, Subject
 
@@ -100,8 +100,28 @@ def with_defaults(
     refused = refused or check_cycle(filled, others) or _check_subjects(filled)
     refused = refused or _check_transform_and_republish(filled, pedantic=pedantic) or _check_no_preferred_server(filled)
     if refused is None and profile.versioned_assets:
-        filled.metadata["_nats.req.level"] = str(required_api_level(filled))
+        filled.metadata[REQUIRED_LEVEL] = str(required_api_level(filled))
     return refused or filled
+
+
+def with_restored_metadata(filled: StreamConfig, supplied: dict[str, str], profile: Profile) -> StreamConfig:
+    """Return ``filled`` with the metadata of a restore request, which the server stores unchanged (STR-CFG-037).
+
+    The exception is a required API level that this release lacks, because that level would take the stream offline.
+    """
+    metadata = dict(supplied)
+    supported = ["", *(str(level) for level in range(profile.api_level + 1))]
+    if profile.versioned_assets and metadata.get(REQUIRED_LEVEL, "") not in supported:
+        metadata[REQUIRED_LEVEL] = filled.metadata[REQUIRED_LEVEL]
+    return replace(filled, metadata=metadata)
+
+
+def with_required_level_of(known: StreamConfig, config: StreamConfig) -> StreamConfig:
+    """Return ``config`` with the required API level of ``known``, which a repeated create ignores (STR-CRT-003)."""
+    metadata = {key: value for key, value in config.metadata.items() if key != REQUIRED_LEVEL}
+    if REQUIRED_LEVEL in known.metadata:
+        metadata[REQUIRED_LEVEL] = known.metadata[REQUIRED_LEVEL]
+    return replace(config, metadata=metadata)
 
 
 def _check_first_seq(config: StreamConfig) -> ApiError | None:

@@ -17,7 +17,9 @@ from refjs.types.units import Nanos, Seq
 NOT_IN_NAME: Final = " \t\r\n\f.*>/\\"
 """The characters that are not allowed in a stream or consumer name (STR-CFG-001)."""
 
-SERVER_METADATA: Final = ("_nats.ver", "_nats.level", "_nats.req.level")
+REQUIRED_LEVEL: Final = "_nats.req.level"
+"""The metadata key for the API level that a stream or consumer requires."""
+SERVER_METADATA: Final = ("_nats.ver", "_nats.level", REQUIRED_LEVEL)
 """The metadata keys that are reserved for the server (STR-CFG-037)."""
 
 

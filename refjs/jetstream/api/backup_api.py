@@ -120,5 +120,6 @@ class BackupApi:
         filled = rules.with_defaults(config, profile, pedantic=False, others=self._streams.configs)
         if isinstance(filled, ApiError):
             return filled
+        filled = rules.with_restored_metadata(filled, config.metadata, profile)
         refused = check_filters(filled) or self._streams.quota.check_new_stream(filled)
         return refused or (table.STREAM_NAME_EXIST_RESTORE_FAILED if name in self._streams.assignments else filled)

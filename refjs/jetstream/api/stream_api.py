@@ -64,6 +64,8 @@ class StreamApi:
             request.reply_with_error(config)
             return
         known = self._streams.assignments.get(config.name)
+        if known is not None and self._engine.profile.versioned_assets:
+            config = rules.with_required_level_of(self._streams.configs[config.name], config)
         refused = self._check_can_create_stream(config, known)
         if refused is None:
             self._propose_assignment(request, config, known)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+from itertools import product
 from typing import Final
 
 import pytest
@@ -132,6 +133,32 @@ def test_conflicting_restore_config_gets_the_same_errors() -> None:
             requester.ask("STREAM.CREATE.S", CONFIG)
             configs: list[Json] = [{"subjects": ["a.b"]}, {"subjects": ["t"], "num_replicas": 3}]
             answers.append([_upload(requester, "T", config, BACKUP) for config in configs])
+    assert answers[1] == answers[0]
+
+
+def _observe_restored_metadata(requester: Requester, config: dict[str, Json]) -> list[Json]:
+    """Restore a stream, create it again and update it. Return the metadata or the error after each request."""
+    name = str(config["name"])
+    responses: list[Json] = [_upload(requester, name, config, BACKUP)]
+    for endpoint in ("INFO", "CREATE", "UPDATE"):
+        responses.append(requester.ask(f"STREAM.{endpoint}.{name}", {} if endpoint == "INFO" else config))
+        responses += requester.ask("STREAM.LIST", {"subject": name})["streams"]
+    return [each.get("error") or each["config"].get("metadata") for each in responses]
+
+
+@pytest.mark.req("STR-CFG-037", "STR-CRT-003")
+def test_restore_keeps_the_same_metadata() -> None:
+    """The configurations have every combination of a client's key and the keys that the server sets."""
+    choices = {"k": ["v"], "_nats.req.level": ["0", "2", ""], "_nats.ver": ["x"], "_nats.level": ["1"]}
+    configs: list[dict[str, Json]] = []
+    for allows_ttl, *values in product((False, True), *([None, *each] for each in choices.values())):
+        metadata = {key: value for key, value in zip(choices, values, strict=True) if value is not None}
+        config: dict[str, Json] = {"name": f"S{len(configs)}", "allow_msg_ttl": allows_ttl}
+        configs.append({**config, "metadata": metadata} if metadata else config)
+    answers: list[dict[str, Json]] = []
+    for server in (RealServer(), FollowingServer()):
+        with server as process, Requester((process.host, process.port)) as requester:
+            answers.append({str(each): _observe_restored_metadata(requester, each) for each in configs})
     assert answers[1] == answers[0]
 
 

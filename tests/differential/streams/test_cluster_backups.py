@@ -83,7 +83,8 @@ def _restored(requester: Requester, name: str, replicas: int) -> object:
         return "config" in consumer
 
     until(complete)
-    return list(end), state["messages"], state["last_seq"], consumer["config"], consumer["num_ack_pending"]
+    keys = sorted(end["config"]["metadata"])
+    return list(end), keys, state["messages"], state["last_seq"], consumer["config"], consumer["num_ack_pending"]
 
 
 def _play(cluster: ClusterProcesses) -> list[object]:

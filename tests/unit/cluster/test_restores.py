@@ -50,6 +50,22 @@ def upload(client: Client, target: str, backup: bytes) -> Any:  # noqa: ANN401 -
     return client.store(target)
 
 
+@pytest.mark.req("STR-CFG-037", "STR-CRT-003")
+@pytest.mark.parametrize(
+    ("supplied", "stored"),
+    [(None, None), ("2", "2"), ("99", "0"), ("x", "0"), pytest.param("9" * 5000, "0", id="long")],
+)
+def test_restore_keeps_a_required_level_that_the_server_has(
+    client: Client, supplied: str | None, stored: str | None
+) -> None:
+    """An unsupported level is replaced, so that the stream stays online. The level does not affect a later create."""
+    metadata = {} if supplied is None else {"_nats.req.level": supplied}
+    restored = upload(client, invite(client, metadata=metadata), BACKUP)
+    created = client.api("STREAM.CREATE.T", {"name": "T", "subjects": ["T.>"], "num_replicas": 3})
+
+    assert [each["config"]["metadata"].get("_nats.req.level") for each in (restored, created)] == [stored, stored]
+
+
 def large_backup(net: ClusterNet, client: Client) -> bytes:
     """Return a stream backup that needs several log entries."""
     client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s.>"]})
