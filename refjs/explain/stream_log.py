@@ -21,7 +21,7 @@ from refjs.replica.entries import (
     ReleaseForConsumer,
     RemoveUnneeded,
 )
-from refjs.replica.outcomes import BatchStored, GroupOutcome, PublishOutcomes, is_rollup
+from refjs.replica.outcomes import BatchStored, GroupOutcome, PublishOutcomes, is_rollup, list_rollup_purges
 from refjs.stream.copied import Copied
 from refjs.stream.entries import (
     DeleteMessage,
@@ -38,13 +38,14 @@ from refjs.stream.entries import (
 )
 from refjs.types.config import Retention
 from refjs.types.message import StoredMessage
-from refjs.types.units import SECOND, Nanos, Seq
+from refjs.types.units import SECOND, Nanos, Seq, Subject
 from refjs.wire import headers
 
 _RANGES_MAX: Final = 64
 """The number of sequence ranges in one decision. A larger removal is split into several decisions."""
 _Reason = tuple[str, str, str, str]
 """The cause, the end of the sentence, the rule and the advice for a removal."""
+_ROLLUP: Final = ("rollup", "by a message with a `Nats-Rollup` header", "STR-ROL-001", "Publish without that header.")
 _ROUTINE: Final = frozenset({"max_msgs", "max_bytes", "max_msgs_per_subject", "max_age", "ttl", "consumed", "rollup"})
 
 
@@ -57,6 +58,8 @@ class StreamLog:
         self._applied: OrderedDict[str, int] = OrderedDict()
         """The last recorded log index of each Raft group, which prevents recording an entry once per replica."""
         self._inactive: dict[tuple[str, str, str], Decision] = {}
+        self._rollup_purges: OrderedDict[tuple[str, Subject, Seq, Nanos], None] = OrderedDict()
+        """The purge entries that complete the rollups of messages that were not stored (STR-ROL-005)."""
 
     def record_applied_entry(self, change: Change, now: Nanos, *, is_replicated: bool) -> None:
         """Record the effects of one log entry."""
@@ -78,14 +81,27 @@ class StreamLog:
         else:
             for message, outcome in _pair_publishes_with_outcomes(change):
                 _record_publish(log, message, outcome)
+            self._remember_rollup_purges(change)
         if change.removed or change.emptied:
-            _record_removals(log)
+            is_for_rollup = isinstance(entry, Purge) and _identify_purge(change, entry) in self._rollup_purges
+            _record_removals(log, _ROLLUP if is_for_rollup else None)
+
+    def _remember_rollup_purges(self, change: Change) -> None:
+        """Remember the purge entries that the leader will propose, which look like those of a purge request."""
+        outcomes = change.outcome.outcomes if isinstance(change.outcome, PublishOutcomes) else [change.outcome]
+        for outcome in outcomes:
+            for purge in list_rollup_purges(outcome) if isinstance(outcome, Skipped | BatchStored) else ():
+                put_and_evict_oldest(self._rollup_purges, _identify_purge(change, purge), None, RARE_MAX)
 
     def mark_inactive_consumer(self, account: str, stream: str, consumer: Consumer, now: Nanos) -> None:
         """Remember that the next deletion of ``consumer`` is caused by its ``inactive_threshold``."""
         self._inactive[account, stream, consumer.name] = consumer_log.inactivity_decision(
             consumer.name, consumer.config, now
         )
+
+
+def _identify_purge(change: Change, purge: Purge) -> tuple[str, Subject, Seq, Nanos]:
+    return change.assignment.group, purge.subject, purge.seq, purge.timestamp
 
 
 def _pair_publishes_with_outcomes(change: Change) -> Sequence[tuple[Publish | None, GroupOutcome]]:
@@ -168,15 +184,15 @@ def _record_config_change(log: consumer_log.Writer) -> None:
         log.record_misconfiguration(Decision("short_duration", said, "STR-LIM-010", consumer_log.CHECK_UNIT))
 
 
-def _record_removals(log: consumer_log.Writer) -> None:
-    """Record the removed messages, with one decision for each reason."""
+def _record_removals(log: consumer_log.Writer, known: _Reason | None) -> None:
+    """Record the removed messages, with one decision for each reason. ``known`` replaces the entry's own reason."""
     change = log.change
     by_reason: dict[_Reason, list[range]] = {}
     if change.emptied and isinstance(change.entry, Purge | DeleteConsumer):
-        by_reason[_find_removal_reason(change, None)] = [change.emptied]
+        by_reason[known or _find_removal_reason(change, None)] = [change.emptied]
     else:
         for message in change.removed:
-            _add_seq_to_ranges(by_reason.setdefault(_find_removal_reason(change, message), []), message.seq)
+            _add_seq_to_ranges(by_reason.setdefault(known or _find_removal_reason(change, message), []), message.seq)
     for (cause, why, rule, remedy), ranges in by_reason.items():
         for start in range(0, len(ranges), _RANGES_MAX):
             part = tuple(ranges[start : start + _RANGES_MAX])
@@ -237,7 +253,7 @@ def _find_limit_eviction_reason(change: Change, message: StoredMessage) -> _Reas
     config, chain = stream.config, stream.store.subjects.get(message.subject)
     remedy = advice.advice_for_eviction(config)
     if is_rollup(change.outcome):
-        return "rollup", "by a message with a `Nats-Rollup` header", "STR-ROL-001", "Publish without that header."
+        return _ROLLUP
     if chain is not None and 0 < config.max_msgs_per_subject <= chain.count:
         why = f"by `max_msgs_per_subject` ({config.max_msgs_per_subject:,})"
         return "max_msgs_per_subject", why, "STR-LIM-003", "Raise the limit. In a key-value bucket it is the history."

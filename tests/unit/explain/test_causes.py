@@ -47,6 +47,25 @@ def test_removed_message_is_explained_by_its_limit_or_request(
     assert scene.why(seq=1).cause == f"removed_by_{cause}"
 
 
+@pytest.mark.parametrize("scope", ["sub", "all"])
+@pytest.mark.parametrize(
+    "batch", [{}, {"Nats_Batch_Id": "b", "Nats_Batch_Sequence": "1", "Nats_Batch_Commit": "1"}], ids=["alone", "batch"]
+)
+def test_rollup_without_interest_is_not_mistaken_for_a_purge(scene: Scene, scope: str, batch: dict[str, str]) -> None:
+    """The stream does not store the rollup. A later purge request is still explained as a purge."""
+    config = {"name": "S", "subjects": ["s.>"], "allow_rollup_hdrs": True, "allow_atomic": True}
+    scene.app.api("STREAM.CREATE.S", **config)
+    scene.app.consumer(filter_subject="s.b")
+    scene.app.send("s.b")
+    scene.app.send("s.a")
+    scene.app.api("STREAM.UPDATE.S", **config, retention="interest")
+    scene.app.send("s.a", Nats_Rollup=scope, **batch)
+    scene.app.send("s.b")
+    scene.app.api("STREAM.PURGE.S", filter="s.b")
+
+    assert [scene.why(seq=seq).cause for seq in (2, 4)] == ["removed_by_rollup", "removed_by_purge"]
+
+
 @pytest.mark.parametrize("question", [{"seq": 1}, {"consumer": "C"}], ids=str)
 def test_max_deliver_reason_has_the_time_when_the_limit_was_reached(scene: Scene, question: dict[str, object]) -> None:
     """The time does not change with the time of the question."""
