@@ -210,6 +210,16 @@ def test_level_option_fails_the_run_if_the_server_lacks_the_level(capsys: pytest
 
 
 @pytest.mark.usefixtures("core_only")
+@pytest.mark.parametrize(("levels", "failed"), [("headers", []), ("headers,key-value", ["level key-value"])])
+def test_missing_level_is_a_failure_in_the_junit_file(levels: str, failed: list[str], tmp_path: Path) -> None:
+    """A CI system that reads only the JUnit file reaches the same verdict as the exit code."""
+    path = tmp_path / "verdicts.xml"
+    assert main(["conform", "run", "in-process", "--level", levels, "--junit", str(path)]) == len(failed)
+    assert [each.get("name") for each in ET.parse(path).iterfind(".//testcase[failure]")] == failed
+    assert sum(int(each.attrib["failures"]) for each in ET.parse(path).getroot()) == len(failed)
+
+
+@pytest.mark.usefixtures("core_only")
 @pytest.mark.parametrize(("level", "rule"), [("streams", "STR-DUP-001"), ("key-value", "KV-GET-001")])
 def test_level_option_fails_a_selection_if_jetstream_is_off(
     level: str, rule: str, capsys: pytest.CaptureFixture[str]

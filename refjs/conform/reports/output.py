@@ -131,8 +131,10 @@ def _as_json(judged: Judgement, scripts: Mapping[str, Scripts]) -> str:
 
 
 def _render_junit_xml(judged: Judgement, _scripts: Mapping[str, Scripts]) -> str:
-    """Return JUnit XML, with an extra suite for the findings that no vector shows and for internal errors."""
+    """Return JUnit XML, with an extra suite for missing levels, findings that no vector shows and internal errors."""
     cases = [("failure", each.id, describe_failure(each)) for each in judged.new if not each.vectors]
+    missing = [] if judged.card is None else judged.card.missing_levels
+    cases += [("failure", f"level {level}", f"The server lacks {level}.") for level in missing]
     cases += [("skipped", each.id, str(each.excused)) for each in judged.excused if not each.vectors]
     cases += [("skipped", each.id, each.known) for each in judged.known]
     cases += [("error", "internal error", each["sentence"]) for each in judged.errors]
