@@ -200,7 +200,7 @@ class WaitQueue:
         self._with_heartbeat: dict[Subject, list[PullRequest]] = {}
         self._no_wait = 0
         self.wanted = 0
-        """The total number of messages that the waiting requests can still receive."""
+        """The sum of the waiting requests' remaining batch sizes. A negative size reduces it (CON-PUL-007)."""
 
     def __len__(self) -> int:
         return self._count
@@ -222,7 +222,7 @@ class WaitQueue:
         request.waiting = True
         self._count += 1
         self._no_wait += request.no_wait
-        self.wanted += max(request.batch, 0)
+        self.wanted += request.batch
         if request.heartbeat:
             self._with_heartbeat.setdefault(request.reply, []).append(request)
         self._watch(request)
@@ -233,7 +233,7 @@ class WaitQueue:
         request.waiting = False
         self._count -= 1
         self._no_wait -= request.no_wait
-        self.wanted -= max(request.batch, 0)
+        self.wanted -= request.batch
         if request.heartbeat:
             listening = self._with_heartbeat[request.reply]
             listening.remove(request)
@@ -260,8 +260,7 @@ class WaitQueue:
 
     def serve(self, request: PullRequest, size: int) -> None:
         """Count one message of ``size`` bytes against the limits of ``request``, which must be next in the queue."""
-        if request.batch > 0:
-            self.wanted -= 1
+        self.wanted -= 1
         request.batch -= 1
         request.delivered += 1
         if request.bytes_left >= 0:
@@ -288,8 +287,7 @@ class WaitQueue:
         elif not request.waiting:
             return  # The pull request ended for a reason other than reaching its message or byte limit.
         request.batch += 1
-        if request.batch > 0:
-            self.wanted += 1
+        self.wanted += 1
         request.delivered -= 1
         if request.bytes_left >= 0:
             request.bytes_left += size

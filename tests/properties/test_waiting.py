@@ -101,7 +101,7 @@ class WaitQueueMachine(RuleBasedStateMachine):
         """The queue and the model have the same requests, order and next deadline."""
         assert self.queue.all() == self.line
         assert len(self.queue) == len(self.line)
-        assert self.queue.wanted == sum(max(request.batch, 0) for request in self.line)
+        assert self.queue.wanted == sum(request.batch for request in self.line)
         assert self.queue.peek_next_request() is (self.line[0] if self.line else None)
         assert self.queue.no_wait() == [request for request in self.line if request.no_wait]
         deadlines = [request.next_deadline() for request in self.line if request.next_deadline()]

@@ -24,6 +24,7 @@ from refjs.testing.peer import RealServer
 from tests.search.test_empty_tokens import ANY_REST, search_empty_tokens
 from tests.search.test_expiry_order import HEADERS, expire_together
 from tests.search.test_header_pairs import WAYS, generate_header_pairs
+from tests.search.test_no_wait_behind_requests import BATCH_PAIRS, pull_behind_requests
 from tests.search.test_schedule_endings import generate_endings
 from tests.search.test_skipped_rollups import TRACES as SKIPPED_ROLLUPS
 
@@ -90,6 +91,13 @@ def test_get_finds_the_same_subjects_with_empty_tokens(target: Target) -> None:
     """The patterns end in ``>``, because the two types of storage in nats-server disagree about ``*``."""
     cases = product(ANY_REST, ("file", "memory"))
     _assert_same(target, {" ".join(each): search_empty_tokens(*each) for each in cases})
+
+
+@pytest.mark.peer("2.15.4")
+@pytest.mark.req("CON-PUL-007")
+def test_no_wait_request_behind_others_gets_the_same_status(target: Target) -> None:
+    """The traces avoid a negative total of batch sizes, which nats-server treats as a very large number."""
+    _assert_same(target, {str(each): pull_behind_requests(each) for each in BATCH_PAIRS if sum(each) >= 0})
 
 
 @pytest.mark.peer("2.15.4")
