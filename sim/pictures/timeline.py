@@ -173,10 +173,10 @@ def _draw_message_counts(axes: Axes, evidence: Evidence) -> None:
     acked = sorted(first_acks.values())
     _draw_cumulative_count(axes, acked, "acknowledged", OK)
     for consumer in evidence.consumers:
-        first: dict[int, Nanos] = {}
+        first: dict[tuple[int, str], Nanos] = {}
         for record in evidence.delivered:
             if record.consumer == consumer:
-                first.setdefault(record.seq, record.at)
+                first.setdefault((record.seq, record.value), record.at)
         _draw_cumulative_count(axes, sorted(first.values()), f"delivered to {literal(consumer)}", COLORS[2])
     axes.set_title("messages", loc="left", fontsize=10, color=INK)
     legend(axes, "lower right")

@@ -7,7 +7,7 @@ import numpy as np
 from sim.analysis.lanes import Role, Span, lanes
 from sim.checkers.catalogue import check_history
 from sim.checkers.evidence import collect
-from sim.histories.records import Ended, Mark, Marked
+from sim.histories.records import Delivered, Ended, Mark, Marked
 from sim.pictures.timeline import draw
 from tests.sim.histories import acked, history, led, quiet, unknown
 
@@ -53,6 +53,15 @@ def test_a_reused_sequence_is_counted_again_but_a_duplicate_is_not() -> None:
     figure = draw(history(led(1, "n1", 1), first, retry, acked(3, 1, 40, 45), quiet(50, 60)))
 
     assert figure.axes[2].lines[0].get_label() == "acknowledged (2)"
+
+
+def test_delivery_of_a_reused_sequence_is_counted_but_a_redelivery_is_not() -> None:
+    """The curve of delivered messages keeps rising after a loss."""
+    attempts = [(11, 1, "lost"), (12, 2, "lost"), (46, 1, "new")]
+    deliveries = [Delivered(at, "c1", "S/worker", 1, count, value) for at, count, value in attempts]
+    figure = draw(history(led(1, "n1", 1), acked(1, 1, 0, 10), acked(2, 1, 40, 45), *deliveries, quiet(50, 60)))
+
+    assert figure.axes[2].lines[1].get_label() == "delivered to S/worker (2)"
 
 
 def test_a_long_finding_is_left_out_of_the_title() -> None:
