@@ -32,6 +32,12 @@ class Copier:
         """The origin's sequence of the last copied message, after which copying resumes (STR-SRC-007)."""
         self.copied_from: JetStream | None = None
 
+    def update_source(self, source: Source) -> None:
+        """Apply an update of the start options. A durable consumer keeps its earlier start position (CON-SRC-005)."""
+        if source != self.source and self.consumer and not self.consumer.config.durable:
+            self.switch_origin_stream(None)
+        self.source = source
+
     def switch_origin_stream(self, origin: JetStream | None) -> None:
         """Start to read ``origin``, or stop reading if there is no origin (STR-CRT-010)."""
         if origin is self.origin:

@@ -128,11 +128,11 @@ class Server:
         wanted = {(js, each.describe()): each for js in self.streams.values() for each in js.stream.config.sources}
         wanted |= {(js, ""): js.stream.config.mirror for js in self.streams.values() if js.stream.config.mirror}
         for key, copier in self.copiers.items():
-            if wanted.get(key) != copier.source:
+            if key not in wanted:
                 copier.switch_origin_stream(None)
         for (js, name), source in wanted.items():
             copier = self.copiers.setdefault((js, name), Copier(source, js))
-            copier.source = source
+            copier.update_source(source)
             copier.switch_origin_stream(self.streams.get(source.name))
         while any(copier.copy_backlog() for copier in self.copiers.values()):
             pass

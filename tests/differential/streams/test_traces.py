@@ -27,6 +27,7 @@ from tests.search.test_header_pairs import WAYS, generate_header_pairs
 from tests.search.test_no_wait_behind_requests import BATCH_PAIRS, pull_behind_requests
 from tests.search.test_schedule_endings import generate_endings
 from tests.search.test_skipped_rollups import TRACES as SKIPPED_ROLLUPS
+from tests.search.test_source_start_updates import generate_start_updates
 
 CORPUS: Final = sorted((Path(__file__).parent / "traces").glob("*.json"))
 MIXED: Final = Path(__file__).with_name("mixed_traces.jsonl.gz")
@@ -91,6 +92,14 @@ def test_get_finds_the_same_subjects_with_empty_tokens(target: Target) -> None:
     """The patterns end in ``>``, because the two types of storage in nats-server disagree about ``*``."""
     cases = product(ANY_REST, ("file", "memory"))
     _assert_same(target, {" ".join(each): search_empty_tokens(*each) for each in cases})
+
+
+@pytest.mark.peer("2.15.4")
+@pytest.mark.req("STR-SRC-012", "CON-SRC-005")
+@pytest.mark.long
+def test_updated_start_of_a_source_copies_the_same_messages(target: Target) -> None:
+    """The origin has interest retention. With limits retention, nats-server has the bug ``source-added-later``."""
+    _assert_same(target._replace(factors=UNSTRETCHED), generate_start_updates("interest"))
 
 
 @pytest.mark.peer("2.15.4")
