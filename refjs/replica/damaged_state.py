@@ -39,6 +39,8 @@ def recount_consumer_pending(replica: Replica) -> None:
             if seq not in store:
                 consumer.removed(StoredMessage(seq, stream.timestamp, b"", 0, b""), stream.timestamp)
         consumer.num_pending = len(consumer.first) + count_matching_from(store, consumer.filters, consumer.next_seq)
+        # If a consumer's deletion and creation were lost, it now has the deliveries of its successor.
+        replica.track_unacked_outside_filters(consumer)
 
 
 def format_ranges(seqs: list[Seq]) -> str:

@@ -367,7 +367,7 @@ class Replica:
             consumer.num_pending = count_matching_from(self.stream.store, consumer.filters, consumer.next_seq)
             self.consumers[consumer.name] = consumer
             self._index_consumer(consumer)
-            self._note_strayed(consumer)
+            self.track_unacked_outside_filters(consumer)
         return Removed(0)
 
     def _adopt_config_if_newer(self, entry: Adopt) -> Outcome:
@@ -450,7 +450,7 @@ class Replica:
         first = [message for seq in consumer.first if (message := store.get(seq)) is not None]
         consumer.first = OrderedDict.fromkeys([each.seq for each in first if consumer.wants(each.subject)])
         self._recount_pending(consumer)
-        self._note_strayed(consumer)
+        self.track_unacked_outside_filters(consumer)
 
     def _recount_pending(self, consumer: Consumer) -> None:
         """Recompute the consumer's ``num_pending``. A follower may count a large stream in the background."""
@@ -466,7 +466,7 @@ class Replica:
         """Finish all background counts of ``num_pending``, so that every consumer's value is exact."""
         self.late_counts.finish_all_counts(self.stream.store)
 
-    def _note_strayed(self, consumer: Consumer) -> None:
+    def track_unacked_outside_filters(self, consumer: Consumer) -> None:
         """Track ``consumer`` separately if it has unacknowledged messages that its filters no longer match."""
         if self._has_unacked_outside_filters(consumer):
             self._strayed[consumer.name] = consumer
@@ -654,7 +654,7 @@ class Replica:
             consumer = read_consumer(reader)
             replica.consumers[consumer.name] = consumer
             replica._index_consumer(consumer)
-            replica._note_strayed(consumer)
+            replica.track_unacked_outside_filters(consumer)
         replica.positions = Positions.decode_from(reader)
         reader.end()
         return replica
