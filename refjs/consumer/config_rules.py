@@ -122,10 +122,12 @@ def check_filters(config: ConsumerConfig) -> ApiError | None:
     if b"" in filters:
         return CONSUMER_EMPTY_FILTER
     patterns: Interest[int] = Interest()
-    for index, one in enumerate(filters):
+    # An invalid filter such as ``a.>.b`` contains the same subjects as ``a.>``.
+    trimmed = [_trim_after_full_wildcard(one) for one in filters]
+    for index, one in enumerate(trimmed):
         if is_valid_config_subject(one):
             patterns.insert(one, index)
-    times = Counter(filters)
+    times = Counter(trimmed)
     for one in filters:
         if not is_valid_config_subject(one):
             return STREAM_INVALID_CONFIG.filled("invalid subject")
@@ -134,6 +136,11 @@ def check_filters(config: ConsumerConfig) -> ApiError | None:
         ):
             return CONSUMER_OVERLAPPING_SUBJECT_FILTERS
     return None
+
+
+def _trim_after_full_wildcard(subject: bytes) -> bytes:
+    tokens = subject.split(b".")
+    return b".".join(tokens[: tokens.index(b">") + 1]) if b">" in tokens else subject
 
 
 def check_start_position(config: ConsumerConfig) -> ApiError | None:

@@ -142,9 +142,29 @@ class Comparison:
             self._check_expiry_race(due)
             self._playback.wait_until(due - _JUST_BEFORE)
             self._compare_state()
+            race = self._find_timer_race(due)
             self._playback.wait_until(due)
-            self._settle()
+            try:
+                self._settle()
+            except DifferenceError:
+                require(not race, race)  # The order rarely has an effect, so the comparison stops only if it does.
+                raise
         self._playback.wait_until(until)
+
+    def _find_timer_race(self, due: int) -> str:
+        """Describe two timers that are due at ``due`` and that no rule orders, or return "" if there are none."""
+        if any(js.scheduler.timer == js.stream.next_deadline() == due for js in self._reference.streams.values()):
+            return "a race between a schedule and an expiry"
+        for copier in self._reference.copiers.values():
+            if (origin := copier.origin) and any(
+                due in each.deadlines() for each in copier.destination.queues.values()
+            ):
+                may_store_marker = (
+                    origin.stream.config.subject_delete_marker_ttl and origin.stream.next_deadline() == due
+                )
+                if may_store_marker or origin.scheduler.timer == due:
+                    return "a race between a copy and a consumer's timer"
+        return ""
 
     def _check_expiry_race(self, due: int) -> None:
         """Stop if a stream and its copy both expire a message at ``due``, and the origin then stores a marker.

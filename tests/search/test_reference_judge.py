@@ -544,13 +544,44 @@ def test_judge_waits_for_the_ack_of_a_repeated_sequence_from_a_recreated_origin(
     assert (comparison.decide().failure, comparison.stopped_by, comparison.seen["copied"]) == ("", "", 2)
 
 
-def test_several_bad_filters_give_the_error_of_the_first_one() -> None:
-    """The server checks each filter in turn: first that it is valid, and then that no other filter contains it."""
-    for filters in permutations(("%.x.a", "%.x.*", "%.a b", "%.>", "%..a", ""), 3):
-        builder = TraceBuilder()
-        builder.create()
+def create_with_bad_filters(count: int) -> TraceBuilder:
+    """Return steps that try to create a consumer with every order of ``count`` overlapping or invalid filters."""
+    builder = TraceBuilder()
+    builder.create()
+    choices = ("%.x.a", "%.x.*", "%.a b", "%.>", "%..a", "", "%.>.a", "%.*.>.", "%..>", "%.x.*.")
+    for filters in permutations(choices, count):
         put_consumer(builder, "C", filter_subjects=list(filters))
-        assert_agreement(builder)
+    return builder
+
+
+@pytest.mark.parametrize("count", [2, 3])
+def test_several_bad_filters_give_the_error_of_the_first_one(count: int) -> None:
+    """The server checks each filter in turn: first that it is valid, and then that no other filter contains it."""
+    assert_agreement(create_with_bad_filters(count))
+
+
+@pytest.mark.parametrize(
+    ("name", "race"),
+    [
+        ("schedule-fires-as-message-expires", "a race between a schedule and an expiry"),
+        ("marker-copied-at-redelivery", "a race between a copy and a consumer's timer"),
+    ],
+)
+def test_judge_stops_if_two_timers_of_one_instant_fire_in_the_other_order(name: str, race: str) -> None:
+    """No rule orders these timers, which run in separate goroutines in nats-server."""
+    comparison = Comparison(read(Path(__file__).with_name("found") / f"reference-{name}.json"))
+    assert (comparison.decide().failure, comparison.stopped_by) == ("", race)
+
+
+def test_judge_continues_if_the_order_of_two_timers_has_no_effect() -> None:
+    """Each firing of the schedule coincides with the expiry of the previous message, but nothing is republished."""
+    builder = TraceBuilder()
+    builder.create(allow_msg_schedules=True, allow_msg_ttl=True)
+    schedule = {"Nats-Schedule": "@every 1s", "Nats-Schedule-Target": "%.a", "Nats-Schedule-TTL": "1"}
+    builder.publish("%.c", headers=schedule)
+    builder.wait(3500)
+    builder.publish("%.b")
+    assert_agreement(builder)
 
 
 def test_restart_sets_the_schedule_timer_again() -> None:

@@ -25,6 +25,7 @@ from tests.search.test_empty_tokens import ANY_REST, search_empty_tokens
 from tests.search.test_expiry_order import HEADERS, expire_together
 from tests.search.test_header_pairs import WAYS, generate_header_pairs
 from tests.search.test_no_wait_behind_requests import BATCH_PAIRS, pull_behind_requests
+from tests.search.test_reference_judge import create_with_bad_filters
 from tests.search.test_schedule_endings import generate_endings
 from tests.search.test_skipped_rollups import TRACES as SKIPPED_ROLLUPS
 from tests.search.test_source_start_updates import generate_start_updates
@@ -100,6 +101,13 @@ def test_get_finds_the_same_subjects_with_empty_tokens(target: Target) -> None:
 def test_updated_start_of_a_source_copies_the_same_messages(target: Target) -> None:
     """The origin has interest retention. With limits retention, nats-server has the bug ``source-added-later``."""
     _assert_same(target._replace(factors=UNSTRETCHED), generate_start_updates("interest"))
+
+
+@pytest.mark.peer("2.15.4")
+@pytest.mark.req("CON-CFG-011")
+def test_two_bad_filters_get_the_same_error(target: Target) -> None:
+    """An invalid filter with ``>`` in the middle can contain an earlier filter."""
+    _assert_same(target, {"pairs": create_with_bad_filters(2).trace()})
 
 
 @pytest.mark.peer("2.15.4")
