@@ -233,11 +233,11 @@ class JetStream:
     def reset_consumer(self, name: str, seq: int = 0) -> None:
         """Reset an existing consumer to stream sequence ``seq``, even if ``Consumer.check_reset`` would refuse that."""
         queue = self.queues[name]
-        held = retention.held_for(self.stream, queue.consumer)
+        held, waiting = retention.held_for(self.stream, queue.consumer), list(queue.requests)
         queue.consumer.reset(seq)
         retention.remove_unneeded(self.stream, self.consumers(), held)
         self.propagate()
-        if queue.has_client() and not queue.paused_until:
+        if (queue.has_client() or any(each.was_dismissed() for each in waiting)) and not queue.paused_until:
             queue.consumer.skip_unmatched()
 
     def pause_consumer(self, name: str, until: int) -> ApiError | None:
@@ -287,11 +287,9 @@ class JetStream:
             return request
         before = queue.consumer.undelivered()
         queue.add(request, self.now)
-        # The server sends these two statuses only after it has found a message for the request.
-        was_dismissed = request.status in ("423 Nats-Wrong-Pin-Id", "409 Message Size Exceeds MaxBytes")
         # A request that expires at once still makes the server look for a message for the other waiting requests.
         was_queued = request in queue.requests or (request.status == "408 Request Timeout" and queue.has_client())
-        if (was_queued or was_dismissed) and not queue.paused_until:
+        if (was_queued or request.was_dismissed()) and not queue.paused_until:
             queue.consumer.skip_unmatched()
         self._apply_ack_none_retention(queue.consumer, before)
         self.propagate()

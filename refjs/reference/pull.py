@@ -56,6 +56,10 @@ class PullRequest:
         """Return the numbers of messages and bytes that a final status reports as pending (CON-PUL-004)."""
         return self.batch - len(self.messages), self.max_bytes - self.received_bytes * (self.max_bytes > 0)
 
+    def was_dismissed(self) -> bool:
+        """Return whether the request has a status that the server sends only after it has found a message for it."""
+        return self.status in ("423 Nats-Wrong-Pin-Id", "409 Message Size Exceeds MaxBytes")
+
     def is_complete(self) -> bool:
         """Return whether the request has received its whole batch, or exactly its ``max_bytes``."""
         return not self.remaining() or 0 < self.max_bytes == self.received_bytes

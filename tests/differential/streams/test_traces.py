@@ -23,6 +23,7 @@ from refjs.conform.traces.trace import Trace
 from refjs.testing.peer import RealServer
 from tests.search.test_empty_tokens import ANY_REST, search_empty_tokens
 from tests.search.test_expiry_order import HEADERS, expire_together
+from tests.search.test_first_search import TRACES as FIRST_SEARCHES
 from tests.search.test_header_pairs import WAYS, generate_header_pairs
 from tests.search.test_no_wait_behind_requests import BATCH_PAIRS, pull_behind_requests
 from tests.search.test_reference_judge import create_with_bad_filters
@@ -108,6 +109,14 @@ def test_updated_start_of_a_source_copies_the_same_messages(target: Target) -> N
 def test_two_bad_filters_get_the_same_error(target: Target) -> None:
     """An invalid filter with ``>`` in the middle can contain an earlier filter."""
     _assert_same(target, {"pairs": create_with_bad_filters(2).trace()})
+
+
+@pytest.mark.peer("2.15.4")
+@pytest.mark.req("CON-POS-014")
+@pytest.mark.long
+def test_first_search_ends_at_the_same_position(target: Target) -> None:
+    """A reset, a resume, an update or a publish starts the search for a waiting pull request."""
+    _assert_same(target._replace(factors=UNSTRETCHED), FIRST_SEARCHES)
 
 
 @pytest.mark.peer("2.15.4")
