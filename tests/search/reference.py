@@ -202,7 +202,10 @@ class Comparison:
             last_copy = copier.copied_from, copier.last_copied  # A recreated origin uses the same sequences again.
             state = copier.origin, last_copy, is_stuck
             # Whether the copies before the refused one have been acknowledged yet depends on flow control.
-            require(not (is_stuck and copier.consumer.config.durable), "the acks of a stuck mirror or source")
+            is_acked = is_stuck and (
+                copier.consumer.config.durable or copier.origin.stream.config.retention != "limits"
+            )
+            require(not is_acked, "the acks of a stuck mirror or source")
             # A retry applies the start time again, and skips whatever was published before the retry (STR-SRC-012).
             starts_later = not copier.last_copied and (copier.source.opt_start_time or 0) > self._reference.now
             require(not (is_stuck and starts_later), "the retry of a copy whose start time is in the future")

@@ -45,6 +45,8 @@ _LONG_PATIENCE: Final = 2_500 * MILLISECOND
 _CONNECT_DELAY: Final = 200 * MILLISECOND
 """How long nats-server may wait before a new mirror or source connects to its origin."""
 _POLL: Final = 4 * MILLISECOND
+_ID_EXPIRY_LAG: Final = 50 * MILLISECOND + _MARGIN
+"""How long nats-server can keep a message ID after its duplicate window (STR-DUP-002)."""
 _TIMERS_AVOIDED: Final = 8
 _ATTEMPTS: Final = 3
 _TIMESTAMPS: Final = re.compile(r"^timestamp$|\.time$")
@@ -107,19 +109,30 @@ class ServerComparison(Comparison):
         self._skips: set[str] = set()
         """The consumers that may have searched past messages without delivering them."""
         self._known_copiers: set[object] = set()
+        self._window_ends: set[int] = set()
+        """The end of each message ID's duplicate window. The reference forgets an ID at that time."""
 
     def _pass_timers(self, until: int) -> None:
         """Wait for the reference's timers until ``until``, and until no further timer is close."""
+        for stream in (js.stream for js in self._reference.streams.values()):
+            self._window_ends |= {message.timestamp + stream.config.window() for message in stream.recent}
         for _ in range(_TIMERS_AVOIDED):
             # Advancing the reference first would fire an overdue timer, and the next step would not wait for it.
             due, now = self._reference.next_deadline(), self._playback.now
-            if due is None or due > max(until, now) + _MARGIN:
+            if due is not None and due <= max(until, now) + _MARGIN:
+                self._check_races(due)
+                self._playback.wait_until(due + _MARGIN)
+                self._settle()
+            elif (forgotten := self._find_end_of_id_expiry(now)) > now:
+                self._playback.wait_until(forgotten)
+            else:
                 self._account.advance_to(now)
                 return
-            self._check_races(due)
-            self._playback.wait_until(due + _MARGIN)
-            self._settle()
         raise UnmodelledError("timers that leave no room for a step")
+
+    def _find_end_of_id_expiry(self, now: int) -> int:
+        """Return when nats-server will have forgotten the message IDs whose duplicate window has ended or is ending."""
+        return max((end + _ID_EXPIRY_LAG for end in self._window_ends if end <= now + _MARGIN), default=0)
 
     def _check_races(self, due: int) -> None:
         """Stop if nats-server could fire two timers in the other order. It fires some up to a second late."""

@@ -573,6 +573,14 @@ def test_judge_stops_if_two_timers_of_one_instant_fire_in_the_other_order(name: 
     assert (comparison.decide().failure, comparison.stopped_by) == ("", race)
 
 
+def test_judge_stops_if_the_origin_of_a_stuck_mirror_gets_interest_retention() -> None:
+    """The server has already sent the refused message to the mirror, but the reference sends one message at a time."""
+    comparison = Comparison(
+        read(Path(__file__).with_name("found") / "reference-stuck-mirror-of-new-interest-stream.json")
+    )
+    assert (comparison.decide().failure, comparison.stopped_by) == ("", "the acks of a stuck mirror or source")
+
+
 def test_judge_continues_if_the_order_of_two_timers_has_no_effect() -> None:
     """Each firing of the schedule coincides with the expiry of the previous message, but nothing is republished."""
     builder = TraceBuilder()

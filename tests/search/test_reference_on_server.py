@@ -65,6 +65,7 @@ def test_a_known_bug_of_the_server_is_counted_and_not_reported(judge: ServerJudg
         ("mirror-keeps-never-ttl", "copied-never-ttl"),
         ("late-ack-on-work-queue", "ack-after-reset"),
         ("filter-removed-and-inspected", "filter-removed"),
+        ("filter-set-to-null", "filter-removed"),
     ],
 )
 def test_known_bug_that_changes_only_a_count_is_recognised(judge: ServerJudge, name: str, bug: str) -> None:
@@ -110,6 +111,19 @@ def test_late_expiry_of_a_new_copy_is_not_reported_as_a_difference(judge: Server
     """nats-server connects a source up to 200 ms later than the reference, so the first copy also expires later."""
     found = read(Path(__file__).with_name("found") / "reference-copy-expires-while-source-connects.json")
     assert (judge.decide(found, 0), judge.known) == (Verdict(found), {})
+
+
+def test_late_expiry_of_a_message_id_is_not_reported_as_a_difference(judge: ServerJudge) -> None:
+    """The ID ``b`` expires just after ``a``, so nats-server removes it only at its next check (STR-DUP-002)."""
+    builder = TraceBuilder()
+    builder.create(storage="memory", duplicate_window=170_000_000)
+    builder.ask("CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": {"durable_name": "C", "filter_subject": "%.c"}})
+    for msg_id in "ab":
+        builder.publish("%.a", headers={"Nats-Msg-Id": msg_id})
+    builder.ask("CONSUMER.MSG.NEXT.%S.C", {"expires": 145_000_000}, "pull")
+    builder.wait(300)
+    builder.publish("%.a", headers={"Nats-Msg-Id": "b"})
+    assert (judge.decide(builder.trace(), 0), judge.known) == (Verdict(builder.trace()), {})
 
 
 class StalledComparison(ServerComparison):
