@@ -40,8 +40,9 @@ class Kill(FaultBase, tag="kill", frozen=True):
 class PowerFailure(FaultBase, tag="power_failure", frozen=True):
     """The target servers lose power simultaneously, and restart when the fault ends.
 
-    ``fate`` determines what happens to writes that were not fsynced. If ``writes`` is n, each server loses power in the
-    middle of its n-th write after the fault starts. A server that performs fewer writes keeps running.
+    ``fate`` determines which unsynced writes survive: none (``lost``), a random number of the oldest (``partly_kept``),
+    or those and a part of the next write (``torn``). If ``writes`` is n, each server loses power in the middle of its
+    n-th write after the fault starts. A server that performs fewer writes keeps running.
     """
 
     targets: Targets = (LEADER,)

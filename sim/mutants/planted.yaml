@@ -58,7 +58,7 @@
   story: After a restart or snapshot, a consumer whose filter was changed is not notified when an earlier delivery's message is removed.
   module: refjs.replica.replica
   function: Replica._of
-  sound: replica._note_strayed(consumer)
+  sound: replica.track_unacked_outside_filters(consumer)
   faulty: pass
 - name: interest retention drops a message that reached max_deliver
   story: An interest stream removes a message that one consumer gave up on and never acknowledged.
