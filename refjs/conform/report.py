@@ -28,6 +28,7 @@ from refjs.conform.run import (
     Verdict,
 )
 from refjs.conform.scorecard import Scorecard
+from refjs.conform.vector import Need
 from refjs.terminal import escape_control_chars
 from refjs.types.units import SECOND
 
@@ -41,7 +42,8 @@ _STYLES: Final = {
     Verdict.SKIPPED: "dim",
 }
 _SKIP_LABELS: Final = {
-    NOT_CHECKED: "needing --start",
+    f"{NOT_CHECKED}{Need.RESTART}": "needing --start",
+    NOT_CHECKED: "needing --start with {config}",
     OTHER_RELEASE: "for other releases",
     NO_FEATURE: "needing a feature that the server lacks",
     NO_LEVEL: "needing a level that the server lacks",

@@ -317,7 +317,7 @@ def test_html_report_has_filters_and_lists_skipped_vectors(tmp_path: Path) -> No
     for classes in re.findall('class="finding (.*?)"', page):
         assert [name.partition("-")[0] for name in classes.split()] == ["level", "severity", "cause"]
         assert all(f"id={name}>" in page and f"#{name}:checked" in page for name in classes.split())
-    assert "<li>1 vector needing --start." in page
+    assert "<li>1 vector needing --start with {config}." in page
     assert "<script" not in page
 
 
