@@ -5,6 +5,7 @@ Standalone servers and clusters share these rules. Both record the stream's last
 
 from __future__ import annotations
 
+from dataclasses import replace
 from itertools import takewhile
 
 from refjs.consumer.entries import Deliver
@@ -16,6 +17,7 @@ from refjs.stream.copied import MIRROR, Copied
 from refjs.stream.copying import is_duplicate_copy
 from refjs.stream.entries import Fire, MessageLost, Publish
 from refjs.stream.search import next_matching_message
+from refjs.stream.stream import Stream
 from refjs.types.units import Seq
 
 
@@ -28,6 +30,17 @@ def skip_lost_entry(replica: Replica, updates: list[Adopt], latest: AssignStream
     if not replica.revision and updates and updates[0].revision > 1:
         replica.revision = 1  # The first update must not be mistaken for the creation of the stream.
     loosen_limits_if_update_is_lost(replica, updates, latest)
+
+
+def rewind_unused_stream(replica: Replica, last_seq: Seq) -> None:
+    """Clear an unused stream's ``first_seq`` if the log says that the stream was at the lower sequence ``last_seq``.
+
+    A replay starts from the configuration in the metadata. After a restore or an update, its ``first_seq`` can be above
+    the stream's messages. The log's first entries correct that, unless they are lost.
+    """
+    stream, store = replica.stream, replica.stream.store
+    if last_seq < store.last_seq == stream.config.first_seq - 1 and not len(store) and not replica.consumers:
+        replica.stream = Stream(replace(stream.config, first_seq=0), stream.created, stream.profile, store.body_store)
 
 
 def replay_entry_after_loss(replica: Replica, entry: GroupEntry, last_seq: Seq | None) -> None:

@@ -16,7 +16,12 @@ from contextlib import suppress
 from typing import Final, final
 
 from refjs.consumer.entries import Deliver
-from refjs.replica.damaged_replay import drop_unreadable_totals, replay_entry_after_loss, skip_lost_entry
+from refjs.replica.damaged_replay import (
+    drop_unreadable_totals,
+    replay_entry_after_loss,
+    rewind_unused_stream,
+    skip_lost_entry,
+)
 from refjs.replica.damaged_state import drop_lost_references, format_ranges, recount_consumer_pending
 from refjs.replica.entries import Adopt, ForConsumer, GroupCodec, GroupEntry, PublishBatch, Publishes, RestorePart
 from refjs.replica.erasure import erase_stray_records, mark_for_erasure
@@ -231,6 +236,7 @@ class StreamLog(Log[GroupEntry]):
         for position, (index, data, location) in enumerate(found.entries):
             last: Seq = MARK.unpack_from(data)[0]
             if index != expected:
+                rewind_unused_stream(self.replica, last)
                 self._skip_to(last, holes.get(expected))
                 updates = self._decode_config_updates(found) if updates is None else updates
                 skip_lost_entry(self.replica, updates, latest)

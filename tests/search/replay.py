@@ -80,6 +80,10 @@ class _Moment(NamedTuple):
     messages: dict[Seq, _Message]
     unacked: dict[str, set[Seq]]
     last_seq: Seq
+    previous: _Moment | None
+    """The last moment before this one that has the same file."""
+    oldest: int = 0
+    """The index of the oldest assignment in the metadata. Compaction leaves only the latest one."""
 
 
 class _RecordingBroker:
@@ -106,7 +110,8 @@ class _RecordingBroker:
         if self._next_indexes.get(assignment.group) != segments.next_index:
             self._next_indexes[assignment.group], file = segments.next_index, segments.name(segments.number)
             state = _read_entries(log), _read_messages(log), _read_unacked(log), log.replica.stream.store.last_seq
-            self.moments.append(_Moment(self._disk.fork(), [*assignments.values()], file, *state))
+            previous = next((each for each in reversed(self.moments) if each.file == file), None)
+            self.moments.append(_Moment(self._disk.fork(), [*assignments.values()], file, *state, previous))
 
 
 def _read_unacked(log: StreamLog) -> dict[str, set[Seq]]:
@@ -137,7 +142,7 @@ def _restart_with_damage(moment: _Moment, damaged: list[_Entry]) -> StreamLog:
     disk = moment.disk.fork()
     for at in [each.offset + FRAME_SIZE for each in damaged]:
         disk.overwrite(moment.file, at, bytes([disk.read_part(moment.file, at, 1)[0] ^ 1]))
-    log, first = StreamLog(disk, moment.file.rpartition("/")[0], "", None), moment.assignments[0]
+    log, first = StreamLog(disk, moment.file.rpartition("/")[0], "", None), moment.assignments[moment.oldest]
     log.open(decode_stream_config(first.config), first.timestamp, DEFAULT, moment.assignments[-1])
     if log.replica.revision:  # A restored stream enforces its limits only after it has adopted its configuration.
         log.replica.check_invariants()
@@ -154,8 +159,9 @@ def _find_violation(moment: _Moment, damaged: list[_Entry]) -> tuple[str, list[S
     configs = [decode_stream_config(each.config) for each in moment.assignments]
     moves_consumer = any(_sets_consumer_position(each.entry) for each in damaged)
     # The stream's own rules can remove intact messages in two cases (docs/run-the-server/durability.md).
-    may_remove = (bool(after.keys() - before.keys()) and _limits_its_size(configs, moment.entries)) or (
-        moves_consumer and any(each.retention is not Retention.LIMITS for each in configs)
+    may_remove = bool(set(intact) - after.keys()) and (
+        (_limits_its_size(configs, moment.entries) and _has_returned_message(moment, damaged))
+        or (moves_consumer and any(each.retention is not Retention.LIMITS for each in configs))
     )
     unacked = {name: seqs - _find_revived_acks(moment, damaged, name) for name, seqs in moment.unacked.items()}
     skipped = {seq for name, seqs in _read_unacked(log).items() for seq in unacked.get(name, seqs) - seqs}
@@ -180,6 +186,26 @@ def _find_violation(moment: _Moment, damaged: list[_Entry]) -> tuple[str, list[S
     if violations["intact messages are lost"] and _has_longer_counter_total(moment, damaged, configs):
         del violations["intact messages are lost"]
     return next(((what, seqs) for what, seqs in violations.items() if seqs), None)
+
+
+def _find_violation_after_compaction(moment: _Moment, damaged: list[_Entry]) -> tuple[str, list[Seq]] | None:
+    """Restart with only the latest assignment in the metadata, so that the replay starts from its configuration."""
+    configs = [decode_stream_config(each.config) for each in moment.assignments]
+    creation = next((each for each in moment.entries if isinstance(each.entry, Adopt)), None)
+    # No copy of the first configuration is left if its entry is damaged too (docs/run-the-server/durability.md).
+    rewrites = [(each.subject_transform, each.allow_msg_ttl, each.subject_delete_marker_ttl) for each in configs]
+    if len(configs) == 1 or (creation in damaged and rewrites[0] != rewrites[-1]):
+        return None
+    return _find_violation(moment._replace(oldest=len(configs) - 1), damaged)
+
+
+def _has_returned_message(moment: _Moment | None, damaged: list[_Entry]) -> bool:
+    """Return whether the damage brings back a removed message, even if a later entry removes it again."""
+    while moment is not None and moment.entries and moment.entries[-1].offset >= damaged[-1].offset:
+        if _read_messages(_restart_with_damage(moment, damaged)).keys() - moment.messages.keys():
+            return True
+        moment = moment.previous
+    return False
 
 
 def _has_longer_counter_total(moment: _Moment, damaged: list[_Entry], configs: list[StreamConfig]) -> bool:
@@ -244,7 +270,7 @@ def decide(trace: Trace, seed: int) -> Verdict:
         for at in range(len(moment.entries) - size + 1)
     ]
     for moment, damaged in Random(seed).sample(cases, min(len(cases), _RESTARTS_MAX)):
-        if violation := _find_violation(moment, damaged):
+        if violation := _find_violation(moment, damaged) or _find_violation_after_compaction(moment, damaged):
             kind = f"{violation[0]} after damage to {', '.join(type(each.entry).__name__ for each in damaged)}"
             place = f"entry {moment.entries.index(damaged[0]) + 1} of {len(moment.entries)} in {moment.file}"
             return Verdict(trace, f"{kind}: {violation[1]} ({place})", kind)

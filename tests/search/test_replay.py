@@ -71,3 +71,15 @@ def test_longer_counter_total_removes_a_message_only_under_max_bytes(max_bytes: 
     for increment in (10**20, -(10**20), 1, 1, 1, 1):
         builder.publish("%.a", headers={"Nats-Incr": str(increment)})
     _assert_passes(builder.trace())
+
+
+def test_returned_message_may_displace_another_and_then_be_removed() -> None:
+    """Without the deletion, the purge keeps the second message instead of the first. The third then replaces it."""
+    builder = TraceBuilder()
+    builder.create(storage="file", max_msgs_per_subject=1)
+    builder.publish("%.b")
+    builder.publish("%.a")
+    builder.ask("STREAM.MSG.DELETE.%S", {"seq": 2, "no_erase": True})
+    builder.ask("STREAM.PURGE.%S", {"keep": 1})
+    builder.publish("%.a")
+    _assert_passes(builder.trace())

@@ -5,11 +5,17 @@ from __future__ import annotations
 from typing import NamedTuple, final
 
 from refjs.cluster.group import Group
+from refjs.cluster.group_bodies import GroupBodies
 from refjs.cluster.logs import ClusterLogs
 from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.raft.durable_state import NO_PAST
 from refjs.raft.messages import Entry, EntryKind, Snapshot
-from refjs.replica.damaged_replay import drop_unreadable_totals, replay_entry_after_loss, skip_lost_entry
+from refjs.replica.damaged_replay import (
+    drop_unreadable_totals,
+    replay_entry_after_loss,
+    rewind_unused_stream,
+    skip_lost_entry,
+)
 from refjs.replica.damaged_state import drop_lost_references, format_ranges, recount_consumer_pending
 from refjs.replica.entries import Adopt, GroupCodec
 from refjs.replica.locations import count_messages
@@ -47,13 +53,9 @@ def apply_readable_entries(
     The sequence journal keeps every message at its original sequence. If the journal does not cover a lost entry, the
     messages after that entry are dropped, and ``hidden`` more sequences are skipped, so that none is used twice.
     """
-    bodies, profile, checkpoint = group.stream_body_store, host.replica.profile, group.raft.state.store.checkpoint()
+    bodies, checkpoint = group.stream_body_store, group.raft.state.store.checkpoint()
     facts, codec = bodies.read_journal(), GroupCodec()
-    if checkpoint:
-        replica = bodies.restore(checkpoint, profile)
-    else:
-        bodies.clear()
-        replica = Replica(decode_stream_config(host.assignment.config), host.assignment.timestamp, profile, bodies)
+    replica = _restore_or_create_replica(bodies, checkpoint, host)
     drop_lost_references(replica)
     updates = _read_assignment_updates(entries, last)
     # Several replicas must rebuild the same state, but their copies of the metadata can differ.
@@ -62,7 +64,9 @@ def apply_readable_entries(
     for index in range(group.snapshot_index() + 1, last + 1):
         entry, fact = entries.get(index), facts.get(index)
         if fact is not None and (replica.revision or entry is None or is_adrift):
-            replica.stream.lose(fact.before if entry is not None else fact.after)
+            last_seq = fact.before if entry is not None else fact.after
+            rewind_unused_stream(replica, last_seq)
+            replica.stream.lose(last_seq)
             is_adrift, dropped = False, 0
         if entry is None:
             is_adrift = fact is None
@@ -88,6 +92,14 @@ def apply_readable_entries(
         bodies.move_messages_before_erase(replica.stream.store)
     group.work.lost = replica.stream.lost
     return Salvaged(bodies.save_index_snapshot(replica), _describe_lost_messages(sorted(replica.stream.lost)))
+
+
+def _restore_or_create_replica(bodies: GroupBodies, checkpoint: bytes, host: StreamHost) -> Replica:
+    assignment, profile = host.assignment, host.replica.profile
+    if checkpoint:
+        return bodies.restore(checkpoint, profile)
+    bodies.clear()
+    return Replica(decode_stream_config(assignment.config), assignment.timestamp, profile, bodies)
 
 
 def _read_assignment_updates(entries: dict[int, Entry], last: int) -> list[Adopt]:

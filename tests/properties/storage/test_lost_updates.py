@@ -88,3 +88,21 @@ def test_damaged_creation_and_updates_leave_the_latest_limit_in_effect(servers: 
     _publish(run, 5)
     _damage_update_and_restart(run)
     assert _stored_sequences(run) == {(2, 3, 4, 5)}
+
+
+@pytest.mark.parametrize("created_at", [0, 5])
+@pytest.mark.parametrize(("servers", "replicas"), [(1, 1), (3, 1), (3, 3)])
+def test_damaged_creation_keeps_the_messages_below_an_updated_first_seq(
+    servers: int, replicas: int, created_at: int
+) -> None:
+    """An update of ``first_seq`` does not move the stream, but a clustered replay starts from the updated value."""
+    run = _create_stream(servers, replicas, {"first_seq": created_at, "description": _MARKER})
+    _publish(run, 2)
+    run.update({"first_seq": 100})
+    _publish(run, 1)
+    _damage_update_and_restart(run)
+    first = max(created_at, 1)
+    assert _stored_sequences(run) == {tuple(range(first, first + 3))}
+    _publish(run, 1)
+    run.servers.run(SECOND)  # The followers apply the publish after the leader.
+    assert _stored_sequences(run) == {tuple(range(first, first + 4))}
