@@ -217,7 +217,10 @@ async def test_zeroed_tail_of_the_oldest_segment_loses_only_its_messages() -> No
         def damage() -> None:
             oldest, *newer = segment_files(server)
             assert newer
-            overwrite(oldest, oldest.stat().st_size - (64 << 10), bytes(64 << 10))
+            content = oldest.read_bytes()
+            # The damage starts in a payload. If it started just after one, that damaged record would look intact below.
+            start = content.rindex(b"<message ", 0, len(content) - (64 << 10)) + 1
+            overwrite(oldest, start, bytes(len(content) - start))
             left = b"".join(read_files(server.store_dir).values())
             intact = {int(seq) for seq in re.findall(rb"(?=<message (\d+)>)(?:.{128})(?<=\.)", left)}
             assert len(intact) >= 25_000 - (64 << 10) // 128
