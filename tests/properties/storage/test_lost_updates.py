@@ -106,3 +106,16 @@ def test_damaged_creation_keeps_the_messages_below_an_updated_first_seq(
     _publish(run, 1)
     run.servers.run(SECOND)  # The followers apply the publish after the leader.
     assert _stored_sequences(run) == {tuple(range(first, first + 4))}
+
+
+@pytest.mark.xfail(reason="The replay starts with the retention of the latest update.", raises=AssertionError)
+def test_damaged_creation_keeps_the_messages_from_before_an_update_to_interest_retention() -> None:
+    """The stream had limits retention when it stored the messages, and their consumer was created later."""
+    run = _create_stream(3, 1, {"description": _MARKER})
+    _publish(run, 3)
+    run.client.api("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"durable_name": "C", "ack_policy": "all"}})
+    run.client.api("STREAM.UPDATE.S", {**run.model.config, "description": "", "retention": "interest"})
+    if _stored_sequences(run) != {(1, 2, 3)}:
+        pytest.fail("the messages must survive the update")
+    _damage_update_and_restart(run)
+    assert _stored_sequences(run) == {(1, 2, 3)}
