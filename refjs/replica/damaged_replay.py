@@ -33,10 +33,11 @@ def skip_lost_entry(replica: Replica, updates: list[Adopt], latest: AssignStream
 
 
 def rewind_unused_stream(replica: Replica, last_seq: Seq) -> None:
-    """Clear an unused stream's ``first_seq`` if the log says that the stream was at the lower sequence ``last_seq``.
+    """Move an empty stream back to sequence 0 if it starts after ``last_seq``, the sequence that the log recorded.
 
-    A replay starts from the configuration in the metadata. After a restore or an update, its ``first_seq`` can be above
-    the stream's messages. The log's first entries correct that, unless they are lost.
+    A replay begins with an empty stream at the configured ``first_seq``. After a restore or an update, that value can
+    be higher than the sequences of the stored messages. The first log entry normally sets the real starting sequence.
+    If that entry is lost and the stream is not moved back, the replay drops those messages.
     """
     stream, store = replica.stream, replica.stream.store
     if last_seq < store.last_seq == stream.config.first_seq - 1 and not len(store) and not replica.consumers:
