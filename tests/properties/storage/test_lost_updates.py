@@ -10,6 +10,7 @@ from refjs.types.units import SECOND
 from tests.properties.storage.model import judge
 from tests.properties.storage.model.schedule import Deployment
 from tests.properties.storage.model.session import Session
+from tests.unit.cluster.test_restores import invite, upload
 
 _MARKER: Final = "the damaged update"
 _LIMITS: Final = {"max_msgs": 1, "max_msgs_per_subject": 1, "max_bytes": 34}
@@ -108,6 +109,25 @@ def test_damaged_creation_keeps_the_messages_below_an_updated_first_seq(
     assert _stored_sequences(run) == {tuple(range(first, first + 4))}
 
 
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_damaged_start_of_a_clustered_restore_keeps_the_later_messages_below_first_seq(replicas: int) -> None:
+    """A restore keeps the sequences of the backup, even if the configured ``first_seq`` is higher."""
+    run = _create_stream(3, replicas, {})
+    client = run.servers.connect("n1")
+    for start in (_MARKER.encode(), b"", b"", b"", b""):  # The restore of these messages needs several log entries.
+        client.store("s.a", start + b"x" * 700_000)
+    client.sub("backup")
+    client.api("STREAM.SNAPSHOT.S", {"deliver_subject": "backup"})
+    run.servers.run(SECOND)
+    backup = b"".join(client.take())
+    assert "error" not in client.api("STREAM.DELETE.S")
+    target = invite(client, "S", subjects=["s.>"], num_replicas=replicas, first_seq=100)
+    assert "error" not in upload(client, target, backup)
+    assert client.store("s.a", b"x")["seq"] == 6
+    _damage_update_and_restart(run)
+    assert _stored_sequences(run) == {(3, 4, 5, 6)}
+
+
 @pytest.mark.xfail(reason="The replay starts with the retention of the latest update.", raises=AssertionError)
 def test_damaged_creation_keeps_the_messages_from_before_an_update_to_interest_retention() -> None:
     """The stream had limits retention when it stored the messages, and their consumer was created later."""
@@ -119,3 +139,19 @@ def test_damaged_creation_keeps_the_messages_from_before_an_update_to_interest_r
         pytest.fail("the messages must survive the update")
     _damage_update_and_restart(run)
     assert _stored_sequences(run) == {(1, 2, 3)}
+
+
+@pytest.mark.parametrize(("servers", "replicas"), [(1, 1), (3, 1), (3, 3)])
+def test_damaged_creation_of_an_interest_stream_keeps_its_unacknowledged_message(servers: int, replicas: int) -> None:
+    """A replay with limits retention would keep the unwanted messages, and ``max_msgs`` would remove the first."""
+    run = _create_stream(servers, replicas, {})
+    client, config = run.servers.connect("n1"), {**run.model.config, "retention": "interest", "max_msgs": 2}
+    consumer = {"durable_name": "C", "ack_policy": "explicit", "filter_subject": "s.a"}
+    assert "error" not in client.api("STREAM.DELETE.S")  # A session always creates a stream with limits retention.
+    assert "error" not in client.api("STREAM.CREATE.S", {**config, "description": _MARKER})
+    assert "error" not in client.api("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": consumer})
+    for subject in ("s.a", "s.b", "s.b"):
+        assert "error" not in client.store(subject, b"x")
+    assert "error" not in client.api("STREAM.UPDATE.S", config)
+    _damage_update_and_restart(run)
+    assert _stored_sequences(run) == {(1,)}
