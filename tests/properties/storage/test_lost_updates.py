@@ -10,7 +10,7 @@ from refjs.types.units import SECOND
 from tests.properties.storage.model import judge
 from tests.properties.storage.model.schedule import Deployment
 from tests.properties.storage.model.session import Session
-from tests.unit.cluster.test_restores import invite, upload
+from tests.unit.cluster.test_restores import download_backup, invite, upload
 
 _MARKER: Final = "the damaged update"
 _LIMITS: Final = {"max_msgs": 1, "max_msgs_per_subject": 1, "max_bytes": 34}
@@ -116,10 +116,7 @@ def test_damaged_start_of_a_clustered_restore_keeps_the_later_messages_below_fir
     client = run.servers.connect("n1")
     for start in (_MARKER.encode(), b"", b"", b"", b""):  # The restore of these messages needs several log entries.
         client.store("s.a", start + b"x" * 700_000)
-    client.sub("backup")
-    client.api("STREAM.SNAPSHOT.S", {"deliver_subject": "backup"})
-    run.servers.run(SECOND)
-    backup = b"".join(client.take())
+    backup = download_backup(run.servers, client)
     assert "error" not in client.api("STREAM.DELETE.S")
     target = invite(client, "S", subjects=["s.>"], num_replicas=replicas, first_seq=100)
     assert "error" not in upload(client, target, backup)

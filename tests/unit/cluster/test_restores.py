@@ -28,6 +28,14 @@ def client(net: ClusterNet) -> Client:
     return net.connect("n1")
 
 
+def download_backup(net: ClusterNet, client: Client) -> bytes:
+    """Request a backup of stream S, and return it."""
+    client.sub("to")
+    client.api("STREAM.SNAPSHOT.S", {"deliver_subject": "to"})
+    net.run(SECOND)
+    return b"".join(client.take())
+
+
 def invite(client: Client, name: str = "T", **config: object) -> str:
     """Request a restore, and return the subject to which the backup must be sent."""
     wanted = {"name": name, "subjects": [f"{name}.>"], "num_replicas": 3, **config}
@@ -74,10 +82,7 @@ def large_backup(net: ClusterNet, client: Client) -> bytes:
     client.api("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"durable_name": "C", "ack_policy": "explicit"}})
     client.request("$JS.API.CONSUMER.MSG.NEXT.S.C", b'{"batch":1,"no_wait":true}')
     client.take()
-    client.sub("to")
-    client.api("STREAM.SNAPSHOT.S", {"deliver_subject": "to"})
-    net.run(SECOND)
-    backup = b"".join(client.take())
+    backup = download_backup(net, client)
     assert len(backup) > 2 << 20
     return backup
 
@@ -101,10 +106,7 @@ def test_consumer_is_restored_regardless_of_its_replica_count(
     client.store("s", b"x")
     client.api("STREAM.UPDATE.S", {**config, "num_replicas": then})
     net.run(2 * SECOND)
-    client.sub("to")
-    client.api("STREAM.SNAPSHOT.S", {"deliver_subject": "to"})
-    net.run(SECOND)
-    backup = b"".join(client.take())
+    backup = download_backup(net, client)
 
     restored = upload(client, invite(client, retention="interest", num_replicas=last), backup)
 
