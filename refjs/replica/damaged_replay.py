@@ -33,11 +33,11 @@ def skip_lost_entry(replica: Replica, updates: list[Adopt], latest: AssignStream
 
 
 def rewind_unused_stream(replica: Replica, last_seq: Seq) -> None:
-    """Move an empty stream back to sequence 0 if it starts after ``last_seq``, the sequence that the log recorded.
+    """Reset an empty stream's last sequence to 0 if it is higher than ``last_seq``, which comes from the log.
 
-    A replay begins with an empty stream at the configured ``first_seq``. After a restore or an update, that value can
-    be higher than the sequences of the stored messages. The first log entry normally sets the real starting sequence.
-    If that entry is lost and the stream is not moved back, the replay drops those messages.
+    A log replay begins with an empty stream whose next sequence is the configured ``first_seq``. After a restore or an
+    update, ``first_seq`` can be higher than the sequences of the messages in the log. The first log entry normally
+    corrects the stream's sequence. If that entry is lost, the replay would drop every message below ``first_seq``.
     """
     stream, store = replica.stream, replica.stream.store
     if last_seq < store.last_seq == stream.config.first_seq - 1 and not len(store) and not replica.consumers:
