@@ -25,7 +25,7 @@ from tests.tools.tidy import ROOT
 
 TABLES: Final = {
     version: json.loads((Path(__file__).parent / f"version_{version.replace('.', '_')}.json").read_bytes())
-    for version in ("0.1", "0.2", "0.3")
+    for version in ("0.1", "0.2", "0.3", "0.4")
 }
 PROGRAMS: Final[dict[str, str]] = {
     f"{version}/{page}": code for version, table in TABLES.items() for page, code in table["programs"].items()
