@@ -1,7 +1,18 @@
 """refjs: a formally tested reference implementation of NATS JetStream.
 
-``docs/internals/README.md`` describes how the refjs packages are organized into layers. A package may import only from
-packages in lower layers.
+- ``reference`` states the rules of JetStream in short, plain Python. Read it first.
+- ``core`` is the complete, deterministic implementation. It has no clock, randomness, I/O or threads.
+- ``server`` runs the core on real sockets and files (``refjs serve``).
+- ``conform``, ``explain``, ``models`` and ``oracle`` are the commands of those names, and ``cli`` starts them.
+- ``control`` (``refjs ctl``) and ``testing`` provide servers for tests.
+- ``broker`` and ``raft`` re-export the public API of the core.
+- ``support`` is shared by the tools.
+
+docs/internals/README.md describes the layers. A package may import only from packages in lower layers.
 """
 
+from refjs.support.former_names import install_import_hook
+
 __version__ = "0.4.0"
+
+install_import_hook()

@@ -1,20 +1,16 @@
 """Supports the former names of modules and scenarios, which older programs and stored files still use.
 
-For example, ``import sim.plan`` issues a warning and returns the module ``sim.plans.plan``. An import hook provides the
-aliases, so the package needs no stub module for each former name.
+For example, ``import sim.plan`` issues a warning and returns the module ``sim.plans.plan``.
 """
 
 from __future__ import annotations
 
-import sys
 import warnings
-from collections.abc import Sequence
 from importlib import import_module
-from importlib.abc import InspectLoader, MetaPathFinder
-from importlib.machinery import ModuleSpec
-from importlib.util import find_spec
-from types import CodeType, ModuleType
+from types import ModuleType
 from typing import Final, NamedTuple
+
+from refjs.support import former_names
 
 
 class NewHome(NamedTuple):
@@ -84,48 +80,20 @@ class _TimelineModule(ModuleType):
         return import_module("sim.app.timeline").timeline(*args, **kwargs)
 
 
-class _Loader(InspectLoader):
-    """Loads a moved module from its current location."""
-
-    def __init__(self, home: NewHome) -> None:
-        self._home = home
-        self._spec: ModuleSpec | None = None
-
-    def create_module(self, spec: ModuleSpec) -> ModuleType:
-        home = self._home.offered or self._home.module
-        message = f"{spec.name} has moved: import from {home} (docs/reference/python-api.md)"
-        warnings.warn(message, DeprecationWarning, stacklevel=2)
-        module = import_module(self._home.module)
-        self._spec = module.__spec__
-        return module
-
-    def exec_module(self, module: ModuleType) -> None:
-        """Restore the module's original ``__spec__``. The module's code already ran when it was imported."""
-        module.__spec__ = self._spec
-        if self._home is MOVED["sim.timeline"]:
-            module.__class__ = _TimelineModule
-
-    def get_source(self, fullname: str) -> str | None:
-        return None
-
-    def get_code(self, fullname: str) -> CodeType | None:
-        """Return the module's code, so that ``python -m`` works with the former name."""
-        spec = find_spec(self._home.module)
-        loader = None if spec is None else spec.loader
-        return loader.get_code(self._home.module) if isinstance(loader, InspectLoader) else None
+def _find_current_name(name: str) -> str:
+    return MOVED[name].module if name in MOVED else name
 
 
-class _Finder(MetaPathFinder):
-    """An import finder for the former module names in ``MOVED``."""
-
-    def find_spec(
-        self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
-    ) -> ModuleSpec | None:
-        home = MOVED.get(fullname)
-        return None if home is None else ModuleSpec(fullname, _Loader(home))
+def _import_with_warning(former: str) -> ModuleType:
+    home = MOVED[former]
+    message = f"{former} has moved: import from {home.offered or home.module} (docs/reference/python-api.md)"
+    warnings.warn(message, DeprecationWarning, stacklevel=3)
+    module = import_module(home.module)
+    if former == "sim.timeline":
+        module.__class__ = _TimelineModule
+    return module
 
 
 def install_import_hook() -> None:
-    """Install the import hook for former module names, with a lower priority than all other finders."""
-    sys.meta_path[:] = [finder for finder in sys.meta_path if type(finder).__name__ != _Finder.__name__]
-    sys.meta_path.append(_Finder())
+    """Make the former module names in ``MOVED`` importable."""
+    former_names.install_import_hook("sim", _find_current_name, _import_with_warning)

@@ -124,7 +124,9 @@ def test_every_public_name_is_importable_and_has_a_docstring(package: str) -> No
         assert not (callable(value) or hasattr(value, "__path__")) or value.__doc__, f"{package}.{name} says nothing"
 
 
-LOADED: Final = "refjs refjs.conform refjs.lazy_names refjs.testing sim sim.former_names"
+LOADED: Final = (
+    "refjs refjs.conform refjs.lazy_names refjs.support refjs.support.former_names refjs.testing sim sim.former_names"
+)
 EXTRAS: Final = ("bcrypt", "cryptography", "h11", "jsonschema", "matplotlib", "msgspec", "nacl", "uvloop", "wsproto")
 
 

@@ -280,7 +280,14 @@ def test_cli_imports_almost_nothing_before_main() -> None:
     """The command imports almost nothing before ``main``, so an early Ctrl-C is unlikely to arrive unhandled."""
     loaded = "import sys, refjs.cli.main; print(*sorted(name for name in sys.modules if name.startswith('refjs')))"
     ran = subprocess.run([sys.executable, "-c", loaded], capture_output=True, text=True, check=True, cwd=ROOT)
-    assert ran.stdout.split() == ["refjs", "refjs.cli", "refjs.cli.main", "refjs.core_build"]
+    assert ran.stdout.split() == [
+        "refjs",
+        "refjs.cli",
+        "refjs.cli.main",
+        "refjs.core_build",
+        "refjs.support",
+        "refjs.support.former_names",
+    ]
 
 
 def test_models_command_is_not_shadowed_by_a_local_models_module(tmp_path: Path) -> None:
